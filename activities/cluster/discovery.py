@@ -122,8 +122,7 @@ class ClusterDiscovery:
         units = self.hosts.survey(node, installation.UNITS_PROBE)
         for usual, unit in installation.list_server_units(units, chosen):
             if not installation.build_installation(usual).files.token:
-                found = installation.read_unit_installation(usual, unit)
-                return replace(found, api_port=installation.read_k0s_api_port(read, found.config_file))
+                return installation.read_k0s_installation(usual, unit, read)
             server = read_server_state(read, unit.unit, usual.id)
             return installation.read_server_installation(usual, unit.unit, server)
         return None

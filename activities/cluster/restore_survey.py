@@ -28,6 +28,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.diagnosis.startup import is_member_starting, may_soon_serve
+from quorate.distributions.k0s_config import read_k0s_ports
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import LayOptions, RestoreOptions
 from quorate.engine.plan import Plan
@@ -36,6 +37,7 @@ from quorate.inventory.models import Cluster
 from quorate.node.client_firewall import NFT_PATH, ClientFirewall, build_rule_trial
 from quorate.node.etcd_release import parse_program_version
 from quorate.node.etcd_servers_flag import list_url_searches
+from quorate.node.leaf_files import get_unit
 from quorate.node.probe import NodeState, Probe
 from quorate.node.restore_tool import IMAGE_ETCD, advise_fetch
 from quorate.node.temporary_etcd import find_etcd_program
@@ -134,7 +136,7 @@ class RestoreSurveyor(ClusterSurveyor):
             if not (request.options.from_member or request.options.from_kept):
                 seen = self._sealed(request, self._afresh(request, seen))
         seen = self.with_forwarding(request.cluster, request.settings, self._add_installed_versions(request, seen))
-        seen = self._try_firewalls(request, seen)
+        seen = self._add_k0s_ports(request, self._try_firewalls(request, seen))
         if kubernetes := request.settings.kubernetes:
             why = self.why_no_kubeconfig(kubernetes.kubeconfig)
             if not why and seen.has_quorum:  # without a quorum the API servers cannot answer
@@ -179,7 +181,9 @@ class RestoreSurveyor(ClusterSurveyor):
                 self.releases.find_program(scratch.release, IMAGE_ETCD)
             except BadInput as error:
                 message = f"this data can be read only with the etcd of `etcd.programs`: {error}; nothing was changed"
-                raise Refusal(message, next=advise_fetch(context.request.cluster)) from error
+                is_archive = Path(scratch.release).is_file()  # `fetch-etcd` writes only into a directory
+                edit = advise("page", "restore-tool", comment="set `etcd.programs` to a complete release")
+                raise Refusal(message, next=edit if is_archive else advise_fetch(context.request.cluster)) from error
 
     def _try_firewalls(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
         """Mark the nodes on which the rule against clients would keep etcd from starting."""
@@ -196,6 +200,22 @@ class RestoreSurveyor(ClusterSurveyor):
             if isinstance(each, NoAnswer) and each.kind == CommandFailed.kind
         }
         return replace(seen, nodes={**seen.nodes, **broken})
+
+    def _add_k0s_ports(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
+        """Add the ports that the controllers of k0s have in place of the usual ones. A restore closes them too."""
+        settings = request.settings
+
+        def add_ports(name: str) -> NodeState:
+            node = build_node(request.cluster, settings, settings.member(name, request.cluster))
+            state = seen.reachable[name]
+            unit = get_unit(settings.etcd.process, state)
+            ports = read_k0s_ports(lambda each: b"".join(self.hosts.read(node, each)), unit)
+            return replace(state, api_ports=tuple(each for each in ports.values() if each not in usual))
+
+        if not (settings.distribution == "k0s" and settings.own_distribution):
+            return seen
+        usual = settings.own_distribution.api_ports
+        return replace(seen, nodes={**seen.nodes, **ask_all(seen.reachable, add_ports)})
 
     def _add_installed_versions(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
         """Ask etcd's program for its version, where neither a member nor a backup tells it."""

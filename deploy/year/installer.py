@@ -42,7 +42,7 @@ def restart_server(lab: Lab, node: Node) -> None:
 
 
 def plan_upgrade(lab: Lab, node: Node) -> None:
-    """With a version, kubeadm asks nobody else. The lab has no CoreDNS, and no image for the trial job."""
+    """Name the version, so that kubeadm needs no internet. The lab has no CoreDNS, and no image for a trial job."""
     words = (
         "upgrade",
         "plan",

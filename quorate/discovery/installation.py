@@ -5,16 +5,14 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-import yaml
-
-from quorate.distributions.server_state import ReadOutput, ServerState, read_rows
+from quorate.distributions.k0s_config import read_k0s_ports
+from quorate.distributions.server_state import ReadOutput, ServerState
 from quorate.distributions.start_checks import list_restore_obstacles
 from quorate.etcd.members import ListedMember, rename_members
-from quorate.inventory.distribution_files import K0S_CONFIG, DistributionFiles, locate_files, move_path
+from quorate.inventory.distribution_files import DistributionFiles, locate_files, move_path
 from quorate.inventory.distributions import API_PORT, DISTRIBUTIONS, Distribution, find_unit_distribution
 from quorate.node.effective_flags import parse_arguments
 from quorate.node.probe import NodeState, Probe, UnitState
-from quorate.text.yaml_reader import load_typed_yaml
 
 # A node has one of these even if the distribution's `data-dir` was moved.
 HINT_PATHS = ("/etc/rancher", "/etc/k0s", "/run/k0s")
@@ -31,7 +29,6 @@ class Installation:
     api_port: int = API_PORT  # 0 on a server that runs no API server
     node_name: str = ""  # "" if it is unknown
     restore_obstacles: tuple[str, ...] = ()
-    config_file: str = ""  # of k0s
 
     @property
     def files(self) -> DistributionFiles:
@@ -80,21 +77,11 @@ def list_server_units(node: NodeState, chosen: str) -> Iterator[tuple[Distributi
             yield usual, unit
 
 
-def read_unit_installation(usual: Distribution, unit: UnitState) -> Installation:
+def read_k0s_installation(usual: Distribution, unit: UnitState, read: ReadOutput) -> Installation:
     """Read the installation of k0s, whose `data-dir` can only be an argument of its unit."""
-    arguments = parse_arguments(unit.argv)
-    root, config_file = arguments.get("data-dir", ""), arguments.get("config") or arguments.get("c") or K0S_CONFIG
+    root = parse_arguments(unit.argv).get("data-dir", "")
     found = build_installation(usual, unit=unit.unit, root=root if root.startswith("/") else "")
-    return replace(found, config_file=config_file)
-
-
-def read_k0s_api_port(read: ReadOutput, config_file: str) -> int:
-    """Read `spec.api.port`. The file is optional."""
-    text = read_rows(read, 'files "$1"', config_file)["file"].get(config_file, "")
-    try:
-        return int(load_typed_yaml(text)["spec"]["api"]["port"]) or API_PORT
-    except (KeyError, TypeError, ValueError, yaml.YAMLError):
-        return API_PORT
+    return replace(found, api_port=read_k0s_ports(read, unit).get("port", API_PORT))
 
 
 def read_server_installation(usual: Distribution, unit: str, server: ServerState) -> Installation:

@@ -44,7 +44,7 @@ class PublishedArchive:
         """Never a URL of a mirror, which could change the archive and its checksum together."""
         return f"{PUBLISHED_URL}/{self.tag}/SHA256SUMS"
 
-    def locate(self, source: ReleaseSource) -> str:
+    def find_location(self, source: ReleaseSource) -> str:
         """Return the URL or the path of the archive. A mirror has a directory for each tag."""
         location = source.location or PUBLISHED_URL
         is_archive = "://" not in location or urlsplit(location).path.endswith(".tar.gz")

@@ -6,7 +6,7 @@ member and find no leader there.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_address
 
@@ -175,8 +175,11 @@ def list_member_addresses(members: tuple[Member, ...]) -> Iterator[str]:
             continue
 
 
-def list_return_risks(settings: Cluster, gone: tuple[Member, ...]) -> Iterator[str]:
-    """Say what unfenced nodes could do when they come back, and what to do first on their consoles."""
+def list_return_risks(settings: Cluster, gone: tuple[Member, ...], open_nodes: Collection[str] = ()) -> Iterator[str]:
+    """Say what unfenced nodes could do when they come back, and what to do first on their consoles.
+
+    `open_nodes` stay in the cluster, and get no firewall rule.
+    """
     if not gone:
         return
     names, voters = ", ".join(member.name for member in gone), len(settings.members)
@@ -197,11 +200,15 @@ def list_return_risks(settings: Cluster, gone: tuple[Member, ...]) -> Iterator[s
     for member in gone:
         known = ", ".join(list_member_addresses((member,)))
         shut = (
-            f"is blocked ({known}) on every other node"
+            f"is blocked ({known}) on every other node{describe_open_nodes(open_nodes)}"
             if known
             else "cannot be blocked, since it has no numeric address"
         )
         yield f"{member.name} {shut}; the daemon stops etcd and the control plane there as soon as SSH answers"
+
+
+def describe_open_nodes(names: Collection[str]) -> str:
+    return f" except {', '.join(names)}, where Quorate loads no firewall rule" if names else ""
 
 
 def format_disable_command(settings: Cluster) -> str:
@@ -211,7 +218,11 @@ def format_disable_command(settings: Cluster) -> str:
 
 
 def list_removed_node_followups(
-    settings: Cluster, cluster: str, gone: tuple[Member, ...], staying: Mapping[str, tuple[TextSearch, ...]]
+    settings: Cluster,
+    cluster: str,
+    gone: tuple[Member, ...],
+    staying: Mapping[str, tuple[TextSearch, ...]],
+    open_nodes: Collection[str] = (),
 ) -> Iterator[str]:
     """List what is left to do by hand, for the report.
 
@@ -219,10 +230,13 @@ def list_removed_node_followups(
     """
     if len(gone) >= compute_quorum(len(settings.members)):
         yield from list(list_return_risks(settings, gone))[:1]
+    blocking = ", ".join(name for name in staying if name not in open_nodes)
+    block = f"is blocked by {BLOCK_RULES_FILE} on {blocking}" if blocking else "is not blocked"
+    block += f", but can reach {', '.join(open_nodes)}" if blocking and open_nodes else ""
     for member in gone:
         yield (
-            f"{member.name} ({member.host}) is no longer a member and is blocked by {BLOCK_RULES_FILE} on "
-            f"{', '.join(staying)}. When its node answers again, `quorate replace-member {cluster} "
+            f"{member.name} ({member.host}) is no longer a member and {block}. "
+            f"When its node answers again, `quorate replace-member {cluster} "
             f"{member.name}` makes it a member and removes the block"
         )
         for url in member.remote_client_urls if settings.control_plane else ():

@@ -189,6 +189,7 @@ class NodeState:
     keepalived_units: dict[str, str] = field(default_factory=dict)  # by pid
     noexec_tools: frozenset[str] = frozenset()  # tools that lie on a file system with that mount option
     has_broken_nft: bool = False  # systemd could not load a rule with it; only the survey of a plan tries that
+    api_ports: tuple[int, ...] = ()  # in the configuration of k0s; only the survey of a plan reads them
     runtimes: dict[str, str] = field(default_factory=dict)  # of units that start a container; read with spaces
     unsupervised: frozenset[str] = frozenset()  # names of members whose etcd runs in no system unit and no pod
 

@@ -70,7 +70,7 @@ def build_node_plan(
         control=tuple(build_component(settings, each, seen, quorum=quorum) for each in settings.control_plane),
         clients=build_client_firewall(
             settings,
-            (*list_client_ports(member, unit), *list_api_ports(settings, member)),
+            (*list_client_ports(member, unit), *list_api_ports(settings, member), *seen.api_ports),
             firewall=NFT_PATH in seen.paths and not seen.has_broken_nft and reached,
             lets_in=direct,
             outgoing=list_join_ports(settings, member, whole),

@@ -277,12 +277,13 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState) 
     aim = build_restore_context(request, seen)
     chosen = approve_restore_plan(aim)
     refusals, overridden = split_gates(list_restore_gates(aim.settings, aim.seen, aim.origin), request.overrides)
+    open_nodes = [each.member for each in chosen.shares if not each.clients.firewall]
     return Plan(
         operation=request.operation,
         chosen=chosen,
         refusals=refusals,
         overridden=overridden,
-        losses=tuple(describe_restore_costs(aim)),
+        losses=(*describe_restore_costs(aim), *list_return_risks(aim.settings, aim.gone, open_nodes)),
         seen=tuple(describe_members(aim.seen)),
         high_water=aim.seen.high_water(),
         had_quorum=aim.seen.has_quorum,
@@ -299,7 +300,11 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState) 
             *moments.warn_of_deletions(request.cluster, aim.source, aim.seen),
             *(f"lost with this restore: {each}" for each in describe_v2_loss(aim)),
             *list_removed_node_followups(
-                aim.settings, request.cluster, aim.gone, {each.member: each.unlists for each in chosen.shares}
+                aim.settings,
+                request.cluster,
+                aim.gone,
+                {each.member: each.unlists for each in chosen.shares},
+                open_nodes,
             ),
             *control_plane.list_external_api_followups(aim.settings),
             *distribution_notes.list_unit_followups(aim.settings, aim.gone),
@@ -427,7 +432,6 @@ def describe_restore_costs(aim: RestoreContext) -> Iterator[str]:
     yield from describe_open_ports(aim.staying, aim.seen)
     if needs_canary_writes(aim):
         yield describe_canary_writes(aim.seen, aim.origin.revision)
-    yield from list_return_risks(aim.settings, aim.gone)
 
 
 def split_members(

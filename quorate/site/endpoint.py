@@ -8,14 +8,13 @@ from quorate.backup.bundle import ENDPOINT_IMAGE
 from quorate.errors import BadInput
 from quorate.inventory.models import Cluster
 from quorate.inventory.same_cluster import is_loopback
+from quorate.kubernetes.kubeconfig import find_server_url
 from quorate.node.missing_files import get_lay_path
 from quorate.runbooks.lay import list_pod_manifests
 from quorate.site.addresses import build_host_pattern, get_kind
 from quorate.site.bundle_contents import BundleContents, BundledNode
 from quorate.site.credentials import ADMIN_KUBECONFIGS
 from quorate.site.server_files import read_old_server
-
-SERVER_URL = re.compile(r"(?m)^\s*server:\s*[\"']?(https://[\w.:\[\]-]+)")
 
 
 def find_endpoint(settings: Cluster, urls: Iterable[str]) -> str:
@@ -34,7 +33,7 @@ def find_old_endpoint(bundle: BundleContents) -> str:
         files = (
             node.files[path] for node in bundle.nodes.values() for path in ADMIN_KUBECONFIGS if path in node.files
         )
-        urls = [url for each in files for url in SERVER_URL.findall((each.data or b"").decode(errors="replace"))]
+        urls = [find_server_url(each.data or b"") for each in files]
     return find_endpoint(bundle.settings, urls)
 
 

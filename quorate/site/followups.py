@@ -1,4 +1,4 @@
-"""What the plan of a lost site tells a person: settings that change, and the work that follows."""
+"""The notes in the plan of a lost site: which settings change, and what a person has to do afterwards."""
 
 import shlex
 from collections.abc import Iterator

@@ -75,7 +75,7 @@ class SiteSurvey:
 
     @property
     def may_start_endpoint(self) -> bool:
-        """Beside an old site that may still run, the pods of a virtual IP could take its address away."""
+        """Whether the pods of the virtual IP may start. They could take the address from an old site that runs."""
         return not self.answers and (not self.is_old_site_hidden or bool(self.move.endpoint))
 
 

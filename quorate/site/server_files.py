@@ -98,11 +98,19 @@ def rewrite_data(data: bytes, addresses: AddressRewrite, *, is_shared: bool) -> 
         return data
 
 
-def find_newest_token(bundle: BundleContents) -> PackedFile | None:
-    """Find the token that was used last. A server writes that file at each start, and when it rotates the token."""
+def list_token_files(bundle: BundleContents) -> list[PackedFile]:
+    """List the token file of each server. A server writes it at each start, and when it rotates the token."""
     path = locate_files(bundle.settings.distribution, bundle.settings.etcd.data_dir).token
-    tokens = (node.files[path] for node in bundle.nodes.values() if path in node.files)
-    return max(tokens, key=lambda each: each.mtime, default=None)
+    return [node.files[path] for node in bundle.nodes.values() if path in node.files]
+
+
+def list_bundled_tokens(bundle: BundleContents) -> list[str]:
+    return [(each.data or b"").decode(errors="replace").strip() for each in list_token_files(bundle)]
+
+
+def find_newest_token(bundle: BundleContents) -> PackedFile | None:
+    """Find the token that was used last."""
+    return max(list_token_files(bundle), key=lambda each: each.mtime, default=None)
 
 
 def replace_stale_token(

@@ -42,6 +42,7 @@ def test_old_token_comes_with_the_restore_and_goes_with_a_rollback(machine):
     old_token = run_on_node(lab, read_token)
     restore = ("restore", "prod", "--snapshot", cli.json("backup", "prod")["snapshot"], "--confirm", "prod", *HEALTHY)
     run_on_node(lab, f"k3s token rotate --token {old_token} --new-token {NEW_TOKEN}")
+    assert any("is newer than that of" in each["evidence"] for each in cli.json("doctor", "prod")["checks"])
     run_on_node(lab, f"sed -i s/{old_token}/{NEW_TOKEN}/ {CONFIG} && {RESTART}")
     assert "--with-old-token" in str(cli.json(*restore, exit_code=4)["refusals"])
 
@@ -73,7 +74,7 @@ def test_own_certificates_follow_those_of_the_server(machine, monkeypatch):
     after = wiring.credential_expiry.read_expiries(wiring.settings.get_cluster("prod"))
     assert {kind for kind in before if after[kind] > before[kind]} == {"etcd-client", "kubeconfig"}
     machine.type("quorate backup prod")
-    machine.type("quorate doctor prod")
+    assert "is newer than" not in machine.type("quorate doctor prod").said
 
 
 def test_doctor_names_the_agent_of_rancher(machine):

@@ -9,6 +9,7 @@ from deploy.lab import rke2 as rke2_files
 from deploy.lab.checks import api_ready
 from deploy.lab.lab import READY_S, Lab
 from deploy.lab.virtual_ip import get_virtual_ip
+from quorate.engine.options import RestoreOptions
 from tests.support.e2e.inventory_edits import write_fields
 from tests.support.e2e.labs import run_daemon, run_lab
 from tests.support.e2e.new_machine import set_up_machine
@@ -16,6 +17,10 @@ from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.stand_ins import HEALTHY, UNTRIED, add_secret, list_readable
 from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
+from worker.runtime.wiring import Wiring
+from worker.service.operations import make_plan
+from worker.service.requester import Requester
+from worker.service.requests import build_request
 
 pytestmark = [pytest.mark.lab, pytest.mark.kubeadm]
 MOVED_ROOT = "/var/lib/edge"
@@ -71,6 +76,19 @@ def test_single_controller_of_k0s_is_restored_from_its_backup(single_k0s: Quorat
     younger = add_secret(single_k0s.lab)
     result = single_k0s.restore(*HEALTHY, *UNTRIED)
     assert (result["outcome"], list_readable(single_k0s.lab, older, younger)) == ("restored", [older])
+
+
+def test_plan_closes_the_ports_in_the_configuration_of_k0s(single_k0s):
+    config = "/etc/k0s/k0s.yaml"
+    single_k0s.backup()
+    run_on_node(single_k0s.lab, f"cp {config} {config}.usual; echo '  api: {{k0sApiPort: 9555}}' >> {config}")
+    try:
+        wiring = Wiring(load_settings(single_k0s.config), chain="cli")
+        request = build_request(wiring.settings, "restore", single_k0s.cluster, Requester(), RestoreOptions())
+        assert 9555 in make_plan(wiring, "restore", request).chosen.shares[0].clients.ports
+        wiring.hosts.close()
+    finally:
+        run_on_node(single_k0s.lab, f"mv {config}.usual {config}")
 
 
 def test_stopped_controller_of_k0s_gives_up_the_virtual_ip(single_k0s):

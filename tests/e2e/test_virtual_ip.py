@@ -1,13 +1,17 @@
 """kubeadm behind a virtual IP loses its site, and kubeadm itself judges the new one."""
 
+import json
+
 import pytest
 
+from activities.adapters.kube_api import CRI_SOCKET_ANNOTATION
 from deploy.lab.node_access import run_checked
 from deploy.year.run import begin_run
 from deploy.year.sequence import Step
 from tests.support.e2e.labs import run_lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]
+KUBECTL, SOCKET = ("kubectl", "--kubeconfig=/etc/kubernetes/admin.conf"), "unix:///run/containerd/containerd.sock"
 
 
 @pytest.fixture
@@ -19,6 +23,10 @@ def year():
 
 
 def test_new_worker_runs_a_pod_behind_the_new_endpoint(year):
+    old = year.site.lab
+    run_checked(
+        old, old.nodes[0], *KUBECTL, "annotate", "node", old.nodes[0].name, f"{CRI_SOCKET_ANNOTATION}={SOCKET}"
+    )
     assert year.check_quorate(), year.site.flaws
     assert year.run_step(Step("lose-site")), year.site.flaws
     year.check_cluster()
@@ -26,3 +34,5 @@ def test_new_worker_runs_a_pod_behind_the_new_endpoint(year):
     lab = year.site.lab
     assert year.site.flaws == []
     assert lab.virtual_ip in run_checked(lab, lab.agents[0], "grep", "server:", "/etc/kubernetes/kubelet.conf")
+    node = json.loads(run_checked(lab, lab.nodes[0], *KUBECTL, "get", "node", lab.nodes[0].name, "-o", "json"))
+    assert node["metadata"]["annotations"][CRI_SOCKET_ANNOTATION] == SOCKET  # kubeadm before 1.34 needs it

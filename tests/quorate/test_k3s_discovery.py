@@ -12,7 +12,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.discovery.credential_files import DraftValue, build_kubeconfig_value, list_tls_copies
-from quorate.discovery.installation import list_server_units, read_server_installation, read_unit_installation
+from quorate.discovery.installation import list_server_units, read_k0s_installation, read_server_installation
 from quorate.discovery.inventory_draft import DraftInput, draft_inventory
 from quorate.discovery.node_survey import VisitedNode, build_second_probe
 from quorate.distributions.server_settings import Setting
@@ -89,7 +89,7 @@ def test_init_follows_another_directory_and_port_and_skips_a_server_without_api(
 
 def test_init_reaches_the_members_of_k0s_through_ssh_also_one_that_is_away() -> None:
     unit = UnitState("k0scontroller.service", argv=("/usr/local/bin/k0s", "controller", "--data-dir=/srv/k0s"))
-    installed = read_unit_installation(DISTRIBUTION_BY_ID["k0s"], unit)
+    installed = read_k0s_installation(DISTRIBUTION_BY_ID["k0s"], unit, lambda _: b"")
     status, local = listed_status("a", "ab"), ("https://127.0.0.1:2379",)
     status = replace(status, members=tuple(replace(each, client_urls=local) for each in status.members))
     node = NodeState(paths=dict.fromkeys(installed.paths, PATH))

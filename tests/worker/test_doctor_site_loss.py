@@ -17,6 +17,7 @@ from tests.support.manifests import manifest
 from worker.service.doctor.site_loss import check_site_loss
 
 TOKEN = "/var/lib/rancher/k3s/server/token"
+STORED_TOOL = StoredTool("tools/etcdutl.zst", "etcdutl", "3.6.14", 1, "0" * 64, "0" * 64)
 CA, CA_KEY = "/etc/etcd/ca.crt", "/etc/etcd/ca.key"
 
 
@@ -77,9 +78,13 @@ def test_token_without_encryption_leads_to_the_page_about_encryption() -> None:
     assert (check.state, str(check.advice)) == ("WARN", "quorate page encryption")
 
 
-@pytest.mark.parametrize(("version", "state"), [("3.6.14", "OK"), ("", "WARN")])
-def test_k3s_comes_back_by_itself_only_with_a_restore_tool(version: str, state: str) -> None:
-    stored = StoredTool("tools/etcdutl.zst", "etcdutl", version, 1, "", "") if version else None
+@pytest.mark.parametrize(
+    ("stored", "state"),
+    [(STORED_TOOL, "OK"), (replace(STORED_TOOL, key="/opt/etcd", stored_sha256=""), "WARN"), (None, "WARN")],
+)
+def test_k3s_comes_back_by_itself_only_with_a_restore_tool_in_the_store(
+    stored: StoredTool | None, state: str
+) -> None:
     survey = replace(build_survey(TOKEN), nodes={"a": NodeState(architecture="x86_64", stored=stored)})
     check = check_site_loss("demo", build_cluster("k3s", bundle={}), survey)
     assert (check.state, "by hand" in check.evidence) == (state, False)

@@ -9,7 +9,6 @@ from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.operation_options import (
     SOURCE_PARAMETERS,
-    EndpointOption,
     FromKeptOption,
     FromMemberOption,
     OddOneOutOption,
@@ -18,6 +17,7 @@ from worker.cli.common.operation_options import (
     PoweredOffOption,
     ReasonOption,
     ReplacedMemberArgument,
+    SiteEndpointOption,
     SnapshotOption,
     WithoutOption,
     is_source_named,
@@ -63,7 +63,7 @@ def restore(
     reason: ReasonOption = "",
     powered_off: PoweredOffOption = None,
     without: WithoutOption = None,
-    endpoint: EndpointOption = "",
+    endpoint: SiteEndpointOption = "",
     with_old_token: OldTokenOption = False,
     store: StoreName = "",
     dry_run: PlanOnlyOption = False,  # noqa: ARG001 - a plan is always a dry run
@@ -90,14 +90,14 @@ def restore(
             else choose_default_moment(wiring.settings, cluster)
         )
         options = RestoreOptions(
-            snapshot,
-            from_member,
-            from_kept,
-            tuple(powered_off or ()),
-            tuple(without or ()),
-            moment,
-            endpoint,
-            with_old_token,
+            snapshot=snapshot,
+            from_member=from_member,
+            from_kept=from_kept,
+            powered_off=tuple(powered_off or ()),
+            without=tuple(without or ()),
+            moment=moment,
+            endpoint=endpoint,
+            with_old_token=with_old_token,
         )
         request = build_request(wiring.settings, "restore", cluster, requester, options, store=store)
         plan = use_other_store(make_plan(wiring, "restore", request), store)

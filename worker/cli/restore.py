@@ -5,12 +5,12 @@ import typer
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.operation_options import (
-    EndpointOption,
     FromKeptOption,
     FromMemberOption,
     OldTokenOption,
     PoweredOffOption,
     SharedOptions,
+    SiteEndpointOption,
     SnapshotOption,
     WithoutOption,
     add_shared_options,
@@ -31,7 +31,7 @@ def restore(
     from_kept: FromKeptOption = "",
     powered_off: PoweredOffOption = None,
     without: WithoutOption = None,
-    endpoint: EndpointOption = "",
+    endpoint: SiteEndpointOption = "",
     with_old_token: OldTokenOption = False,
     store: StoreName = "",
     shared: SharedOptions,
@@ -54,14 +54,14 @@ def restore(
             read_moment_choice(at, revision) if is_source_named(ctx) else choose_default_moment(settings, cluster)
         )
         return RestoreOptions(
-            snapshot,
-            from_member,
-            from_kept,
-            tuple(powered_off or ()),
-            tuple(without or ()),
-            moment,
-            endpoint,
-            with_old_token,
+            snapshot=snapshot,
+            from_member=from_member,
+            from_kept=from_kept,
+            powered_off=tuple(powered_off or ()),
+            without=tuple(without or ()),
+            moment=moment,
+            endpoint=endpoint,
+            with_old_token=with_old_token,
         )
 
     return run_planned_command(ctx, "restore", cluster, shared, read_options, store=store)

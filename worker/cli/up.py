@@ -1,11 +1,11 @@
 """`quorate up`: start the daemon, which runs the operations."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from quorate.advice import Advice, advise
+from quorate.advice import Advice
 from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from worker.inventory_file import Settings
     from worker.runtime.first_backup_status import FirstBackup
 
-CHECKED_CLUSTERS_MAX = 10
 DetachOption = Annotated[
     bool,
     typer.Option(
@@ -69,7 +68,7 @@ def print_running_daemon(cli: CliContext, settings: "Settings", output: OutputFo
     warnings = list_trust_warnings(settings)
     if output is OutputForm.JSON:
         first_backups = wait_for_first_backups(settings, print_warning)
-        warnings += tuple(message for message, _ in list_restore_warnings(cli, first_backups))
+        warnings += tuple(message for message, _ in check_scheduled_clusters(cli, settings, first_backups))
         print_json(running_daemon_json(read_daemon_state(settings, summary), warnings, first_backups))
         return
     print_text(format_daemon_state(read_daemon_state(settings, summary)))
@@ -82,21 +81,19 @@ def print_running_daemon(cli: CliContext, settings: "Settings", output: OutputFo
 
         restores += find_awaited_restores(cli.build_wiring())
     print_text(render_next_steps(first_backups, restores, list(clusters), cli.format_advice))
-    for message, advice in list_restore_warnings(cli, first_backups):
+    for message, advice in check_scheduled_clusters(cli, settings, first_backups):
         print_text(join_lines([f"warning: {message}"]))
         print_text(format_next(cli.format_advice(advice)))
 
 
-def list_restore_warnings(cli: CliContext, first_backups: Sequence["FirstBackup"]) -> Iterator[tuple[str, Advice]]:
-    """Warn of each cluster whose first backup could not be restored."""
-    names = [each.cluster for each in first_backups if each.snapshot]
-    if len(names) > CHECKED_CLUSTERS_MAX:
-        yield f"it was not checked whether these {len(names)} clusters can be restored", advise("doctor")
-    elif names:
-        from worker.service.doctor.run import find_restore_obstacles  # it loads the adapters
+def check_scheduled_clusters(
+    cli: CliContext, settings: "Settings", first_backups: Sequence["FirstBackup"]
+) -> list[tuple[str, Advice]]:
+    """Warn of clusters that could not be restored. One without its first backup has a message already."""
+    reported = {each.cluster for each in first_backups if not each.snapshot}
+    clusters = settings.inventory.clusters
+    if not (names := [name for name in clusters if clusters[name].backup.schedule and name not in reported]):
+        return []
+    from worker.service.restore_warnings import list_restore_warnings  # it loads the adapters
 
-        wiring = cli.build_wiring()
-        for name in names:
-            for check in find_restore_obstacles(wiring, name):
-                message = f"a restore of {name} would be refused: {check.subject}: {check.evidence}"
-                yield message, check.advice or advise("doctor", name)
+    return list_restore_warnings(cli.build_wiring(), names)

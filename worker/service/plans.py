@@ -58,7 +58,7 @@ def advise_after_refused_restore(plan: Plan) -> NextCommand:
     if any(gate.id == "impostor" for gate in plan.refusals):
         comment = "the serving members are not the original cluster"
         return NextCommand(advise("inspect", plan.chosen.cluster, comment=comment))
-    if any(gate.id == "no-tool" for gate in plan.refusals) and not any(each.site for each in plan.chosen.shares):
+    if any(gate.id == "no-tool" for gate in plan.refusals):
         return NextCommand(advise_fetch(plan.chosen.cluster))
     earlier = next((way for way in plan.ways if way.id == BEFORE_SHRINK_OPTION), None)
     if earlier and any(gate.id == "suspect" for gate in plan.refusals):

@@ -101,7 +101,7 @@ WithoutOption = Annotated[
         "such node.",
     ),
 ]
-EndpointOption = Annotated[
+SiteEndpointOption = Annotated[
     str,
     typer.Option(
         "--endpoint",

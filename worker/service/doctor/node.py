@@ -70,6 +70,7 @@ def check_node(
     yield from check_distribution_unit(cluster, name, node_state)
     if cluster.is_managed("restore"):  # else the distribution restores with its own program
         yield from check_restore_needs(wiring, node, cluster, survey)
+        yield check_restore_tool(wiring, node, cluster, survey)
     now = datetime.now(UTC).timestamp()  # the node has read its clock at some moment since it was asked
     skew_s = max(node_state.now - now, 0.0) + min(node_state.now - (survey.asked_at or now), 0.0)
     ok = abs(skew_s) <= SKEW_S_MAX
@@ -83,10 +84,9 @@ def check_node(
 
 
 def check_restore_needs(wiring: Wiring, node: Node, cluster: Cluster, survey: ClusterState) -> Iterator[DoctorCheck]:
-    """Check what a restore needs of a node that answers."""
+    """Check what a restore needs of a node that answers, apart from the restore tool."""
     yield from check_supervision(cluster, node.name, survey.reachable[node.name])
     yield from check_server(wiring.hosts, node, cluster)
-    yield check_restore_tool(wiring, node, cluster, survey)
     yield from check_crictl_installed(node, cluster, survey)
     yield from check_node_disk_space(cluster, node.name, survey)
 
@@ -269,7 +269,8 @@ def advise_on_silent_node(node: Node, survey: ClusterState) -> Advice:
         return advise_login(node, "uptime", "the machine accepts connections: is it overloaded, or paused?")
     if node.name in survey.answering:
         return advise_login(node, comment="its etcd answers: does sshd run there, and does it accept this login?")
-    return advise_login(node, comment="is the machine switched on and connected to the network?")
+    question = "is the machine switched on and connected to the network?"
+    return advise_login(node, comment=f"{question} If it is gone for good, see `quorate page member-lost`")
 
 
 def check_etcd(cluster: Cluster, node: Node, survey: ClusterState, jump_remedy: Advice = NO_ADVICE) -> DoctorCheck:

@@ -11,7 +11,6 @@ from activities.cluster.survey import get_running_version
 from quorate.advice import NO_ADVICE, advise
 from quorate.backup.untrusted_backups import format_trust_line
 from quorate.diagnosis.refused_advice import replace_refused_advice
-from quorate.inventory.distributions import describe_distribution_support
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.inventory.same_cluster import describe_shared_ids
@@ -26,12 +25,12 @@ from worker.service.doctor.credentials import check_certificates
 from worker.service.doctor.keys import check_key_files, check_other_signers
 from worker.service.doctor.kubernetes import check_api_machine
 from worker.service.doctor.machine import check_own_machine
-from worker.service.doctor.node import check_etcd, check_jump_host, check_node, check_restore_needs
+from worker.service.doctor.node import check_etcd, check_jump_host, check_node
 from worker.service.doctor.object_lock import check_object_lock
 from worker.service.doctor.protection import check_protection, warn_of_no_encryption
 from worker.service.doctor.sandbox import check_sandbox
 from worker.service.doctor.sas_end import check_sas_end
-from worker.service.doctor.site_loss import check_site_endpoint, check_site_loss
+from worker.service.doctor.site_loss import check_bundled_token, check_site_endpoint, check_site_loss
 from worker.service.doctor.store import check_store
 from worker.service.exit_codes import FINDINGS, UNREACHABLE
 from worker.service.threads import start_thread
@@ -66,22 +65,6 @@ async def collect_checks(*groups: Awaitable[list[DoctorCheck]]) -> list[DoctorCh
         await asyncio.wait(tasks)
         raise
     return [check for task in tasks for check in task.result()]
-
-
-def find_restore_obstacles(wiring: Wiring, name: str) -> list[DoctorCheck]:
-    """Return one failed check for each kind of thing that a restore needs of the nodes, and would not get."""
-    cluster = wiring.settings.get_cluster(name)
-    if (own := cluster.own_distribution) and not cluster.is_managed("restore"):
-        return [
-            DoctorCheck(
-                "restorable", name, False, describe_distribution_support(own), advise("page", "distributions")
-            )
-        ]
-    survey = wiring.surveyor.survey(name, cluster, wiring.settings.get_store(name))
-    nodes = [build_node(name, cluster, each) for each in cluster.members if each.name in survey.reachable]
-    with ThreadPoolExecutor() as pool:
-        checks = pool.map(lambda node: list(check_restore_needs(wiring, node, cluster, survey)), nodes)
-        return list({each.id: each for of_node in checks for each in of_node if not each.ok}.values())
 
 
 def get_doctor_exit_code(checks: Sequence[DoctorCheck]) -> int:
@@ -178,6 +161,7 @@ def check_machines(wiring: Wiring, name: str, cluster: Cluster, cluster_ids: dic
     cluster_ids[name] = survey.cluster_id
     yield from check_other_signers(name, cluster, survey)
     yield check_site_loss(name, cluster, survey)
+    yield from check_bundled_token(wiring, name, cluster, survey)
     yield from check_site_endpoint(wiring.secrets, name, cluster)
 
     def check_member(member: Member) -> list[DoctorCheck]:

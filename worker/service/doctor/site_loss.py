@@ -4,10 +4,13 @@ from collections.abc import Iterator
 from contextlib import suppress
 from urllib.parse import urlsplit
 
+from activities.cluster.bundle_reader import open_bundle
+from activities.cluster.queries import ask_all
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup import site_loss
 from quorate.backup.catalogue import Manifest, find_newest_backup
 from quorate.cluster.state import ClusterState
+from quorate.distributions.server_token import parse_token_password
 from quorate.errors import QuorateError
 from quorate.inventory.models import Cluster
 from quorate.inventory.writer import format_scalar
@@ -15,7 +18,11 @@ from quorate.kubernetes.kubeconfig import find_server_url
 from quorate.node.certificates import normalize_address
 from quorate.node.restore_tool import advise_fetch, describe_missing_tool, find_restore_tool
 from quorate.ports import SecretResolver
+from quorate.remote.command import Command, build_node
+from quorate.runbooks.restore import build_snapshot_ref
 from quorate.site.endpoint import find_endpoint
+from quorate.site.server_files import list_bundled_tokens
+from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, InventoryLine, build_warning
 from worker.service.doctor.protection import build_backup_lines
 
@@ -77,12 +84,43 @@ def describe_survival(name: str, cluster: Cluster, survey: ClusterState, newest:
 
 
 def find_missing_tool(cluster: Cluster, survey: ClusterState) -> str:
-    """Say why a server gets no restore tool, which no distribution ships; "" if it or the store has one."""
-    nodes_with_architecture = (node for node in survey.reachable.values() if node.architecture)
-    nodes_without_tool = (
-        node for node in nodes_with_architecture if not find_restore_tool(cluster.etcd, node).version
-    )
-    return next((describe_missing_tool(cluster.etcd, node) for node in nodes_without_tool), "")
+    """Say why new servers would get no restore tool, which no distribution ships; "" if a backup stores one."""
+    for node in (each for each in survey.reachable.values() if each.architecture):
+        tool = find_restore_tool(cluster.etcd, node)
+        if not tool.version:
+            return describe_missing_tool(cluster.etcd, node)
+        if tool.stored and tool.stored.is_local:
+            return f"only {tool.stored.key} on this machine has it, and the store does not"
+    return ""
+
+
+def check_bundled_token(wiring: Wiring, name: str, cluster: Cluster, survey: ClusterState) -> Iterator[DoctorCheck]:
+    """Warn if a server uses another token than the newest backup has. Later writes need the new one."""
+    newest = find_newest_backup(survey.counting, ())
+    if not (cluster.has_server_token and newest) or site_loss.explain_missing_keys(cluster, newest):
+        return
+    read_token = Command(("cat", "--", site_loss.get_token_path(cluster)))
+
+    def read_password(member: str) -> str:
+        node = build_node(name, cluster, cluster.member(member, name))
+        return parse_token_password(b"".join(wiring.hosts.read(node, read_token)).decode(errors="replace").strip())
+
+    assert newest.bundle
+    store, snapshot = wiring.settings.get_store(name), build_snapshot_ref(newest, cluster.backup.identities)
+    try:
+        contents = open_bundle(wiring.stores.at(store), wiring.cipher, newest.bundle, snapshot)
+    except QuorateError as error:
+        message = f"it is unknown whether the token was rotated after {newest.id}: {error}"
+        yield DoctorCheck(CHECK_ID, name, True, message, is_note=True)
+        return
+    known = {parse_token_password(each) for each in list_bundled_tokens(contents)}
+    passwords = ask_all(survey.reachable, read_password)
+    if rotated := sorted(member for member, each in passwords.items() if isinstance(each, str) and each not in known):
+        message = (
+            f"the token of {', '.join(rotated)} is newer than that of {newest.id}: after {EVENT}, no write since its "
+            "rotation could be restored, and the old token would be valid again"
+        )
+        yield build_warning(CHECK_ID, name, message, advise("backup", name))
 
 
 def list_bundle_lines(name: str, cluster: Cluster) -> tuple[InventoryLine, ...]:

@@ -13,6 +13,7 @@ from activities.backup.tool_upload import RestoreToolUpload
 from activities.cluster.survey import get_running_version
 from quorate.advice import advise
 from quorate.backup.restore_tools import NodeTool
+from quorate.cluster.state import ClusterState
 from quorate.errors import BadInput, Corrupt, QuorateError, Unreachable
 from quorate.etcd.published_release import PublishedArchive, ReleaseSource
 from quorate.node.restore_tool import RestoreTool, check_release_tool
@@ -26,6 +27,15 @@ from worker.service.setup.files import map_file_errors
 OFFLINE_ADVICE = advise("page", "restore-tool", comment="says how to use a mirror or a file")
 
 
+def survey_tools(wiring: Wiring, cluster: str) -> ClusterState:
+    """Survey the cluster. The blank machines of a lost site get their version from the lost cluster's backups."""
+    settings, store = wiring.settings.get_cluster(cluster), wiring.settings.get_store(cluster)
+    seen = wiring.surveyor.survey(cluster, settings, store)
+    if (lost := settings.backup.restore_from) and not get_running_version(seen):
+        return wiring.surveyor.survey(lost, settings, store)
+    return seen
+
+
 def fetch_release(
     wiring: Wiring,
     cluster: str,
@@ -34,17 +44,18 @@ def fetch_release(
     actor: str,
     fields: dict[str, Any],
     report: Callable[[str], None],
+    seen: ClusterState | None = None,
 ) -> None:
     """Fetch an archive for each architecture of the nodes, in this process. `fields` gets the result."""
-    settings = wiring.settings.get_cluster(cluster)
-    seen = wiring.surveyor.survey(cluster, settings, wiring.settings.get_store(cluster))
+    settings, seen = wiring.settings.get_cluster(cluster), seen or survey_tools(wiring, cluster)
     nodes = {
         seen.reachable[each.name].architecture: build_node(cluster, settings, each)
         for each in settings.members
         if each.name in seen.reachable
     }
     if not nodes or not (version := get_running_version(seen)):
-        unknown = "no member and no backup tells the version of etcd" if nodes else "no node answers"
+        hint = "for the new machines of a lost site, set `backup.restore_from`"
+        unknown = f"no member and no backup tells the version of etcd; {hint}" if nodes else "no node answers"
         raise Unreachable(f"{unknown}; nothing was fetched", next=advise("doctor", cluster))
     ticket = Ticket(make_operation_id("fetch"), 1, 1, "fetch", actor)
     fields.update(operation=ticket.operation, cluster=cluster, archives=[], findings=[])
@@ -52,7 +63,7 @@ def fetch_release(
         fetch = ReleaseFetch(wiring, source, ticket, fields)
         for architecture, node in nodes.items():
             archive, copy = PublishedArchive(version, architecture), Path(directory) / architecture
-            report(f"fetching {archive.locate(source)}")
+            report(f"fetching {archive.find_location(source)}")
             fetch.copy_archive(archive, copy)
             fetch.keep_programs(archive, str(copy), node)
 
@@ -66,7 +77,7 @@ class ReleaseFetch:
 
     def copy_archive(self, archive: PublishedArchive, copy: Path) -> None:
         """Copy the archive, also a local one, so that it cannot change after its checksum was compared."""
-        location = archive.locate(self.source)
+        location = archive.find_location(self.source)
         try:
             wanted = [each.lower() for each in self.source.checksums] or [read_published_checksum(archive)]
             content = read_url(location) if "://" in location else Path(location).read_bytes()
@@ -82,7 +93,7 @@ class ReleaseFetch:
 
     def keep_programs(self, archive: PublishedArchive, copy: str, node: Node) -> None:
         """Try the restore tool on a node, and keep it. In an incident, `etcd.programs` alone is enough."""
-        wiring, location, releases = self.wiring, archive.locate(self.source), self.wiring.releases
+        wiring, location, releases = self.wiring, archive.find_location(self.source), self.wiring.releases
         program = releases.find_program(copy, RestoreTool("", archive.version).program)
         read = partial(releases.read_program, copy, program)
         output = wiring.services.hosts.try_program(node, ("version",), read(), self.ticket)

@@ -68,8 +68,8 @@ def settle_options(flags: InitFlags, dialog: SetupDialog) -> InitOptions:
     store = choose_store(flags.store, inventory.stores if inventory else {}, dialog)
     if store is None and (flags.age_keys or flags.trust):
         raise BadInput("--age-key and --trust need --store; nothing was done")
-    if flags.release and (store is None or flags.lost_cluster):
-        raise BadInput("etcd's release is fetched only with --store, and not with --from; nothing was done")
+    if flags.release and store is None:
+        raise BadInput("etcd's release is fetched only with --store; nothing was done")
     if flags.lost_cluster:
         check_lost_cluster(store, old=flags.lost_cluster, new=name)
     if existing and store and store.is_new:

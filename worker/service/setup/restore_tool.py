@@ -11,7 +11,7 @@ from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
 from worker.service.setup.dialog import SetupDialog
 from worker.service.setup.discovery import InitOptions, InitResult
-from worker.service.setup.etcd_fetch import fetch_release
+from worker.service.setup.etcd_fetch import fetch_release, survey_tools
 
 QUESTION = f"A restore needs etcdutl, which the nodes lack. Download etcd's release from {PUBLISHED_URL}?"
 
@@ -23,18 +23,23 @@ def provide_restore_tool(
     name, nodes = options.cluster.value, tuple(each for each in result.nodes if each.there)
     wiring = Wiring(Settings(options.inventory_path, result.content.inventory), chain="cli")
     cluster = wiring.settings.get_cluster(name)
-    if options.plan is None or not nodes or not cluster.is_managed("restore") or find_own_restore_tool(nodes):
+    # A blank machine of kubeadm has the tool in an image, which only the plan of its restore finds.
+    may_lack_tool = (
+        (source or cluster.distribution) if options.is_lost_site else nodes and not find_own_restore_tool(nodes)
+    )
+    if options.plan is None or not cluster.is_managed("restore") or not may_lack_tool:
         return result
     fields: dict[str, Any] = {}
     warning = f"Without etcdutl a restore is refused. `quorate fetch-etcd {name}` downloads it."
     try:
+        seen = survey_tools(wiring, name)
         if source is None:
-            seen = wiring.surveyor.survey(name, cluster, wiring.settings.get_store(name))
             is_missing = lacks_restore_tool(cluster.etcd, seen.reachable.values())
-            is_useful = is_missing or cluster.distribution  # the data of a stopped server needs etcd too
+            is_useful = is_missing or (cluster.distribution and nodes)  # the data of a stopped server needs etcd too
             if not (is_useful and dialog.may_ask and dialog.ask_yes(QUESTION)):
                 return replace(result, notes=(*result.notes, warning)) if is_missing else result
-        fetch_release(wiring, name, source or ReleaseSource(), actor=actor, fields=fields, report=dialog.show_notice)
+        source = source or ReleaseSource()
+        fetch_release(wiring, name, source, actor=actor, fields=fields, report=dialog.show_notice, seen=seen)
     except QuorateError as error:
         return replace(result, findings=(*result.findings, f"The release was not fetched: {error}. {warning}"))
     finally:

@@ -1,0 +1,66 @@
+"""A dead node of kubeadm is replaced by a blank machine, with the old address and with another one."""
+
+import pytest
+
+from deploy.lab.lab import READY_S, add_blank_machine, remove_container, wreck
+from deploy.lab.node_access import get_container
+from deploy.lab.quorate_yaml import build_member_entry
+from deploy.lab.ready import await_ready
+from tests.support.e2e.lab_secrets import create_secret, read_secret
+from tests.support.e2e.next_commands import type_command
+from tests.support.e2e.quorate_cli import run_on_node
+from tests.support.e2e.rolling_work import BUSY_MACHINE, edit_cluster, list_members, run_changing_lab
+from tests.support.waiting import wait_until
+
+pytestmark = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]
+COMMANDS_MAX = 4
+
+
+@pytest.fixture(scope="module")
+def quorate():
+    yield from run_changing_lab("dn", members=3, control_plane="static-pods", spares=1)
+
+
+def type_and_print(quorate, command):
+    typed = type_command(quorate, command)
+    print(typed)  # noqa: T201 - a failed test shows the whole session
+    return typed
+
+
+def test_blank_machine_with_the_old_address_becomes_the_member(quorate):
+    lab, dead = quorate.lab, quorate.lab.nodes[1]
+    create_secret(lab, "before-the-death", "kept")
+    remove_container(get_container(lab, dead))
+    add_blank_machine(lab, 2)
+    typed = type_and_print(quorate, "quorate --fresh")
+    for _ in range(COMMANDS_MAX):
+        command = typed.next.partition("  #")[0]
+        typed = type_and_print(quorate, f"{command} --confirm {lab.name}")
+        assert typed.exit_code == 0, typed
+        if "replace-member" in command:
+            break
+    await_ready(lab, READY_S)
+    assert read_secret(lab, dead, "before-the-death") == "kept"
+
+
+def test_blank_machine_with_another_address_takes_over_by_a_migration(quorate):
+    lab, dead, (spare,) = quorate.lab, quorate.lab.nodes[2], quorate.lab.spares
+    create_secret(lab, "before-the-move", "kept")
+    wreck(lab, "stop-node", dead.name)
+    migration = f"quorate migrate {lab.name} --remove {dead.name}"
+
+    with edit_cluster(quorate) as cluster:
+        cluster["members"][2] = {**build_member_entry(spare), "name": dead.name}
+    assert migration in type_and_print(quorate, "quorate --fresh").next
+    refused = type_and_print(quorate, f"quorate lay {lab.name} --node {dead.name} --confirm {lab.name}")
+    assert (refused.exit_code, migration in refused.next) == (4, True), refused
+    assert run_on_node(lab, "ls -A /etc/kubernetes/manifests 2>/dev/null || true", 3) == ""
+
+    with edit_cluster(quorate) as cluster:
+        cluster["members"][2:] = map(build_member_entry, (dead, spare))
+        cluster["kubernetes"]["api_urls"].append(spare.api_url)
+    assert type_and_print(quorate, "quorate --fresh").next == migration
+    quorate.json(*migration.split()[1:], "--confirm", lab.name, *BUSY_MACHINE)
+    assert list_members(quorate) == [*lab.nodes[:2], spare]
+    assert read_secret(lab, spare, "before-the-move") == "kept"
+    wait_until(lambda: type_and_print(quorate, "quorate --fresh").exit_code == 0, poll_s=2)
