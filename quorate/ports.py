@@ -483,6 +483,9 @@ class AuditJournal(Protocol):
     def outcome(self, seq: int, ran: ActRun | BaseException) -> None: ...
 
 
+CRI_SOCKET_ANNOTATION = "kubeadm.alpha.kubernetes.io/cri-socket"
+
+
 @dataclass(frozen=True, slots=True)
 class KubeNode:
     """A node as registered in Kubernetes."""

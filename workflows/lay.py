@@ -30,7 +30,10 @@ class Lay(PlannedOperation):
         if outcome != self.runbook.success:
             return replace(result, member=member, findings=findings)
         return replace(
-            result, member=member, findings=(*findings, *plan.afterwards), next=str(advise_after_lay(plan))
+            result,
+            member=member,
+            findings=(*findings, *plan.changes, *plan.afterwards),
+            next=str(advise_after_lay(plan)),
         )
 
     def list_hold_notes(self, note: str) -> tuple[str, ...]:

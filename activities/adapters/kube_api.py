@@ -17,7 +17,14 @@ from quorate.kubernetes.kubeconfig import Kubeconfig
 from quorate.kubernetes.readiness import describe_failed_checks
 from quorate.kubernetes.stored_objects import PROTOBUF_MARK, encode_stored_object
 from quorate.kubernetes.taints import format_taint, parse_taint
-from quorate.ports import ApiServerClient, ControllerLease, KubeNode, KubeObjectClient, SecretResolver
+from quorate.ports import (
+    CRI_SOCKET_ANNOTATION,
+    ApiServerClient,
+    ControllerLease,
+    KubeNode,
+    KubeObjectClient,
+    SecretResolver,
+)
 from quorate.undelete.rejections import describe_rejection
 
 NAMESPACES = "/apis/coordination.k8s.io/v1/namespaces"
@@ -26,7 +33,6 @@ SECRETS = "/api/v1/secrets?limit=500"
 SECRETS_FIRST_PAGE = "/api/v1/secrets?limit=1"
 KUBEADM_CONFIG, KUBEADM_KEY = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config", "ClusterConfiguration"
 NODES = "/api/v1/nodes"
-CRI_SOCKET_ANNOTATION = "kubeadm.alpha.kubernetes.io/cri-socket"
 ZONE_LABEL = "topology.kubernetes.io/zone"
 ACCESS_REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 NEEDED_RIGHTS = (  # verb, group, resource, namespace

@@ -486,7 +486,12 @@ class S3Store:
                 raise
             mode = "compliance" if present["Mode"] == LOCK_MODES["compliance"] else mode
             if present_until < until or present["Mode"] != LOCK_MODES[mode]:
-                self._put_retention(key, max(until, present_until), mode)
+                try:
+                    self._put_retention(key, max(until, present_until), mode)
+                except Denied as error:
+                    raise Denied(
+                        f"{error}; it has a lock of mode {present['Mode']} already, as from a default of the bucket"
+                    ) from error
 
     def _put_retention(self, key: str, until: datetime, mode: LockMode) -> None:
         retention: ObjectLockRetentionUnionTypeDef = {"Mode": LOCK_MODES[mode], "RetainUntilDate": until}

@@ -23,6 +23,7 @@ from quorate.etcd.members import HashKV, build_etcd_target
 from quorate.etcd.membership import find_member_row, get_member_list
 from quorate.inventory.machines import Member
 from quorate.node.certificates import normalize_address
+from quorate.node.endpoint_pods import build_endpoint_pod_listing
 from quorate.node.file_listing import parse_file_listing
 from quorate.node.flag_edit import build_settings_listing
 from quorate.node.probe import Probe
@@ -30,6 +31,7 @@ from quorate.node.speed_test import RoundTrips, build_network_test, parse_networ
 from quorate.node.supervised_processes import build_process_probe
 from quorate.ports import ApiServerClient, EtcdClients, ReleaseFiles, RemoteNodes
 from quorate.remote.command import Command, build_node, list_machines
+from quorate.remote.disk_sync import get_parent
 from quorate.rolling.address_gates import AddressContext
 from quorate.rolling.api_servers import LOOPBACK_HOSTS, get_host, list_api_processes
 from quorate.rolling.authority_gates import AuthorityContext
@@ -38,6 +40,7 @@ from quorate.rolling.membership_context import MembershipContext, add_leaving_me
 from quorate.rolling.rolling_gates import RollingContext
 from quorate.rolling.upgrade_context import UpgradeContext
 from quorate.runbooks import migrate, rotate_authority, scale, update_member, upgrade
+from quorate.runbooks.lay import list_pod_manifests
 from quorate.runbooks.rolling_plan import RECORD_STEP
 
 T = TypeVar("T")
@@ -82,6 +85,7 @@ class RollingSurveyor:
             files=self._read_settings(case, ()),
             kubeadm_config=self._read_kubeadm_config(case),
             kube_nodes=self._ask_api(case, lambda api: api.nodes()) or (),
+            endpoint_pods=self._find_endpoint_pods(case),
         )
         case = survey_changing_nodes(case, partial(self._read, case))
         return replace(case, trips=self._dial(case, [(source, url) for source, _, url in case.list_paths()]))
@@ -144,6 +148,14 @@ class RollingSurveyor:
         return b"".join(self.surveyor.hosts.read(node, replace(command, silence_s=SILENCE_S))).decode(
             errors="replace"
         )
+
+    def _find_endpoint_pods(self, case: RollingContext) -> dict[str, tuple[str, ...]]:
+        """Return the manifests of a virtual IP on each node that has some."""
+        if not (manifests := list_pod_manifests(case.settings)):
+            return {}
+        listing = build_endpoint_pod_listing(get_parent(manifests[0]))
+        found = {name: tuple(self._read(case, name, listing).splitlines()) for name in case.seen.reachable}
+        return {name: paths for name, paths in found.items() if paths}
 
     def _read_settings(self, case: RollingContext, members: Iterable[str]) -> dict[tuple[str, str], dict[str, str]]:
         """Read the files with the flags of every API server, and of these members."""

@@ -112,8 +112,7 @@ class CorrectionActivities:
             if node is None:
                 raise Unreachable("its kubelet has not registered it")
             argv = ("node", node.name, *map("=".join, role.labels.items()), *role.taints)
-            socket = max(each.cri_socket for each in nodes if has_control_plane_role(each))
-            audit.record_call(argv, lambda: api.mark_node(node.name, role.labels, role.taints, socket))
+            audit.record_call(argv, lambda: api.mark_node(node.name, role.labels, role.taints, role.cri_socket))
 
         error = self._insist(attempt, mark)
         return error and (

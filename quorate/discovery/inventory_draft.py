@@ -173,8 +173,9 @@ def check_has_etcd(met: VisitedNode, own: Distribution) -> None:
     if met.there and not met.members and own.member_dir not in met.there.paths:
         if own.sqlite_file in met.there.paths:
             move = (
-                f". To move them into etcd, stop {own.unit}, copy {own.mark} to a safe place, add "
-                "`cluster-init: true` to /etc/rancher/k3s/config.yaml, start the unit, and run this command again"
+                f". To move them into etcd, stop {own.unit}, copy {own.mark} and the token beside it to a safe "
+                "place, add `cluster-init: true` to /etc/rancher/k3s/config.yaml, start the unit, and run this "
+                "command again"
             )
             raise Refusal(
                 f"{own.title} on {met.host} keeps its objects in SQLite ({own.sqlite_file}), and Quorate backs up "

@@ -1,5 +1,6 @@
 """How the members have changed since a backup, and which role their Nodes need after its restore."""
 
+import shlex
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from urllib.parse import urlsplit
@@ -8,7 +9,7 @@ from quorate.backup.catalogue import Manifest
 from quorate.cluster.data_source import RestoreOrigin
 from quorate.inventory.machines import Member
 from quorate.node.kubeadm_settings import copy_taints
-from quorate.ports import KubeNode
+from quorate.ports import CRI_SOCKET_ANNOTATION, KubeNode
 
 ROLE_PREFIX = "node-role.kubernetes.io/"
 CONTROL_PLANE_LABELS = frozenset({f"{ROLE_PREFIX}control-plane", f"{ROLE_PREFIX}master"})
@@ -54,10 +55,16 @@ class NodeRole:
 
     labels: dict[str, str]
     taints: tuple[str, ...]
+    cri_socket: str = ""  # without this annotation, kubeadm before 1.34 upgrades no node
 
     def format_commands(self, node: str) -> str:
-        label = f"kubectl label node {node} {' '.join(f'{key}={value}' for key, value in self.labels.items())}"
-        return f"{label} && kubectl taint node {node} {' '.join(self.taints)}" if self.taints else label
+        commands = [f"kubectl label node {node} {' '.join(f'{key}={value}' for key, value in self.labels.items())}"]
+        if self.taints:
+            commands.append(f"kubectl taint node {node} {' '.join(self.taints)}")
+        if self.cri_socket:
+            annotation = shlex.quote(f"{CRI_SOCKET_ANNOTATION}={self.cri_socket}")
+            commands.append(f"kubectl annotate --overwrite node {node} {annotation}")
+        return " && ".join(commands)
 
 
 def has_control_plane_role(node: KubeNode) -> bool:
@@ -74,4 +81,5 @@ def find_control_plane_role(nodes: Iterable[KubeNode]) -> NodeRole | None:
         for key, value in marked[0].labels.items()
         if (key.startswith(ROLE_PREFIX) or key == LOAD_BALANCER_LABEL) and all(key in each.labels for each in marked)
     }
-    return NodeRole(labels, copy_taints([each.taints for each in marked]) or ())
+    taints = copy_taints([each.taints for each in marked]) or ()
+    return NodeRole(labels, taints, max(each.cri_socket for each in marked))

@@ -45,6 +45,7 @@ class MembershipContext(RollingContext):
     kubeadm_nodes: Mapping[str, KubeadmNode] = field(default_factory=dict)
     forecasts: Mapping[str, JoinForecast] = field(default_factory=dict)
     dependent_pods: Mapping[str, tuple[str, ...] | None] = field(default_factory=dict)  # of leaving nodes
+    endpoint_pods: Mapping[str, tuple[str, ...]] = field(default_factory=dict)  # manifests of a virtual IP, by holder
 
     def find_row(self, member: Member) -> ListedMember | None:
         mine = self.up.get(member.name)

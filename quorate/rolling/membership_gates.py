@@ -118,6 +118,10 @@ def check_kubeadm_endpoint(case: MembershipContext) -> str:
     endpoint = read_endpoint(case.kubeadm_config)
     if not endpoint and any(map(case.joins_by_kubeadm, case.joining)):
         return "kubeadm joins no control-plane node unless the ConfigMap kubeadm-config has a controlPlaneEndpoint"
+    holders = [each.name for each in case.leaving if each.name in case.endpoint_pods]
+    if holders and not any(each.name in case.endpoint_pods for each in case.final):
+        pods = ", ".join(case.endpoint_pods[holders[0]])
+        return f"every node with the pods of the virtual IP ({pods}) leaves: {', '.join(holders)}"
     owners = [each.name for each in case.leaving if endpoint and get_host(f"//{endpoint}") in each.hosts]
     return f"every kubelet reaches the API at {endpoint}, which is {owners[0]}" if owners else ""
 

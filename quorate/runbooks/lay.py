@@ -19,6 +19,7 @@ from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.inventory.same_cluster import is_loopback
 from quorate.node.certificates import normalize_address
+from quorate.node.endpoint_pods import has_endpoint_name
 from quorate.node.missing_files import get_lay_path, list_parent_directories
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.node.process_kind import FROZEN_STATE
@@ -254,11 +255,13 @@ def find_missing_files(
     """List missing files as pairs of target path and bundle path, and missing folders.
 
     A manifest that is parked by a fence is not missing. The kubelet's folder counts, since a start moves manifests
-    there.
+    there. The pods of a virtual IP need no data, so their manifests go there at once, after all other files.
     """
     manifests = list_pod_manifests(request.settings)
     pairs = [(get_lay_path(path, manifests), path) for path in list_bundle_files(manifest, request.options.member)]
-    lays = tuple((at, of) for at, of in pairs if at not in there.paths and of not in there.paths)
+    missing = [(at, of) for at, of in pairs if at not in there.paths and of not in there.paths]
+    endpoint_pods = [of for at, of in missing if at != of and has_endpoint_name(of)]
+    lays = (*(pair for pair in missing if pair[1] not in endpoint_pods), *((path, path) for path in endpoint_pods))
     return lays, tuple(
         each for each in list_parent_directories(path for pair in lays for path in pair) if each not in there.paths
     )

@@ -284,6 +284,14 @@ def list_followups(case: MembershipContext) -> Iterator[str]:
                 f"to retire the machine of {each.name}: `kubectl delete node {node.name if node else each.name}`, "
                 "and `kubeadm reset` there"
             )
+    if case.endpoint_pods and (
+        lacking := [each.name for each in case.joining if each.name not in case.endpoint_pods]
+    ):
+        holder = min(case.endpoint_pods, key=lambda name: name in case.request.options.remove)
+        yield (
+            f"no pod of the virtual IP runs on {', '.join(lacking)}: copy {', '.join(case.endpoint_pods[holder])} "
+            f"from {holder} to each of them, after the files that these pods mount"
+        )
     if settings.control_plane:
         yield "update the load balancer or DNS name of the API servers"
     elif settings.kubernetes and not settings.api_servers:

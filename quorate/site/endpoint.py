@@ -4,11 +4,11 @@ import re
 from collections.abc import Iterable, Iterator
 from urllib.parse import urlsplit
 
-from quorate.backup.bundle import ENDPOINT_IMAGE
 from quorate.errors import BadInput
 from quorate.inventory.models import Cluster
 from quorate.inventory.same_cluster import is_loopback
 from quorate.kubernetes.kubeconfig import find_server_url
+from quorate.node.endpoint_pods import has_endpoint_image
 from quorate.node.missing_files import get_lay_path
 from quorate.runbooks.lay import list_pod_manifests
 from quorate.site.addresses import build_host_pattern, get_kind
@@ -54,7 +54,7 @@ def pair_endpoints(settings: Cluster, bundle: BundleContents, option: str) -> tu
         )
     if any({old_host, new_host}.intersection(each.hosts) for each in (*settings.members, *bundle.settings.members)):
         raise BadInput(f"--endpoint {option} has the address of a member, and an endpoint needs one of its own")
-    return old_host, new_host
+    return () if old_host == new_host else (old_host, new_host)
 
 
 def list_endpoint_pods(settings: Cluster, template: BundledNode) -> Iterator[str]:
@@ -62,4 +62,4 @@ def list_endpoint_pods(settings: Cluster, template: BundledNode) -> Iterator[str
     own = list_pod_manifests(settings)
     for path, file in sorted(template.files.items()):
         if path not in own and "/." not in path and get_lay_path(path, own) != path:
-            yield from (path,) if ENDPOINT_IMAGE.search(file.data or b"") else ()
+            yield from (path,) if has_endpoint_image(file.data) else ()

@@ -16,17 +16,21 @@ from quorate.site.gates import SiteSurvey
 
 def describe_site_changes(survey: SiteSurvey) -> Iterator[str]:
     pods = ", ".join(list_endpoint_pods(survey.settings, survey.nodes[0].template))
-    if pods and not survey.may_start_endpoint:
-        yield f"warning: {pods} are not started while the old site may run, so the endpoint does not lead here"
+    if pods and survey.answers:
+        yield f"warning: {pods} are not started while the old site answers, so the endpoint does not lead here"
     if survey.move.endpoint:
         yield f"the endpoint {' becomes '.join(survey.move.endpoint)} in all files and certificates"
-    elif address := normalize_address(urlsplit(find_old_endpoint(survey.bundle)).hostname or ""):
+    old_host = next(iter(survey.move.endpoint), urlsplit(find_old_endpoint(survey.bundle)).hostname or "")
+    if (address := normalize_address(old_host)) and not survey.move.endpoint:
         yield (
             f"warning: the endpoint stays {address}, an address of the old site. If it cannot lead to the new "
             "machines, no worker can join: add --endpoint HOST"
         )
-    elif pods:
-        yield f"warning: a virtual IP in {pods} stays as it was; in another network, add --endpoint OLD=NEW"
+    elif pods and not address:
+        yield (
+            f"warning: a virtual IP in {pods} stays as it was; in another network, write "
+            "--endpoint OLD_ADDRESS=NEW_ADDRESS"
+        )
     files = (each for node in survey.nodes for each in node.template.files.values())
     if paths := sorted({each.path for each in files if PROVIDER_ID.search((each.data or b"").decode("latin-1"))}):
         yield f"the provider id of the lost machine is removed from {', '.join(paths)}"
@@ -79,4 +83,7 @@ def describe_other_processes(survey: SiteSurvey, shares: tuple[NodePlan, ...]) -
         yield f"other processes: {', '.join(sorted(units))} get their files, but no data, and are not started"
     if parked := {pair for each in shares for pair in each.lays if pair[0] != pair[1] and pair[1] not in started}:
         commands = ", ".join(f"`mv {shlex.join(pair)}`" for pair in sorted(parked))
-        yield f"other static pods: they get their files, but no data; start each on its machine with {commands}"
+        yield (
+            "other static pods: they get their manifests and what `backup.bundle.paths` names, but no other files "
+            f"and no data; start each on its machine with {commands}"
+        )

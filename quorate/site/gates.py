@@ -73,11 +73,6 @@ class SiteSurvey:
     stored_nodes: tuple[StoredNode, ...] = ()  # in the data of a distribution, if the plan has read it
     fetches: tuple[tuple[str, str], ...] = ()  # those of `made_credentials` that come from a server, with its file
 
-    @property
-    def may_start_endpoint(self) -> bool:
-        """Whether the pods of the virtual IP may start. They could take the address from an old site that runs."""
-        return not self.answers and (not self.is_old_site_hidden or bool(self.move.endpoint))
-
 
 def has_control_plane(settings: Cluster) -> bool:
     """Tell whether the restore starts API servers and controllers, and verifies them."""

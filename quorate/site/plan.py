@@ -286,7 +286,8 @@ def build_site_share(share: NodePlan, survey: SiteSurvey, node: NewNode) -> Node
     lays = tuple((place, path) for place, path in pairs if place not in there and path not in there)
     folders = list_parent_directories((*(path for pair in lays for path in pair), *settings.etcd.directories))
     control = tuple(map(mark_stopped, share.control))
-    pods = tuple(list_endpoint_pods(settings, node.template)) if survey.may_start_endpoint else ()
+    # These pods could take the virtual IP away from an old site that answers.
+    pods = () if survey.answers else tuple(list_endpoint_pods(settings, node.template))
     move = replace(
         survey.move,
         endpoint_pods=pods,

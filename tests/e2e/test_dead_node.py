@@ -18,7 +18,7 @@ COMMANDS_MAX = 4
 
 @pytest.fixture(scope="module")
 def quorate():
-    yield from run_changing_lab("dn", members=3, control_plane="static-pods", spares=1)
+    yield from run_changing_lab("dn", members=3, control_plane="static-pods", spares=1, variant="virtual-ip")
 
 
 def type_and_print(quorate, command):
@@ -41,6 +41,7 @@ def test_blank_machine_with_the_old_address_becomes_the_member(quorate):
             break
     await_ready(lab, READY_S)
     assert read_secret(lab, dead, "before-the-death") == "kept"
+    run_on_node(lab, "pidof keepalived && pidof haproxy", 1)
 
 
 def test_blank_machine_with_another_address_takes_over_by_a_migration(quorate):
@@ -54,13 +55,14 @@ def test_blank_machine_with_another_address_takes_over_by_a_migration(quorate):
     assert migration in type_and_print(quorate, "quorate --fresh").next
     refused = type_and_print(quorate, f"quorate lay {lab.name} --node {dead.name} --confirm {lab.name}")
     assert (refused.exit_code, migration in refused.next) == (4, True), refused
-    assert run_on_node(lab, "ls -A /etc/kubernetes/manifests 2>/dev/null || true", 3) == ""
+    assert run_on_node(lab, "ls -A /etc/kubernetes/manifests 2>/dev/null || true", lab.machines.index(spare)) == ""
 
     with edit_cluster(quorate) as cluster:
         cluster["members"][2:] = map(build_member_entry, (dead, spare))
         cluster["kubernetes"]["api_urls"].append(spare.api_url)
     assert type_and_print(quorate, "quorate --fresh").next == migration
-    quorate.json(*migration.split()[1:], "--confirm", lab.name, *BUSY_MACHINE)
+    result = quorate.json(*migration.split()[1:], "--confirm", lab.name, *BUSY_MACHINE)
+    assert f"no pod of the virtual IP runs on {spare.name}" in str(result["findings"])
     assert list_members(quorate) == [*lab.nodes[:2], spare]
     assert read_secret(lab, spare, "before-the-move") == "kept"
     wait_until(lambda: type_and_print(quorate, "quorate --fresh").exit_code == 0, poll_s=2)

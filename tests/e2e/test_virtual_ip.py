@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from activities.adapters.kube_api import CRI_SOCKET_ANNOTATION
 from deploy.lab.node_access import run_checked
 from deploy.year.run import begin_run
 from deploy.year.sequence import Step
+from quorate.ports import CRI_SOCKET_ANNOTATION
 from tests.support.e2e.labs import run_lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]

@@ -11,6 +11,7 @@ from pydantic import TypeAdapter
 
 from activities.adapters.x509 import X509Reader
 from activities.adapters.x509_issue import X509Issuer
+from deploy.lab.kubeconfig import format_kubeconfig
 from quorate.backup.bundle import write_bundle_tar
 from quorate.backup.catalogue import ManifestBundle
 from quorate.cluster.state import ClusterState
@@ -29,6 +30,8 @@ from quorate.node.certificates import Certificate
 from quorate.node.diagnostics import NodeDiagnostics
 from quorate.node.probe import NodeState, PathState, UnitState
 from quorate.node.tar_archive import PackedFile
+from quorate.ports import CRI_SOCKET_ANNOTATION, KubeNode
+from quorate.restore.former_members import find_control_plane_role
 from quorate.site.addresses import AddressRewrite, choose_templates
 from quorate.site.bundle_contents import BundleContents, parse_bundle
 from quorate.site.certificates import Authorities, CertificateRewrite, list_authority_texts
@@ -372,3 +375,45 @@ def test_only_volumes_that_no_new_node_can_use_are_listed():
     listing, commands = describe_tied_volumes([*volumes, build_volume("zonal", "zone", "eu")], ["x"])
     assert listing == "volumes that are tied to a: lost"
     assert commands.index("Retain") < commands.index("delete")
+
+
+def plan_behind_kube_vip(survey, host, endpoint="", **changes):
+    """Plan with an old site whose `admin.conf` names the host, and whose kube-vip holds 10.0.0.100."""
+    texts = {
+        "/etc/kubernetes/admin.conf": format_kubeconfig(f"https://{host}:6443", b"", AUTHORITY.sign("a"), "a"),
+        "/etc/kubernetes/manifests/kube-vip.yaml": b"image: kube-vip:v1\naddress: 10.0.0.100\n",
+    }
+    files = {path: PackedFile(path, 0o600, "root", "root", 0, 0, 0, data) for path, data in texts.items()}
+    old = {name: replace(node, files={**node.files, **files}) for name, node in survey.bundle.nodes.items()}
+    bundle = replace(survey.bundle, nodes=old)
+    survey = build_survey(bundle, manifest="/etc/kubernetes/manifests/etcd.yaml")
+    move = build_site_move(survey.settings, bundle, {name: name for name in NEW}, endpoint)
+    survey = replace(survey, move=move, **changes)
+    return plan_site_restore(build_request(survey, "old-site-answers"), survey)
+
+
+@pytest.mark.parametrize(
+    ("host", "endpoint", "warning"),
+    [
+        ("10.0.0.100", "", "the endpoint stays 10.0.0.100"),
+        ("10.0.0.100", "10.0.0.100", "the endpoint stays 10.0.0.100"),
+        ("10.0.0.100", "10.9.0.100", ""),
+        ("api.example.org", "", "stays as it was"),
+        ("api.example.org", "api.new.example.org", "stays as it was"),
+        ("api.example.org", "10.0.0.100=10.9.0.100", ""),
+    ],
+)
+def test_plan_warns_whenever_the_virtual_ip_stays(survey, host, endpoint, warning):
+    warnings = [each for each in plan_behind_kube_vip(survey, host, endpoint).changes if each.startswith("warning")]
+    assert [warning in each for each in warnings] == ([True] if warning else [])
+
+
+def test_virtual_ip_starts_unless_the_old_site_answers(survey):
+    hidden = plan_behind_kube_vip(survey, "10.0.0.100", is_old_site_hidden=True)
+    answering = plan_behind_kube_vip(survey, "10.0.0.100", answers={"10.0.0.1:2379": "x"})
+    assert [bool(each.chosen.shares[0].site.endpoint_pods) for each in (hidden, answering)] == [True, False]
+
+
+def test_command_for_a_node_without_its_role_has_the_annotation_of_kubeadm():
+    old = KubeNode("a", (), labels={"node-role.kubernetes.io/control-plane": ""}, cri_socket="unix:///run/c.sock")
+    assert f"node x {CRI_SOCKET_ANNOTATION}=unix:///run/c.sock" in find_control_plane_role([old]).format_commands("x")

@@ -229,3 +229,11 @@ def test_files_for_another_address_are_not_laid_and_the_advice_is_a_migration(cl
     assert str(advised(cluster, state).advice.then) == "quorate migrate demo --remove b"
     with pytest.raises(Refusal, match=r"are made for 10\.0\.0\.13"):
         lay.plan_lay(request_, state, backup, NodeState())
+
+
+def test_pods_of_a_virtual_ip_start_after_their_files_and_other_pods_are_named(request_):
+    virtual_ip, other = (f"{Path(ETCD).parent}/{name}.yaml" for name in ("kube-vip", "kms"))
+    backup = bundled(ETCD, API, virtual_ip, other, "/etc/kubernetes/super-admin.conf")
+    plan = lay.plan_lay(request_, seen(BARE), backup, NodeState())
+    assert plan.chosen.shares[0].lays[-1] == (virtual_ip, virtual_ip)
+    assert [each.split()[0] for each in plan.changes] == [other]

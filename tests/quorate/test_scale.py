@@ -1,6 +1,7 @@
 """What `scale`, `migrate` and `update-member` plan, and when they refuse."""
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -294,3 +295,12 @@ def test_second_etcd_does_not_hinder_the_removal_of_a_dead_member() -> None:
     plan = remove_beside_events(f"/events#{url('a', 2383)};{url('d', 2383)}", down="d")
     assert refused(plan) == []
     assert url("d", 2383) in plan.afterwards[0]
+
+
+def test_last_node_with_the_pods_of_the_virtual_ip_stays_and_new_nodes_are_named():
+    moving = partial(case, settings("abcde"), observe(new="de"), "ab")
+    pods = ("/etc/kubernetes/manifests/kube-vip.yaml",)
+    assert refused(plan_migrate(moving(endpoint_pods=dict.fromkeys("ab", pods)))) == ["endpoint"]
+    plan = plan_migrate(moving(endpoint_pods=dict.fromkeys("abc", pods)))
+    assert refused(plan) == []
+    assert f"no pod of the virtual IP runs on d, e: copy {pods[0]} from c" in " ".join(plan.afterwards)

@@ -23,24 +23,25 @@ RENEW = "issue a new certificate and replace the file"
 
 
 def check_certificates(wiring: Wiring, name: str, cluster: Cluster) -> Iterator[DoctorCheck]:
-
+    from_server = advise("page", "distributions", comment="says how Quorate gets the newer certificates of a server")
+    renewal = from_server if cluster.distribution else advise("rotate-certificates", name)
     if cluster.etcd.tls:
         yield check_certificate_file(wiring, f"{name} ca", cluster.etcd.tls.ca)
         reference = cluster.etcd.tls.cert
-        yield advise_rotation(check_certificate_file(wiring, f"{name} cert", reference), reference, name)
+        yield advise_rotation(check_certificate_file(wiring, f"{name} cert", reference), reference, renewal)
     if cluster.kubernetes:
         reference = cluster.kubernetes.kubeconfig
-        yield advise_rotation(check_kubeconfig(wiring, f"{name} kubeconfig", reference), reference, name)
+        yield advise_rotation(check_kubeconfig(wiring, f"{name} kubeconfig", reference), reference, renewal)
         yield from check_api_servers(wiring, name, cluster, cluster.kubernetes.api_urls)
     for certificate in list_ssh_certificates(cluster):
         subject = f"{name} ssh" if certificate == cluster.ssh.certificate else f"{name} ssh {certificate}"
         yield check_ssh_certificate(wiring, subject, certificate)
 
 
-def advise_rotation(check: DoctorCheck, reference: str, cluster: str) -> DoctorCheck:
-    """Advise the command that renews Quorate's own certificates, if one in a file ends soon."""
+def advise_rotation(check: DoctorCheck, reference: str, renewal: Advice) -> DoctorCheck:
+    """Advise the renewal of Quorate's own certificates, if one in a file ends soon."""
     ends_soon = not check.ok and check.evidence.startswith(VALID_UNTIL) and reference.startswith("file:")
-    return replace(check, advice=advise("rotate-certificates", cluster)) if ends_soon else check
+    return replace(check, advice=renewal) if ends_soon else check
 
 
 def check_api_servers(wiring: Wiring, name: str, cluster: Cluster, urls: tuple[str, ...]) -> Iterator[DoctorCheck]:

@@ -46,7 +46,8 @@ def list_plan_actions(plan: Plan) -> list[PlanSection]:
     shares = plan.chosen.shares
     match plan.chosen.runbook:
         case "restore":
-            sections = [PlanSection("since the backup", plan.changes), describe_restored_hosts(plan)]
+            heading = "at the new site" if any(share.site for share in shares) else "since the backup"
+            sections = [PlanSection(heading, plan.changes), describe_restored_hosts(plan)]
         case "replace-member":
             sections = [describe_replacement(plan), quorum]
         case "undelete":
@@ -54,7 +55,11 @@ def list_plan_actions(plan: Plan) -> list[PlanSection]:
         case "revert":
             sections = list_reverted_items(plan)
         case "lay":
-            sections = [describe_laid_files(plan), describe_lay_starts(plan)]
+            sections = [
+                describe_laid_files(plan),
+                describe_lay_starts(plan),
+                PlanSection("not started", plan.changes),
+            ]
         case "freeze" | "thaw":
             hosts = [describe_frozen_host(plan, share) for share in shares]
             sections = [PlanSection(HOSTS_HEADING, hosts), changes, quorum]
