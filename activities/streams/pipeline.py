@@ -18,6 +18,7 @@ U = TypeVar("U")
 
 BEAT_S = 1.0
 JOIN_S = 2.0
+HALVED_BYTES_S_MIN = 1 << 20  # a stream that has stalled measures almost nothing, and would then take hours
 
 
 @dataclass(slots=True)
@@ -77,10 +78,11 @@ class RateLimit:
                 self.clock.sleep(early_s)
 
     def halve(self) -> None:
-        """Halve the present limit, or the measured rate if there is no limit."""
+        """Halve the present limit, or the measured rate if there is no limit, but not below HALVED_BYTES_S_MIN."""
         now = self.clock.monotonic()
-        had = self.passed_bytes / max(now - self.began, 0.001)
-        self.bytes_s = max(1.0, (self.bytes_s or had) / 2)
+        measured_bytes_s = self.passed_bytes / max(now - self.began, 0.001)
+        halved_bytes_s = max(HALVED_BYTES_S_MIN, (self.bytes_s or measured_bytes_s) / 2)
+        self.bytes_s = min(self.bytes_s or halved_bytes_s, halved_bytes_s)
         self.began, self.passed_bytes, self.halved = now, 0, self.halved + 1
 
 

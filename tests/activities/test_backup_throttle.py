@@ -58,7 +58,7 @@ def test_usual_fsync_time_uses_all_writes_on_idle_member() -> None:
 
 
 def eased(disks: FakeDisks, seconds: int, rate_bytes_s: int = 0) -> tuple[RateLimit, int]:
-    """A chunk of 1000 bytes each tenth of a second, or slower; how much had come when it ended."""
+    """A chunk of 1 MB each tenth of a second, or slower; how much had come when it ended."""
     clock = ManualClock()
     pace, easing = RateLimit(rate_bytes_s, clock), BackupThrottle(disks, A, clock)
     easing.begin()
@@ -67,7 +67,7 @@ def eased(disks: FakeDisks, seconds: int, rate_bytes_s: int = 0) -> tuple[RateLi
     def member() -> Iterator[bytes]:
         for _ in range(10 * seconds):
             clock.sleep(0.1)
-            yield bytes(1000)
+            yield bytes(1_000_000)
 
     with suppress(Unreachable):
         for chunk in easing.over(pace.of(member()), pace):
@@ -77,20 +77,30 @@ def eased(disks: FakeDisks, seconds: int, rate_bytes_s: int = 0) -> tuple[RateLi
 
 def test_backup_is_not_throttled_while_disk_is_fast() -> None:
     pace, came = eased(FakeDisks(), 20)
-    assert (pace.halved, came) == (0, 200_000)
+    assert (pace.halved, came) == (0, 200_000_000)
 
 
-@pytest.mark.parametrize("rate_bytes_s", [0, 10_000])
+@pytest.mark.parametrize("rate_bytes_s", [0, 10_000_000])
 def test_backup_is_halved_repeatedly_then_stopped_on_slow_disk(rate_bytes_s: int) -> None:
     pace, came = eased(FakeDisks(lambda fsyncs: 0.04 if fsyncs >= 300 else 0.002), 60, rate_bytes_s)
     assert pace.halved == 3
-    assert pace.bytes_s == pytest.approx(10_000 / 8, rel=0.1)
-    assert came < 100_000
+    assert pace.bytes_s == pytest.approx(10_000_000 / 8, rel=0.1)
+    assert came < 100_000_000
+
+
+@pytest.mark.parametrize(("limit_bytes_s", "expected_bytes_s"), [(0, 1 << 20), (50_000, 50_000)])
+def test_stream_that_has_stalled_is_not_slowed_to_a_trickle(limit_bytes_s, expected_bytes_s):
+    clock = ManualClock()
+    pace = RateLimit(limit_bytes_s, clock)
+    next(pace.of(iter([bytes(32 << 10)])))
+    clock.sleep(5)
+    pace.halve()
+    assert pace.bytes_s == expected_bytes_s
 
 
 def test_throttled_backup_completes_when_disk_recovers() -> None:
     pace, came = eased(FakeDisks(lambda fsyncs: 0.04 if 400 <= fsyncs < 600 else 0.002), 20)
-    assert (pace.halved, came) == (2, 200_000)
+    assert (pace.halved, came) == (2, 200_000_000)
 
 
 @pytest.mark.parametrize("fsyncs", [FSYNCS_MIN, 5000])
