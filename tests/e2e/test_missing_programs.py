@@ -18,7 +18,8 @@ from tests.support.terminal_session import run_on_terminal
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 CLOSED_PROXY = {"https_proxy": "http://127.0.0.1:1", "no_proxy": ""}
-HEALTHY = "--override-gate quorum-healthy --reason test"
+HIDE_TOOLS = "for tool in etcdutl etcdctl; do rm /usr/local/bin/$tool; mount --bind /dev/null /opt/etcd/$tool; done"
+HEALTHY = "--snapshot latest --override-gate quorum-healthy --reason test"
 
 
 @pytest.fixture(scope="module")
@@ -29,7 +30,7 @@ def mirror(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def machine(bare_lab, tmp_path_factory):
-    run_on_all_nodes(bare_lab, "rm", "/usr/local/bin/etcdutl", "/usr/local/bin/etcdctl")
+    run_on_all_nodes(bare_lab, "sh", "-ec", HIDE_TOOLS)
     with set_up_machine(bare_lab, tmp_path_factory.mktemp("prod") / "home") as machine:
         machine.type(f"quorate init {machine.node} --store ./backups --cluster prod")
         move_console(machine)
@@ -95,4 +96,4 @@ def test_end_of_a_certificate_that_etcd_has_made_is_shown(alone_lab, tmp_path):
     with set_up_machine(alone_lab, tmp_path / "home") as machine:
         machine.type(f"quorate init {machine.node} --store ./backups --cluster prod")
         screen = " ".join(machine.type("quorate inspect prod", exit_code=3).said.split())
-    assert re.search(f"{folder}/cert.pem expires in (19|20) days", screen)
+    assert re.search("(19|20) d cert.pem .* certificate-soon", screen)
