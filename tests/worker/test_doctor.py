@@ -126,7 +126,7 @@ def test_doctor_names_rotation_for_certificate_in_file_that_ends_soon(
     message: str, reference: str, following: str
 ) -> None:
     check = DoctorCheck("certificate", "demo cert", ok=False, evidence=message, advice=Advice("by hand"))
-    assert str(advise_rotation(check, reference, "demo").advice) == following
+    assert str(advise_rotation(check, reference, Advice("quorate rotate-certificates demo")).advice) == following
 
 
 def test_doctor_shows_protections_that_are_off_without_failing(tmp_path: Path) -> None:
