@@ -72,5 +72,6 @@ def test_lost_site_gets_a_new_endpoint_and_fetches_its_tool(journey, mirror):
 
     assert read_secret(lab, spare, "at-the-old-site") == "kept"
     certificate = f"{get_root(lab.spec)}/server/tls/serving-kube-apiserver.crt"
-    names = run_on_node(lab, f"cat {CONFIG}; openssl x509 -noout -ext subjectAltName -in {certificate}", 1)
-    assert (names.count(new), old in names) == (2, False), names
+    for command in (f"cat {CONFIG}", f"openssl x509 -noout -ext subjectAltName -in {certificate}"):
+        text = run_on_node(lab, command, 1)
+        assert (new in text, old in text) == (True, False), text
