@@ -6,7 +6,7 @@ from dataclasses import replace
 from urllib.parse import urlsplit
 
 from quorate.advice import NO_ADVICE, Advice, advise
-from quorate.backup.bundle import is_bundle_path
+from quorate.backup.bundle import is_bundle_path, list_ca_key_paths
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, find_newest_backup
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import BundleRef, Step
@@ -45,6 +45,7 @@ LAY_STEPS = (
     Step("settle", "Take the second names away", "nodes.settle", commits=True, patience_s=30),
     Step("release", "Release the node", "nodes.release", patience_s=30),
 )
+KUBEADM_PKI = "/etc/kubernetes/pki/"
 API_STEPS = ("start-api", "ready")
 # Added if etcd's own unit or manifest is laid and its data exists.
 START_ETCD_STEP = Step("start", "Start its etcd", "nodes.start", commits=True, patience_s=180, expected_s=2)
@@ -209,13 +210,25 @@ def plan_lay(request: OperationRequest[LayOptions], seen: ClusterState, manifest
         whole,
         chosen=chosen,
         losses=("nothing: existing files are neither overwritten nor removed",),
-        changes=tuple(
-            f"{path} is not started; start it with `mv {shlex.join((place, path))}`"
-            for place, path in lays
-            if place != path and path not in list_pod_manifests(request.settings)
-        ),
+        changes=tuple(list_manual_work(request, manifest, lays)),
         afterwards=tuple(list_lay_followups(request, seen, node)),
     )
+
+
+def list_manual_work(
+    request: OperationRequest[LayOptions], manifest: Manifest, lays: tuple[tuple[str, str], ...]
+) -> Iterator[str]:
+    """Name the keys that no backup has, and the static pods that Quorate does not start."""
+    bundled, own = list_bundle_files(manifest, request.options.member), list_pod_manifests(request.settings)
+    authorities = (list_ca_key_paths(path) for _, path in lays if path.startswith(KUBEADM_PKI))
+    if own and (keys := [paths[0] for paths in authorities if paths and set(paths).isdisjoint(bundled)]):
+        yield (
+            f"copy {', '.join(keys)} from another control-plane node first, if that has them: the backup does not, "
+            "and kubeadm's controller manager does not run without the key of its authority"
+        )
+    for place, path in lays:
+        if place != path and path not in own:
+            yield f"{path} is not started; start it with `mv {shlex.join((place, path))}`"
 
 
 def select_lay_steps(settings: Cluster, node: NodeState) -> Iterator[Step]:

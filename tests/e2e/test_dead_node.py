@@ -1,9 +1,12 @@
 """A dead node of kubeadm is replaced by a blank machine, with the old address and with another one."""
 
+import re
+
 import pytest
 
-from deploy.lab.lab import READY_S, add_blank_machine, remove_container, wreck
-from deploy.lab.node_access import get_container
+from deploy.lab.lab import READY_S, add_blank_machine, put_files, remove_container, wreck
+from deploy.lab.machine import NodeFile
+from deploy.lab.node_access import get_container, run_checked
 from deploy.lab.quorate_yaml import build_member_entry
 from deploy.lab.ready import await_ready
 from tests.support.e2e.lab_secrets import create_secret, read_secret
@@ -13,7 +16,6 @@ from tests.support.e2e.rolling_work import BUSY_MACHINE, edit_cluster, list_memb
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]
-COMMANDS_MAX = 4
 
 
 @pytest.fixture(scope="module")
@@ -27,18 +29,28 @@ def type_and_print(quorate, command):
     return typed
 
 
+def confirm_advice(quorate, typed, runbook):
+    assert typed.next.startswith(f"quorate {runbook} "), typed
+    done = type_and_print(quorate, f"{typed.next} --confirm {quorate.cluster}")
+    assert done.exit_code == 0, done
+    return done
+
+
 def test_blank_machine_with_the_old_address_becomes_the_member(quorate):
     lab, dead = quorate.lab, quorate.lab.nodes[1]
     create_secret(lab, "before-the-death", "kept")
     remove_container(get_container(lab, dead))
     add_blank_machine(lab, 2)
-    typed = type_and_print(quorate, "quorate --fresh")
-    for _ in range(COMMANDS_MAX):
-        command = typed.next.partition("  #")[0]
-        typed = type_and_print(quorate, f"{command} --confirm {lab.name}")
-        assert typed.exit_code == 0, typed
-        if "replace-member" in command:
-            break
+    laid = confirm_advice(quorate, type_and_print(quorate, "quorate --fresh"), "lay")
+    keys = re.findall(r"/etc/kubernetes/pki/\S*ca\.key", laid.said.rpartition("finding      copy")[2])
+    assert "/etc/kubernetes/pki/ca.key" in keys
+    put_files(
+        lab, dead, [NodeFile(path, run_checked(lab, lab.nodes[0], "cat", path).encode(), 0o600) for path in keys]
+    )
+    refused = type_and_print(quorate, f"{laid.next} --confirm {lab.name}")
+    assert refused.next.endswith("systemctl start kubelet.service")  # no package has started it
+    assert type_and_print(quorate, refused.next).exit_code == 0
+    confirm_advice(quorate, type_and_print(quorate, "quorate --fresh"), "replace-member")
     await_ready(lab, READY_S)
     assert read_secret(lab, dead, "before-the-death") == "kept"
     run_on_node(lab, "pidof keepalived && pidof haproxy", 1)

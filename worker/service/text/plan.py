@@ -58,7 +58,7 @@ def list_plan_actions(plan: Plan) -> list[PlanSection]:
             sections = [
                 describe_laid_files(plan),
                 describe_lay_starts(plan),
-                PlanSection("not started", plan.changes),
+                PlanSection("what you do by hand", plan.changes),
             ]
         case "freeze" | "thaw":
             hosts = [describe_frozen_host(plan, share) for share in shares]
