@@ -42,7 +42,7 @@ def test_old_token_comes_with_the_restore_and_goes_with_a_rollback(machine):
     old_token = run_on_node(lab, read_token)
     restore = ("restore", "prod", "--snapshot", cli.json("backup", "prod")["snapshot"], "--confirm", "prod", *HEALTHY)
     run_on_node(lab, f"k3s token rotate --token {old_token} --new-token {NEW_TOKEN}")
-    assert any("is newer than that of" in each["evidence"] for each in cli.json("doctor", "prod")["checks"])
+    assert "is newer than that of" in machine.type("quorate doctor prod").said
     run_on_node(lab, f"sed -i s/{old_token}/{NEW_TOKEN}/ {CONFIG} && {RESTART}")
     assert "--with-old-token" in str(cli.json(*restore, exit_code=4)["refusals"])
 
