@@ -14,11 +14,13 @@ from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.etcd.defragmentation import list_nospace_members
 from quorate.inventory.remedy_policy import FaultKind
 from quorate.node.certificates import EXPIRY_NOTICE_DAYS
+from quorate.node.supervised_processes import get_etcd_process
 from quorate.runbooks import get_runbook
 from quorate.runbooks.start_member import explain_not_failed
 
 JOINING_STEPS = ("check", "disk", "add", "join", "promote", "prove", "api")  # of `scale`
 # The runbook of each fault, and the findings that report it.
+KUBEADM_SUCCESSOR = "a new machine has its address and its files (for another address: quorate page member-lost)"
 REMEDIES = {
     FaultKind.NOSPACE: ("maintain", ("nospace",)),
     FaultKind.CERTIFICATE: ("rotate-certificates", ("certificate", "certificate-soon")),
@@ -73,7 +75,9 @@ def build_remedy(case: DiagnosisContext, fault: FaultKind, member: str) -> Remed
         advice = advise("scale", case.name, "--remove", member)
         steps = tuple(step for step in steps if step.key not in JOINING_STEPS)
     if fault is FaultKind.MACHINE_GONE:
-        advice = advice.with_comment("if it is gone for good and has a new host in the inventory")
+        is_kubeadm = get_etcd_process(case.settings).may_be_from_kubeadm
+        successor = KUBEADM_SUCCESSOR if is_kubeadm else "has a new host in the inventory"
+        advice = advice.with_comment(f"if it is gone for good and {successor}")
     mode = case.settings.remedy_policy.get_mode(fault)
     return Remedy(fault, member, runbook.name, mode, advice, tuple(step.key for step in steps))
 

@@ -41,8 +41,10 @@ def test_old_token_comes_with_the_restore_and_goes_with_a_rollback(machine):
     lab, cli, read_token = machine.lab, machine.cli, f"sed -n 's/^token: \\(.*:\\)*//p' {CONFIG}"
     old_token = run_on_node(lab, read_token)
     restore = ("restore", "prod", "--snapshot", cli.json("backup", "prod")["snapshot"], "--confirm", "prod", *HEALTHY)
+    cli.down()  # its follower would take a backup with the new token at once
     run_on_node(lab, f"k3s token rotate --token {old_token} --new-token {NEW_TOKEN}")
-    assert "is newer than that of" in machine.type("quorate doctor prod").said
+    assert "is newer than that of" in cli.run("doctor", "prod").stdout
+    cli.up()
     run_on_node(lab, f"sed -i s/{old_token}/{NEW_TOKEN}/ {CONFIG} && {RESTART}")
     assert "--with-old-token" in str(cli.json(*restore, exit_code=4)["refusals"])
 

@@ -52,6 +52,7 @@ from tests.support.lost_site import (
 )
 from tests.support.manifests import manifest
 from worker.service.requests import check_restore_options
+from worker.service.setup.lost_site import describe_old_endpoint
 
 FILE = PathState("regular file", "root:root", "644", "1", 1)
 BUNDLE = ManifestBundle(key="k", size_bytes=1, sha256="0" * 64, stored_bytes=1, stored_sha256="0" * 64, files={})
@@ -377,15 +378,25 @@ def test_only_volumes_that_no_new_node_can_use_are_listed():
     assert commands.index("Retain") < commands.index("delete")
 
 
-def plan_behind_kube_vip(survey, host, endpoint="", **changes):
-    """Plan with an old site whose `admin.conf` names the host, and whose kube-vip holds 10.0.0.100."""
+def add_kube_vip(bundle, host):
+    """Describe an old site whose `admin.conf` names the host, and whose kube-vip holds 10.0.0.100."""
     texts = {
         "/etc/kubernetes/admin.conf": format_kubeconfig(f"https://{host}:6443", b"", AUTHORITY.sign("a"), "a"),
         "/etc/kubernetes/manifests/kube-vip.yaml": b"image: kube-vip:v1\naddress: 10.0.0.100\n",
     }
     files = {path: PackedFile(path, 0o600, "root", "root", 0, 0, 0, data) for path, data in texts.items()}
-    old = {name: replace(node, files={**node.files, **files}) for name, node in survey.bundle.nodes.items()}
-    bundle = replace(survey.bundle, nodes=old)
+    old = {name: replace(node, files={**node.files, **files}) for name, node in bundle.nodes.items()}
+    return replace(bundle, nodes=old)
+
+
+def test_init_names_the_option_for_an_endpoint_with_an_address(bundle):
+    (note,) = describe_old_endpoint(add_kube_vip(bundle, "10.0.0.100"))
+    assert ("10.0.0.100" in note, "--endpoint" in note) == (True, True)
+    assert list(describe_old_endpoint(add_kube_vip(bundle, "api.example.org"))) == []
+
+
+def plan_behind_kube_vip(survey, host, endpoint="", **changes):
+    bundle = add_kube_vip(survey.bundle, host)
     survey = build_survey(bundle, manifest="/etc/kubernetes/manifests/etcd.yaml")
     move = build_site_move(survey.settings, bundle, {name: name for name in NEW}, endpoint)
     survey = replace(survey, move=move, **changes)

@@ -237,3 +237,15 @@ def test_pods_of_a_virtual_ip_start_after_their_files_and_other_pods_are_named(r
     plan = lay.plan_lay(request_, seen(BARE), backup, NodeState())
     assert plan.chosen.shares[0].lays[-1] == (virtual_ip, virtual_ip)
     assert [each.split()[0] for each in plan.changes] == [other]
+
+
+def test_lay_names_the_key_of_an_authority_only_if_the_backup_lacks_it(request_):
+    certificate, key = "/etc/kubernetes/pki/ca.crt", "/etc/kubernetes/pki/ca.key"
+    (note,) = lay.plan_lay(request_, seen(BARE), bundled(ETCD, certificate), NodeState()).changes
+    assert note.startswith(f"copy {key} ")
+    assert lay.plan_lay(request_, seen(BARE), bundled(ETCD, certificate, key), NodeState()).changes == ()
+
+
+def test_remedy_for_a_dead_node_of_kubeadm_asks_for_its_address(cluster):
+    remedy = advised(cluster, seen(NoAnswer("no route to host"))).remedy
+    assert "has its address and its files" in remedy.advice.comment

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
+from urllib.parse import urlsplit
 
 from activities.adapters.age import PyrageCipher
 from activities.adapters.local_secrets import LocalSecrets
@@ -18,9 +19,11 @@ from quorate.errors import BadInput, Denied, Refusal
 from quorate.inventory.fields import format_setting_duration, list_repeated, parse_duration_s
 from quorate.inventory.models import Cluster
 from quorate.inventory.writer import InventoryEntry, build_entry
+from quorate.node.certificates import normalize_address
 from quorate.node.diagnostics import DiagnosticsRequest
 from quorate.node.probe import Probe
 from quorate.site.bundle_contents import BundleContents, parse_bundle
+from quorate.site.endpoint import find_old_endpoint
 from quorate.site.new_entry import BlankMachine, build_new_entry, list_left_out_fields, list_usable_addresses
 from quorate.site.plan import HOSTNAME_FILE, SITE_PAGE, require_supported
 from worker.inventory_file import Settings
@@ -73,7 +76,11 @@ def create_site_inventory(
         save_inventory(options, content, files)
     settings = content.inventory.clusters[options.cluster.value]
     findings = (*doubts, *list_unreadable_secrets(settings), explain_missing_keys(settings, plan.newest))
-    notes = (*describe_left_out_fields(plan.cluster, bundle.settings), *access.list_notes())
+    notes = (
+        *describe_left_out_fields(plan.cluster, bundle.settings),
+        *describe_old_endpoint(bundle),
+        *access.list_notes(),
+    )
     key_advice = record_signer(plan.keys[0], signing_key)
     return InitResult(content, (), (), tuple(filter(None, findings)), notes, protection, key_advice=key_advice)
 
@@ -203,3 +210,11 @@ def list_unreadable_secrets(settings: Cluster) -> Iterator[str]:
 def describe_left_out_fields(name: str, old: Cluster) -> Iterator[str]:
     if paths := ", ".join(f"`{each}`" for each in list_left_out_fields(old)):
         yield f"These fields of {name} belong to the lost site, and were left out: {paths}."
+
+
+def describe_old_endpoint(bundle: BundleContents) -> Iterator[str]:
+    if address := normalize_address(urlsplit(find_old_endpoint(bundle)).hostname or ""):
+        yield (
+            f"The API servers were behind the address {address}. If that cannot lead to the new machines, add "
+            "`--endpoint NEW_ADDRESS` to the restore. Quorate cannot change it afterwards."
+        )
