@@ -20,7 +20,7 @@ class StoredTool:
 
     @property
     def is_local(self) -> bool:
-        """Whether the tool comes from `etcd.programs`. Then `key` is that path on Quorate's machine."""
+        """Tell whether the tool comes from `etcd.programs`. Then `key` is that path on Quorate's machine."""
         return not self.stored_sha256
 
     def may_run(self, overrides: Collection[str]) -> bool:

@@ -1,4 +1,4 @@
-"""What `quorate up` says about a cluster that it backs up, but could not restore."""
+"""Warnings of `quorate up` about clusters that it backs up, but could not restore."""
 
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor

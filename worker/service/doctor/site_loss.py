@@ -113,9 +113,11 @@ def check_bundled_token(wiring: Wiring, name: str, cluster: Cluster, survey: Clu
         message = f"it is unknown whether the token was rotated after {newest.id}: {error}"
         yield DoctorCheck(CHECK_ID, name, True, message, is_note=True)
         return
-    known = {parse_token_password(each) for each in list_bundled_tokens(contents)}
+    bundled_passwords = {parse_token_password(each) for each in list_bundled_tokens(contents)}
     passwords = ask_all(survey.reachable, read_password)
-    if rotated := sorted(member for member, each in passwords.items() if isinstance(each, str) and each not in known):
+    if rotated := sorted(
+        member for member, each in passwords.items() if isinstance(each, str) and each not in bundled_passwords
+    ):
         message = (
             f"the token of {', '.join(rotated)} is newer than that of {newest.id}: after {EVENT}, no write since its "
             "rotation could be restored, and the old token would be valid again"
