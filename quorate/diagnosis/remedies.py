@@ -19,8 +19,8 @@ from quorate.runbooks import get_runbook
 from quorate.runbooks.start_member import explain_not_failed
 
 JOINING_STEPS = ("check", "disk", "add", "join", "promote", "prove", "api")  # of `scale`
-# The runbook of each fault, and the findings that report it.
 KUBEADM_SUCCESSOR = "a new machine has its address and its files (for another address: quorate page member-lost)"
+# The runbook of each fault, and the findings that report it.
 REMEDIES = {
     FaultKind.NOSPACE: ("maintain", ("nospace",)),
     FaultKind.CERTIFICATE: ("rotate-certificates", ("certificate", "certificate-soon")),
