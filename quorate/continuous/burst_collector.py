@@ -61,6 +61,7 @@ class BurstCollector:
     namespace_writes: dict[str, FirstWrite] = field(default_factory=dict)  # of encrypted namespaces
     uninstalls: dict[bytes, Burst] = field(default_factory=dict)  # by the key of a release, until Helm has finished
     with_cluster_owner: set[Burst] = field(default_factory=set)  # they have a custom resource without a namespace
+    last_target_revision: int = 0  # of any burst
     last_deletion: Burst | None = None  # of objects
     transaction: Transaction = field(default_factory=lambda: Transaction(0, (), 0.0, 0.0))
 
@@ -168,6 +169,8 @@ class BurstCollector:
         if burst and is_edit and burst.targets:
             is_younger = self.created_at.get(key, 0) >= next(iter(burst.targets.values()))
             burst = None if is_younger or not self._has_recent_target(burst, BURST_GAP_S) else burst
+        elif burst and is_edit and burst.first_revision < self.last_target_revision:
+            burst = None  # it would be listed before a mistake that came earlier than this edit
         self._add_key(burst or self._begin_burst(place), key, is_target=is_edit)
 
     def _add_object_deletion(self, raw_key: bytes, key: ObjectKey, marked_at: object) -> Burst:
@@ -279,6 +282,7 @@ class BurstCollector:
         if is_target:
             burst.targets.setdefault(key, self.transaction.revision)
             self.target_times[burst] = self.transaction.not_after
+            self.last_target_revision = self.transaction.revision
 
     def _add_deleted_key(self, burst: Burst, key: bytes, *, is_target: bool) -> None:
         self._add_key(burst, key, is_target=is_target)

@@ -131,6 +131,16 @@ def test_what_was_changed_during_a_deletion_begins_its_own(folder):
     assert [each.first_revision for each in list_deletions(log)] == [first, second]
 
 
+@pytest.mark.parametrize("key", ["/app/config", "configmaps/shop/web"])
+def test_edit_after_a_quick_undelete_is_listed_after_the_deletion(key):
+    log = WrittenLog()
+    log.put(key, version=1)
+    deleted = log.delete(key)
+    log.put(key, version=1)
+    edited = log.put(key, encode_object(content=b"wrong"))
+    assert [each.first_revision for each in list_bursts(log.transactions) if each.targets] == [deleted, edited]
+
+
 def test_undo_of_an_undelete_is_no_deletion():
     log = WrittenLog()
     deleted = log.delete("/app/a")
