@@ -127,7 +127,11 @@ def test_restore_to_a_moment_under_a_writer_takes_back_exactly_the_later_writes(
     assert journal.writes[-1].revision > restarted_at
     assert journal.take_lost_writes() == unwanted
     protected.check_figures(restore, unwanted)
-    assert int(re.search(r"/journal\S* +(\d+) removed", restore.said)[1]) >= len(unwanted)
+    # etcd can acknowledge a write and stop before the change log gets it. So the result says where its list ends.
+    compared_revision = int(re.search(r"compared with revision (\d+)", restore.said)[1])
+    compared = [write for write in unwanted if write.revision <= compared_revision]
+    assert unwanted[-1].acknowledged_at - compared[-1].acknowledged_at <= LOSS_MAX_S
+    assert int(re.search(r"/journal\S* +(\d+) removed", restore.said)[1]) >= len(compared)
     first = next(write for write in journal.writes if write.revision > restarted_at)
     protected.wait_for_change_log(first)
     protected.type(f"quorate snapshots verify prod --revision {first.revision}")  # no backup is as old as this write
