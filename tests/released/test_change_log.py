@@ -12,22 +12,29 @@ from tests.support.released_cli import ReleasedCli
 from tests.support.released_log import Journal, read_journal, serve_snapshot
 
 pytestmark = pytest.mark.slow
-# Since 0.3.0, a deletion includes the pods that follow it. Deleted keys with a lease, and keys that were written
-# during a burst, have bursts of their own. These are the positions of the bursts of 0.3.0 that this regroups, and the
-# bursts that replace them, by their positions today.
-REGROUPED_POSITIONS = {"0.3.0": {1, 2, 7, 8, 12, 13, 14}}
+# Since 0.3.0, a deletion includes the pods that follow it. Deleted keys with a lease, keys that were written during a
+# burst, and edits that follow another mistake have bursts of their own. These are the positions of the bursts of
+# 0.3.0 that this regroups, and the bursts that replace them, by their positions today.
+REGROUPED_POSITIONS = {"0.3.0": {1, 2, 5, 6, 7, 8, 10, 12, 13, 14}}
 REPLACING_BURSTS = {
     "0.3.0": {
-        1: ["written", 4, 7, "2026-12-28T06:54:24.640+00:00", 5],
+        1: ["written", 4, 4, "2026-12-28T06:54:24.640+00:00", 2],
         2: ["deleted", 5, 5, "2026-12-28T06:54:24.708+00:00", 1],
-        4: ["written", 8, 10, "2026-12-28T06:54:26.520+00:00", 2],
-        6: ["deleted", 13, 13, "2026-12-28T06:54:28.258+00:00", 2],
-        9: ["deleted", 17, 22, "2026-12-28T06:54:58.794+00:00", 6],
-        13: ["deleted", 30, 35, "2026-12-28T06:56:18.127+00:00", 4],
-        14: ["deleted", 31, 31, "2026-12-28T06:56:18.214+00:00", 2],
-        15: ["deleted", 31, 40, "2026-12-28T06:56:18.214+00:00", 6],
-        16: ["deleted", 35, 41, "2026-12-28T06:56:19.128+00:00", 2],
-        17: ["deleted", 41, 41, "2026-12-28T06:56:20.102+00:00", 3],
+        3: ["written", 5, 7, "2026-12-28T06:54:24.708+00:00", 3],
+        5: ["written", 8, 10, "2026-12-28T06:54:26.520+00:00", 2],
+        7: ["deleted", 13, 13, "2026-12-28T06:54:28.258+00:00", 2],
+        8: ["written", 14, 20, "2026-12-28T06:54:58.724+00:00", 6],
+        9: ["written", 15, 20, "2026-12-28T06:54:58.756+00:00", 5],
+        10: ["deleted", 17, 22, "2026-12-28T06:54:58.794+00:00", 6],
+        11: ["written", 21, 21, "2026-12-28T06:55:00.377+00:00", 1],
+        12: ["written", 21, 21, "2026-12-28T06:55:00.377+00:00", 1],
+        14: ["written", 28, 38, "2026-12-28T06:56:18.081+00:00", 13],
+        16: ["deleted", 30, 35, "2026-12-28T06:56:18.127+00:00", 4],
+        17: ["deleted", 31, 31, "2026-12-28T06:56:18.214+00:00", 2],
+        18: ["deleted", 31, 40, "2026-12-28T06:56:18.214+00:00", 6],
+        19: ["deleted", 35, 41, "2026-12-28T06:56:19.128+00:00", 2],
+        20: ["written", 39, 39, "2026-12-28T06:56:20.072+00:00", 2],
+        21: ["deleted", 41, 41, "2026-12-28T06:56:20.102+00:00", 3],
     }
 }
 
