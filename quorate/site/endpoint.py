@@ -8,6 +8,7 @@ from quorate.errors import BadInput
 from quorate.inventory.models import Cluster
 from quorate.inventory.same_cluster import is_loopback
 from quorate.kubernetes.kubeconfig import find_server_url
+from quorate.node.certificates import normalize_address
 from quorate.node.endpoint_pods import has_endpoint_image
 from quorate.node.missing_files import get_lay_path
 from quorate.runbooks.lay import list_pod_manifests
@@ -35,6 +36,11 @@ def find_old_endpoint(bundle: BundleContents) -> str:
         )
         urls = [find_server_url(each.data or b"") for each in files]
     return find_endpoint(bundle.settings, urls)
+
+
+def parse_endpoint_address(url: str) -> str:
+    """Return the IP address in an endpoint's URL, which ties it to its network; "" if it has a name."""
+    return normalize_address(urlsplit(url).hostname or "")
 
 
 def pair_endpoints(settings: Cluster, bundle: BundleContents, option: str) -> tuple[str, ...]:

@@ -104,8 +104,12 @@ def list_token_files(bundle: BundleContents) -> list[PackedFile]:
     return [node.files[path] for node in bundle.nodes.values() if path in node.files]
 
 
+def decode_token(file: PackedFile) -> str:
+    return (file.data or b"").decode(errors="replace").strip()
+
+
 def list_bundled_tokens(bundle: BundleContents) -> list[str]:
-    return [(each.data or b"").decode(errors="replace").strip() for each in list_token_files(bundle)]
+    return [decode_token(each) for each in list_token_files(bundle)]
 
 
 def find_newest_token(bundle: BundleContents) -> PackedFile | None:
@@ -117,7 +121,7 @@ def replace_stale_token(
     files: Mapping[str, PackedFile], old: BundledServer, token: PackedFile
 ) -> dict[str, PackedFile]:
     """Return the files that change, if the server's settings still have the token from before a rotation."""
-    newest = (token.data or b"").decode(errors="replace").strip()
+    newest = decode_token(token)
     if parse_token_password(newest) in {"", old.state.password}:
         return {}
     if path := old.settings.get_path("token-file"):

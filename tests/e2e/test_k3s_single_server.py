@@ -79,6 +79,17 @@ def test_own_certificates_follow_those_of_the_server(machine, monkeypatch):
     assert "is newer than" not in machine.type("quorate doctor prod").said
 
 
+def test_doctor_calls_a_token_unknown_that_it_cannot_read(machine):
+    token = f"{ROOT}/server/token"
+    run_on_node(machine.lab, f"mv {token} {token}.away")
+    try:
+        assert "it is unknown whether the token was rotated" in " ".join(
+            machine.cli.run("doctor", "prod").stdout.split()
+        )
+    finally:
+        run_on_node(machine.lab, f"mv {token}.away {token}")
+
+
 def test_doctor_names_the_agent_of_rancher(machine):
     run_on_node(machine.lab, "systemd-run --unit=rancher-system-agent sleep 600")
     try:

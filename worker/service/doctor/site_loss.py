@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from contextlib import suppress
-from urllib.parse import urlsplit
 
 from activities.cluster.bundle_reader import open_bundle
 from activities.cluster.queries import ask_all
@@ -15,12 +14,11 @@ from quorate.errors import QuorateError
 from quorate.inventory.models import Cluster
 from quorate.inventory.writer import format_scalar
 from quorate.kubernetes.kubeconfig import find_server_url
-from quorate.node.certificates import normalize_address
 from quorate.node.restore_tool import advise_fetch, describe_missing_tool, find_restore_tool
 from quorate.ports import SecretResolver
 from quorate.remote.command import Command, build_node
 from quorate.runbooks.restore import build_snapshot_ref
-from quorate.site.endpoint import find_endpoint
+from quorate.site.endpoint import find_endpoint, parse_endpoint_address
 from quorate.site.server_files import list_bundled_tokens
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, InventoryLine, build_warning
@@ -61,7 +59,7 @@ def check_site_endpoint(secrets: SecretResolver, name: str, cluster: Cluster) ->
         return
     with suppress(QuorateError):  # another check reports the kubeconfig
         url = find_endpoint(cluster, [find_server_url(secrets.resolve(cluster.kubernetes.kubeconfig))])
-        if address := normalize_address(urlsplit(url).hostname or ""):
+        if address := parse_endpoint_address(url):
             message = f"the endpoint {address} is an IP address: a restore into another network needs --endpoint"
             yield DoctorCheck(CHECK_ID, name, True, message, is_note=True)
 
@@ -106,12 +104,12 @@ def check_bundled_token(wiring: Wiring, name: str, cluster: Cluster, survey: Clu
         return parse_token_password(b"".join(wiring.hosts.read(node, read_token)).decode(errors="replace").strip())
 
     assert newest.bundle
+    unknown = f"it is unknown whether the token was rotated after {newest.id}"
     store, snapshot = wiring.settings.get_store(name), build_snapshot_ref(newest, cluster.backup.identities)
     try:
         contents = open_bundle(wiring.stores.at(store), wiring.cipher, newest.bundle, snapshot)
     except QuorateError as error:
-        message = f"it is unknown whether the token was rotated after {newest.id}: {error}"
-        yield DoctorCheck(CHECK_ID, name, True, message, is_note=True)
+        yield DoctorCheck(CHECK_ID, name, True, f"{unknown}: {error}", is_note=True)
         return
     bundled_passwords = {parse_token_password(each) for each in list_bundled_tokens(contents)}
     passwords = ask_all(survey.reachable, read_password)
@@ -123,6 +121,8 @@ def check_bundled_token(wiring: Wiring, name: str, cluster: Cluster, survey: Clu
             "rotation could be restored, and the old token would be valid again"
         )
         yield build_warning(CHECK_ID, name, message, advise("backup", name))
+    elif unread := [each.name for each in cluster.members if not isinstance(passwords.get(each.name), str)]:
+        yield DoctorCheck(CHECK_ID, name, True, f"{unknown}: it cannot be read on {', '.join(unread)}", is_note=True)
 
 
 def list_bundle_lines(name: str, cluster: Cluster) -> tuple[InventoryLine, ...]:

@@ -5,7 +5,6 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
-from urllib.parse import urlsplit
 
 from activities.adapters.age import PyrageCipher
 from activities.adapters.local_secrets import LocalSecrets
@@ -19,11 +18,10 @@ from quorate.errors import BadInput, Denied, Refusal
 from quorate.inventory.fields import format_setting_duration, list_repeated, parse_duration_s
 from quorate.inventory.models import Cluster
 from quorate.inventory.writer import InventoryEntry, build_entry
-from quorate.node.certificates import normalize_address
 from quorate.node.diagnostics import DiagnosticsRequest
 from quorate.node.probe import Probe
 from quorate.site.bundle_contents import BundleContents, parse_bundle
-from quorate.site.endpoint import find_old_endpoint
+from quorate.site.endpoint import find_old_endpoint, parse_endpoint_address
 from quorate.site.new_entry import BlankMachine, build_new_entry, list_left_out_fields, list_usable_addresses
 from quorate.site.plan import HOSTNAME_FILE, SITE_PAGE, require_supported
 from worker.inventory_file import Settings
@@ -213,7 +211,7 @@ def describe_left_out_fields(name: str, old: Cluster) -> Iterator[str]:
 
 
 def describe_old_endpoint(bundle: BundleContents) -> Iterator[str]:
-    if address := normalize_address(urlsplit(find_old_endpoint(bundle)).hostname or ""):
+    if address := parse_endpoint_address(find_old_endpoint(bundle)):
         yield (
             f"The API servers were behind the address {address}. If that cannot lead to the new machines, add "
             "`--endpoint NEW_ADDRESS` to the restore. Quorate cannot change it afterwards."
