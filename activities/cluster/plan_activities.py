@@ -8,6 +8,7 @@ from typing import Any
 
 from temporalio import activity
 
+from activities.cluster.bundle_reader import open_bundle
 from activities.cluster.certificate_survey import CertificateSurveyor
 from activities.cluster.queries import PARALLEL, try_asking
 from activities.cluster.rejoin_survey import read_servers
@@ -44,6 +45,7 @@ from quorate.restore.untried_distributions import UNTRIED_GATE, add_untried_gate
 from quorate.runbooks import freeze, lay, maintain, replace_member, rotate_certificates, thaw, tidy
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
 from quorate.runbooks.tidy import LeftoverDecision
+from quorate.site.node_names import HOSTNAME_FILE, list_kubelet_credentials, require_old_hostname
 
 AnyPlanner = Callable[[OperationRequest[Any]], Plan]
 Planner = Callable[[OperationRequest, ClusterState, dict[str, str]], Plan]
@@ -152,13 +154,16 @@ class PlanActivities:
         return maintain.plan_maintain(request, replace(seen, nodes={**seen.nodes, **reached}), hashes)
 
     def lay(self, request: OperationRequest[LayOptions]) -> Plan:
-        """Plan the restore of files.
-
-        Refusal if the bundle cannot be decrypted, which is tested with its first bytes.
-        """
+        """Plan the restore of files. Refusal if the bundle cannot be decrypted, or is made for another machine."""
         node = lay.build_requested_node(request)
         seen, manifest = self.surveyor.bundled(request)
-        return lay.plan_lay(request, seen, manifest, self.hosts.survey(node, lay.build_lay_probe(request, manifest)))
+        there = self.hosts.survey(node, replace(lay.build_lay_probe(request, manifest), texts=(HOSTNAME_FILE,)))
+        plan = lay.plan_lay(request, seen, manifest, there)
+        if manifest.bundle and list_kubelet_credentials(share := plan.chosen.shares[0]):
+            store = self.surveyor.stores.at(request.store)
+            bundle = open_bundle(store, self.surveyor.cipher, manifest.bundle, plan.chosen.snapshot)
+            require_old_hostname(bundle, share, there.texts.get(HOSTNAME_FILE, ""), self.surveyor.certificates)
+        return plan
 
     def rotate_certificates(self, request: OperationRequest) -> Plan:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)

@@ -49,17 +49,18 @@ class SiteRecordActivities:
         started, audit = self.services.clock.time(), self._open_audit(task)
         move, distribution = get_move(task.shares[0]), task.shares[0].etcd.distribution
         with self.apis.at(task.kubeconfig, task.api_urls[0], [share.node for share in task.shares]) as api:
-            names = [node.name for node in api.nodes() if is_old_node(node, move, task.former_hosts)]
+            nodes = api.nodes()
+            names = [node.name for node in nodes if is_old_node(node, move, task.former_hosts)]
             for name in names:
                 self.services.tick(name)
                 audit.record_call(("node", "delete", name), partial(api.delete_node, name))
             if distribution:
                 self._free_leases(task, api, (distribution.id, f"{distribution.id}-etcd"))
                 self._wait_for_removal(task, api, names)
-        facts = {"left": self._describe_volumes(task)}
+        facts = {"left": self._describe_volumes(task, {*task.former_hosts, *(node.name for node in nodes)})}
         return Receipt(started=started, duration_s=self.services.clock.time() - started, facts=facts)
 
-    def _describe_volumes(self, task: ClusterStepInput) -> str:
+    def _describe_volumes(self, task: ClusterStepInput, known_nodes: Collection[str]) -> str:
         url, new_nodes = task.api_urls[0], [each.node_name for each in get_move(task.shares[0]).new]
         try:
             with tunnel_to_api_server(self.apis.tunnels, url, [share.node for share in task.shares]) as dial:
@@ -68,7 +69,8 @@ class SiteRecordActivities:
                 )
         except QuorateError as error:
             return f"it is unknown which volumes are tied to lost Nodes: {error}"
-        return "\n".join(describe_tied_volumes((listed or {}).get("items", ()), new_nodes))
+        volumes = (listed or {}).get("items", ())
+        return "\n".join(describe_tied_volumes(volumes, known_nodes=known_nodes, new_nodes=new_nodes))
 
     def _free_leases(self, task: ClusterStepInput, api: ApiServerClient, names: Iterable[str]) -> None:
         """Free the leases that old servers hold. Only their holders remove the finalizers of a Node."""

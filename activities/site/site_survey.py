@@ -30,6 +30,7 @@ from quorate.site.bundle_contents import BundleContents
 from quorate.site.credentials import list_credentials, locate_server_credentials, make_credentials
 from quorate.site.gates import NewNode, SiteSurvey, has_control_plane, list_old_ports
 from quorate.site.node_files import SiteFiles, build_site_files
+from quorate.site.node_names import HOSTNAME_FILE
 
 THIS_MACHINE = "this machine"
 
@@ -49,12 +50,12 @@ class SiteSurveyor:
             plan.require_new_machines(request, seen, manifest)
         nodes = {each.name: build_node(request.cluster, request.settings, each) for each in request.settings.members}
         # The survey has read the claims under the lost cluster's name.
-        looks = self._look_at_all({name: nodes[name] for name in seen.reachable}, Probe(texts=(plan.HOSTNAME_FILE,)))
+        looks = self._look_at_all({name: nodes[name] for name in seen.reachable}, Probe(texts=(HOSTNAME_FILE,)))
         claimed = {name: replace(node, claim=looks[name].claim) for name, node in seen.reachable.items()}
         seen = replace(seen, nodes={**seen.nodes, **claimed})
         if refused := plan.plan_source_refusal(request, seen, manifest):
             return refused
-        hostnames = {name: look.texts.get(plan.HOSTNAME_FILE, name) for name, look in looks.items()}
+        hostnames = {name: look.texts.get(HOSTNAME_FILE, name) for name, look in looks.items()}
         survey = self._survey_site(request, seen, manifest, nodes, hostnames)
         return plan.plan_site_restore(request, self._examine_servers(request, survey))
 

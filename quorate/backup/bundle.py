@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.backup.request import BundleRequest
-from quorate.node.endpoint_pods import has_endpoint_image
+from quorate.node.endpoint_pods import is_endpoint_pod
 from quorate.node.probe import NodeState, UnitState
 from quorate.node.tar_archive import TAR_END, PackedFile, write_tar_member
 from quorate.remote.command import Command
@@ -174,7 +174,7 @@ def is_foreign_pod(request: BundleRequest, seen: NodeState, file: PackedFile) ->
     """Tell whether a static pod serves neither the cluster nor its endpoint. It may mount any file of the machine."""
     own = {*request.manifests, *(each.path for each in seen.programs.manifests)}
     is_manifest = file.path.startswith(tuple(f"{posixpath.dirname(each)}/" for each in request.manifests))
-    return is_manifest and file.path not in own and not has_endpoint_image(file.data)
+    return is_manifest and file.path not in own and not is_endpoint_pod(file.data)
 
 
 def find_signing_keys(flags: Mapping[str, Mapping[str, str]]) -> frozenset[str]:

@@ -46,6 +46,7 @@ class ServerSettings:
     config_file: str
     values: Mapping[str, Setting] = field(default_factory=dict, repr=False)
     problems: tuple[str, ...] = ()  # why some settings may be missing
+    tls_names: tuple[str, ...] = ()  # all items of `tls-san`, from all sources
 
     def get_setting(self, name: str) -> Setting:
         return self.values.get(name, Setting())
@@ -86,13 +87,15 @@ def parse_unit_settings(program: str, words: tuple[str, ...], environment: Mappi
         for name, ending in VARIABLE_ENDINGS.items()
         if (value := started.environment.get(f"{prefix}_{ending}"))
     }
-    values |= dict(parse_server_arguments(started.argv[1:] if is_known else ()))
+    arguments = list(parse_server_arguments(started.argv[1:] if is_known else ()))
+    values |= dict(arguments)
+    tls_names = tuple(each.value for name, each in arguments if name == "tls-san")
     named_file = started.environment.get(f"{prefix}_CONFIG_FILE") or values.get("config", Setting()).value
     problems = () if is_known else (f"its unit does not start {program} itself, so the arguments are unknown",)
     if "://" in named_file:
-        return ServerSettings(program, "", values, (*problems, "its configuration file is a URL"))
+        return ServerSettings(program, "", values, (*problems, "its configuration file is a URL"), tls_names)
     config_file = posixpath.join("/", named_file or f"/etc/rancher/{program}/config.yaml")
-    return ServerSettings(program, config_file, values, problems)
+    return ServerSettings(program, config_file, values, problems, tls_names)
 
 
 def parse_server_arguments(words: tuple[str, ...]) -> Iterator[tuple[str, Setting]]:
@@ -112,7 +115,7 @@ def parse_server_arguments(words: tuple[str, ...]) -> Iterator[tuple[str, Settin
 
 def add_config_files(settings: ServerSettings, contents: Mapping[str, str | bytes]) -> ServerSettings:
     """Add the configuration file and those in its directory `.d`, which are given by path."""
-    configured, problems = dict[str, Setting](), list(settings.problems)
+    configured, problems, tls_names = dict[str, Setting](), list(settings.problems), list[str]()
     for path in sorted(contents):
         if path != settings.config_file and not path.lower().endswith((".yaml", ".yml")):
             continue
@@ -124,12 +127,19 @@ def add_config_files(settings: ServerSettings, contents: Mapping[str, str | byte
         for key, values in entries:
             written_name = key.removesuffix("+")
             name = SHORT_FLAGS.get(written_name, written_name)
+            if name == "tls-san":
+                tls_names = [*(tls_names if key != written_name else ()), *values]
             if values:
                 configured[name] = Setting(values[-1], path)
             elif key == written_name:  # an empty list gives no flag, so the environment counts again
                 configured.pop(name, None)
     arguments = {name: each for name, each in settings.values.items() if each.source == ARGUMENTS_SOURCE}
-    return replace(settings, values={**settings.values, **configured, **arguments}, problems=tuple(problems))
+    return replace(
+        settings,
+        values={**settings.values, **configured, **arguments},
+        problems=tuple(problems),
+        tls_names=(*tls_names, *settings.tls_names),
+    )
 
 
 def replace_setting_text(text: bytes, settings: ServerSettings, name: str, value: str) -> bytes:

@@ -60,6 +60,12 @@ class SiteMove:
         """Return the machine that takes the place of an old one in the files of `own`; `own` if none does."""
         return next((each for each in (own, *self.new) if each.template == old.name), own)
 
+    def list_added_machines(self) -> tuple[SiteMachine, ...]:
+        """List the new machines that take the place of no old one in the files of the others."""
+        return tuple(
+            new for at, new in enumerate(self.new) if any(each.template == new.template for each in self.new[:at])
+        )
+
     def list_former_names(self) -> tuple[str, ...]:
         """List the names and addresses that only the old machines have."""
         present = {name for each in self.new for name in each.names}

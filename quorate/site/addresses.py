@@ -14,8 +14,11 @@ from quorate.node.certificates import normalize_address
 from quorate.node.flag_edit import find_settings, replace_values
 from quorate.ports import KubeNode
 
-TOKEN_ISSUER = r"service-account-issuer(?:=|\s+value: +|: +)\S+"  # noqa: S105 - it stays, or all tokens would be void
-PROVIDER_ID = re.compile(r"""(provider-id=["']?|providerID: *["']?)[\w./:@-]+(?![^\s"',\]])""")
+# The issuer and the audiences of service account tokens stay, or all these tokens would be void.
+KEPT_SETTINGS = r"""(?:service-account-issuer|api-audiences)(?:=|\s+value: +|: +)["']?[^\s"']+"""
+PROVIDER_ID = re.compile(
+    r"""(?P<name>provider-id(?:=|(?<=--provider-id) +(?!-))|providerID: *)(?P<quote>["']?)[\w./:@-]+(?![^\s"',\]])"""
+)
 
 
 def describe_machine(member: Member, *, node_name: str = "", template: str = "") -> SiteMachine:
@@ -57,14 +60,14 @@ class AddressRewrite:
         replacements = dict(reversed(tuple(self._list_replacements())))  # the first one counts
         hosts = sorted(replacements, key=len, reverse=True)
         patterns = (
-            TOKEN_ISSUER,
+            KEPT_SETTINGS,
             *(build_host_pattern(each, is_endpoint=each in self.move.endpoint) for each in hosts),
         )
         return re.sub("|".join(patterns), lambda found: replacements.get(found[0], found[0]), text)
 
     def rewrite_text(self, text: str) -> str:
         """Rewrite the settings of this machine. The id of the lost instance goes, since a Node cannot change it."""
-        text = PROVIDER_ID.sub(r"\1", self.replace_addresses(text))
+        text = PROVIDER_ID.sub(format_empty_id, self.replace_addresses(text))
         for flag in ("name", "hostname-override", "initial-cluster", "etcd-servers"):
             for setting in reversed(find_settings(text, flag)):
                 text = replace_values(text, [setting], self._choose_value(flag, setting["value"]))
@@ -99,6 +102,11 @@ class AddressRewrite:
         if flag == "etcd-servers" and len(entries) > 1 and urls.keys() & set(entries):
             return ",".join(urls)
         return value
+
+
+def format_empty_id(found: re.Match[str]) -> str:
+    """Join a flag to its empty value with `=`, so that it does not take the next argument."""
+    return re.sub("provider-id +", "provider-id=", found["name"]) + found["quote"]
 
 
 def get_kind(host: str) -> str:

@@ -1,15 +1,17 @@
 """The address in front of a lost cluster's API servers, and the static pods that serve it."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from urllib.parse import urlsplit
 
+from quorate.distributions.server_settings import ServerSettings
 from quorate.errors import BadInput
+from quorate.inventory.distributions import API_PORT
 from quorate.inventory.models import Cluster
 from quorate.inventory.same_cluster import is_loopback
 from quorate.kubernetes.kubeconfig import find_server_url
 from quorate.node.certificates import normalize_address
-from quorate.node.endpoint_pods import has_endpoint_image
+from quorate.node.endpoint_pods import is_endpoint_pod
 from quorate.node.missing_files import get_lay_path
 from quorate.runbooks.lay import list_pod_manifests
 from quorate.site.addresses import build_host_pattern, get_kind
@@ -27,15 +29,24 @@ def find_endpoint(settings: Cluster, urls: Iterable[str]) -> str:
 
 
 def find_old_endpoint(bundle: BundleContents) -> str:
-    """Return the URL of `controlPlaneEndpoint`, or of `server` on a distribution; "" if it names a machine."""
+    """Return the URL of `controlPlaneEndpoint`, or of a distribution's fixed address; "" if there is none."""
     if bundle.settings.distribution:
-        urls = [read_old_server(bundle, name).settings.get_value("server") for name in bundle.nodes]
+        servers = [read_old_server(bundle, name).settings for name in bundle.nodes]
+        urls = [*(each.get_value("server") for each in servers), *list_shared_tls_urls(servers)]
     else:
         files = (
             node.files[path] for node in bundle.nodes.values() for path in ADMIN_KUBECONFIGS if path in node.files
         )
         urls = [find_server_url(each.data or b"") for each in files]
     return find_endpoint(bundle.settings, urls)
+
+
+def list_shared_tls_urls(servers: Sequence[ServerSettings]) -> Iterator[str]:
+    """List a URL for each IP address in `tls-san` of all servers. The guide of K3s names the fixed one only there."""
+    first, *others = ([name.strip() for item in each.tls_names for name in item.split(",")] for each in servers)
+    for address in first:
+        if normalize_address(address) and all(address in names for names in others):
+            yield f"https://[{address}]:{API_PORT}" if ":" in address else f"https://{address}:{API_PORT}"
 
 
 def parse_endpoint_address(url: str) -> str:
@@ -68,4 +79,4 @@ def list_endpoint_pods(settings: Cluster, template: BundledNode) -> Iterator[str
     own = list_pod_manifests(settings)
     for path, file in sorted(template.files.items()):
         if path not in own and "/." not in path and get_lay_path(path, own) != path:
-            yield from (path,) if has_endpoint_image(file.data) else ()
+            yield from (path,) if is_endpoint_pod(file.data) else ()

@@ -1,7 +1,7 @@
 """The notes in the plan of a lost site: which settings change, and what a person has to do afterwards."""
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from urllib.parse import urlsplit
 
 from quorate.advice import advise
@@ -11,7 +11,7 @@ from quorate.node.processes import API_SERVER_PROGRAM, KUBELET_UNIT
 from quorate.runbooks.restore import list_processes
 from quorate.site.addresses import PROVIDER_ID
 from quorate.site.endpoint import find_old_endpoint, list_endpoint_pods
-from quorate.site.gates import SiteSurvey
+from quorate.site.gates import SiteSurvey, has_control_plane
 
 
 def describe_site_changes(survey: SiteSurvey) -> Iterator[str]:
@@ -46,7 +46,7 @@ def list_followups(cluster: str, survey: SiteSurvey, shares: tuple[NodePlan, ...
     else:
         endpoint = "".join(f"{each} and " for each in survey.move.endpoint[1:])
         yield f"load balancer and DNS: point {endpoint}every name and address that led to {old} to {hosts}"
-    if settings.distribution:
+    if has_control_plane(settings):
         yield "volumes: the backup has no data of volumes on the old machines' own disks, such as those of local-path"
     if settings.backup.continuous:
         yield f"protection: writes to {cluster} can be restored only after its first backup, which the daemon takes"
@@ -59,31 +59,42 @@ def list_followups(cluster: str, survey: SiteSurvey, shares: tuple[NodePlan, ...
 
 
 def describe_clients(survey: SiteSurvey) -> str:
-    settings = survey.settings
+    settings, endpoint = survey.settings, survey.move.endpoint
+    address = "a new address" + (f" ({endpoint[1]} in place of {endpoint[0]})" if endpoint else "")
+    exception = "unless that has a name or an address which leads to the new machines"
     if distribution := settings.own_distribution:
         return (
             "agents, after the thaw: delete the Node of each lost one with `kubectl delete node NAME`, and install "
-            f"new ones; an agent that has survived needs a new address in `server` or {distribution.id.upper()}_URL, "
-            f"unless that names the load balancer, and then `systemctl restart {distribution.agent_unit}`"
+            f"new ones; an agent that has survived needs {address} in `server` or {distribution.id.upper()}_URL, "
+            f"{exception}, and then `systemctl restart {distribution.agent_unit}`"
         )
     if settings.control_plane:
         return (
             "workers, after the thaw: delete the Node of each lost one with `kubectl delete node NAME`, and join new "
-            "ones; a worker that has survived needs the new address in its kubelet's kubeconfig, unless that names "
-            "the load balancer"
+            f"ones; a worker that has survived needs {address} in its kubelet's kubeconfig, {exception}, and then "
+            "`systemctl restart kubelet`"
         )
     urls = ",".join(each.client_urls[0] for each in settings.members)
     return f"clients of etcd, such as API servers on other machines: give them the endpoints {urls}"
 
 
 def describe_other_processes(survey: SiteSurvey, shares: tuple[NodePlan, ...]) -> Iterator[str]:
-    started = {*list_processes(survey.settings), KUBELET_UNIT}
-    started |= {path for each in shares if each.site for path in each.site.endpoint_pods}
+    pods = {path for each in shares if each.site for path in each.site.endpoint_pods}
+    started = {*list_processes(survey.settings), KUBELET_UNIT, *pods}
     if units := {name for node in survey.nodes for name in node.template.units} - started:
         yield f"other processes: {', '.join(sorted(units))} get their files, but no data, and are not started"
+    if pods and (names := ", ".join(each.name for each in survey.move.list_added_machines())):
+        yield (
+            f"virtual IP: its pods are not started on {names}, because the settings of the other machines name no "
+            "further peer; add the new addresses on all machines, then start the pods with "
+            f"{format_moves(pair for each in shares for pair in each.lays if pair[1] in pods)}"
+        )
     if parked := {pair for each in shares for pair in each.lays if pair[0] != pair[1] and pair[1] not in started}:
-        commands = ", ".join(f"`mv {shlex.join(pair)}`" for pair in sorted(parked))
         yield (
             "other static pods: they get their manifests and what `backup.bundle.paths` names, but no other files "
-            f"and no data; start each on its machine with {commands}"
+            f"and no data; start each on its machine with {format_moves(parked)}"
         )
+
+
+def format_moves(pairs: Iterable[tuple[str, str]]) -> str:
+    return ", ".join(f"`mv {shlex.join(pair)}`" for pair in sorted(set(pairs)))

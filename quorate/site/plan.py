@@ -15,7 +15,6 @@ from quorate.engine.site_move import SiteMove
 from quorate.errors import BadInput, NoAnswer, Refusal
 from quorate.inventory.models import Cluster
 from quorate.node.controller_hold import HELD_CONTROLLERS, ControllerHold
-from quorate.node.flag_edit import find_settings
 from quorate.node.missing_files import get_lay_path, list_parent_directories
 from quorate.node.probe import NodeState, PathState, Probe, UnitState
 from quorate.node.process_kind import FROZEN_STATE
@@ -42,11 +41,11 @@ from quorate.site.gates import (
     locate_programs,
 )
 from quorate.site.node_files import SiteFiles
-from quorate.site.server_files import list_written_paths, read_old_server
+from quorate.site.node_names import has_given_name
+from quorate.site.server_files import list_written_paths
 from quorate.site.server_gates import list_interface_paths
 
 SITE_PAGE = "restore-lost-site"
-HOSTNAME_FILE = "/proc/sys/kernel/hostname"
 
 _RESTORE_STEPS = {step.key: step for step in restore.RESTORE_STEPS}
 SITE_STEPS = (
@@ -133,14 +132,6 @@ def build_site_move(
         authority=(authority.cert, authority.key) if authority else (),
         endpoint=pair_endpoints(settings, bundle, endpoint),
     )
-
-
-def has_given_name(bundle: BundleContents, name: str) -> bool:
-    """Tell whether the settings of an old machine name its Node."""
-    if bundle.settings.distribution:
-        return bool(read_old_server(bundle, name).settings.get_value("node-name"))
-    texts = (each.data or b"" for each in bundle.nodes[name].files.values())
-    return any(find_settings(text.decode(errors="replace"), "hostname-override") for text in texts)
 
 
 def build_site_probe(settings: Cluster, template: BundledNode, files: SiteFiles) -> Probe:
@@ -286,8 +277,9 @@ def build_site_share(share: NodePlan, survey: SiteSurvey, node: NewNode) -> Node
     lays = tuple((place, path) for place, path in pairs if place not in there and path not in there)
     folders = list_parent_directories((*(path for pair in lays for path in pair), *settings.etcd.directories))
     control = tuple(map(mark_stopped, share.control))
-    # These pods could take the virtual IP away from an old site that answers.
-    pods = () if survey.answers else tuple(list_endpoint_pods(settings, node.template))
+    # These pods could take the virtual IP away from an old site that answers, or from peers that do not know them.
+    may_start_pods = not survey.answers and node.addresses.own not in survey.move.list_added_machines()
+    pods = tuple(list_endpoint_pods(settings, node.template)) if may_start_pods else ()
     move = replace(
         survey.move,
         endpoint_pods=pods,

@@ -15,29 +15,36 @@ MOVE_COMMANDS = (
 )
 
 
-def describe_tied_volumes(volumes: Iterable[Mapping[str, Any]], new_nodes: Collection[str]) -> Iterator[str]:
-    """Describe the PersistentVolumes that only Nodes of the old site can use."""
-    by_node: dict[str, list[str]] = {}
+def describe_tied_volumes(
+    volumes: Iterable[Mapping[str, Any]], *, known_nodes: Collection[str], new_nodes: Collection[str]
+) -> Iterator[str]:
+    """Describe the PersistentVolumes on the disks of the old site. A new machine may have the name of an old one."""
+    by_nodes: dict[tuple[str, ...], list[str]] = {}
     for volume in volumes:
-        spec = volume["spec"]
-        if (nodes := list_volume_nodes(spec)) and nodes.isdisjoint(new_nodes):
-            claim, disk = spec.get("claimRef"), spec.get("local") or spec.get("hostPath")
-            description = volume["metadata"]["name"] + (f" of {claim['namespace']}/{claim['name']}" if claim else "")
-            by_node.setdefault(", ".join(sorted(nodes)), []).append(
-                description + (f" in {disk['path']}" if disk else "")
-            )
-    for node, descriptions in sorted(by_node.items()):
-        yield f"volumes that are tied to {node}: {'; '.join(descriptions)}"
-    if by_node:
+        if nodes := list_volume_nodes(volume["spec"], known_nodes):
+            by_nodes.setdefault(nodes, []).append(describe_volume(volume))
+    to_move = [nodes for nodes in by_nodes if set(nodes).isdisjoint(new_nodes)]
+    for nodes, descriptions in sorted(by_nodes.items()):
+        yield f"volumes that are tied to {', '.join(nodes)}: {'; '.join(descriptions)}" + (
+            "" if nodes in to_move else "; a new machine has that name, so put their data on it before the thaw"
+        )
+    if to_move:
         yield (
             "if such a Node is lost, put the data of each volume at the same path on a new Node, keep the claim, and "
-            f"run: `{' && '.join(MOVE_COMMANDS)}`"
+            f"run: `{' && '.join(MOVE_COMMANDS)}`; the volume then has the policy Retain"
         )
 
 
-def list_volume_nodes(spec: Mapping[str, Any]) -> set[str]:
+def describe_volume(volume: Mapping[str, Any]) -> str:
+    spec = volume["spec"]
+    claim, disk = spec.get("claimRef"), spec.get("local") or spec.get("hostPath")
+    owner = f" of {claim['namespace']}/{claim['name']}" if claim else ""
+    return f"{volume['metadata']['name']}{owner}" + (f" in {disk['path']}" if disk else "")
+
+
+def list_volume_nodes(spec: Mapping[str, Any], known_nodes: Collection[str]) -> tuple[str, ...]:
+    """List the Nodes in a volume's affinity. A CSI driver for local disks names them under a label of its own."""
     terms = spec.get("nodeAffinity", {}).get("required", {}).get("nodeSelectorTerms", ())
     rules = (rule for term in terms for kind in ("matchExpressions", "matchFields") for rule in term.get(kind, ()))
-    return {
-        name for rule in rules if rule["key"] in NODE_KEYS and rule["operator"] == "In" for name in rule["values"]
-    }
+    pairs = ((rule["key"], name) for rule in rules if rule["operator"] == "In" for name in rule["values"])
+    return tuple(sorted({name for key, name in pairs if key in NODE_KEYS or name in known_nodes}))

@@ -41,6 +41,10 @@ def test_blank_machine_with_the_old_address_becomes_the_member(quorate):
     create_secret(lab, "before-the-death", "kept")
     remove_container(get_container(lab, dead))
     add_blank_machine(lab, 2)
+    run_on_node(lab, "umount /etc/hostname && hostnamectl set-hostname spare", 1)  # Docker has mounted that file
+    misnamed = type_and_print(quorate, f"quorate lay {lab.name} --node {dead.name} --confirm {lab.name}")
+    assert (misnamed.exit_code, "has the host name spare" in " ".join(misnamed.said.split())) == (4, True), misnamed
+    assert type_and_print(quorate, misnamed.next).exit_code == 0
     laid = confirm_advice(quorate, type_and_print(quorate, "quorate --fresh"), "lay")
     keys = re.findall(r"/etc/kubernetes/pki/\S*ca\.key", laid.said.rpartition("finding      copy")[2])
     assert "/etc/kubernetes/pki/ca.key" in keys

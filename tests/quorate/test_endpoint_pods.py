@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from quorate.node.endpoint_pods import build_endpoint_pod_listing, has_endpoint_image
+from quorate.node.endpoint_pods import build_endpoint_pod_listing, is_endpoint_pod
 
 
 @pytest.mark.parametrize(
@@ -21,6 +21,14 @@ from quorate.node.endpoint_pods import build_endpoint_pod_listing, has_endpoint_
 )
 def test_only_the_last_part_of_an_image_counts(tmp_path, image, serves):
     manifest = tmp_path / "pod.yaml"
-    manifest.write_text(f"containers:\n  - image: {image}\n    name: pod\n")
+    manifest.write_text(f"hostNetwork: true\ncontainers:\n  - image: {image}\n    name: pod\n")
     listed = subprocess.check_output(build_endpoint_pod_listing(str(tmp_path)).argv, text=True).split()
-    assert (has_endpoint_image(manifest.read_bytes()), listed == [str(manifest)]) == (serves, serves)
+    assert (is_endpoint_pod(manifest.read_bytes()), listed == [str(manifest)]) == (serves, serves)
+
+
+@pytest.mark.parametrize("network", ["", "hostNetwork: false\n"])
+def test_web_server_with_a_network_of_its_own_serves_no_virtual_ip(tmp_path, network):
+    manifest = tmp_path / "static-web.yaml"
+    manifest.write_text(f"{network}containers:\n  - image: nginx\n")
+    listed = subprocess.check_output(build_endpoint_pod_listing(str(tmp_path)).argv, text=True)
+    assert (is_endpoint_pod(manifest.read_bytes()), listed) == (False, "")

@@ -37,7 +37,8 @@ from quorate.site.bundle_contents import BundleContents, parse_bundle
 from quorate.site.certificates import Authorities, CertificateRewrite, list_authority_texts
 from quorate.site.credentials import make_credentials
 from quorate.site.gates import NewNode, SiteSurvey, list_old_ports, list_site_gates
-from quorate.site.node_files import KUBELET_PAIR, build_site_files
+from quorate.site.node_files import KUBELET_PAIR, KUBELET_PAIR_LINK, build_site_files
+from quorate.site.node_names import require_old_hostname
 from quorate.site.plan import build_site_move, plan_site_restore, plan_source_refusal, require_new_machines
 from quorate.site.volumes import describe_tied_volumes
 from tests.support.lost_site import (
@@ -334,6 +335,7 @@ resources: [{resources: [secrets], providers: [aescbc: {keys: [{name: old, secre
     ("old", "new"),
     [
         ("--provider-id=aws:///eu-1a/i-0a --v=2", "--provider-id= --v=2"),
+        ("--provider-id aws:///eu-1a/i-0a --v=2", "--provider-id= --v=2"),
         ('providerID: "hcloud://17"\n', 'providerID: ""\n'),
         ("kubelet-arg: [provider-id=hcloud://17, v=2]", "kubelet-arg: [provider-id=, v=2]"),
         ("--provider-id=aws:///$(instance)", "--provider-id=aws:///$(instance)"),
@@ -367,22 +369,59 @@ def test_endpoint_must_be_a_bare_host(survey, endpoint):
         check_restore_options(RestoreOptions("demo/latest", endpoint=endpoint), "new", survey.settings)
 
 
-def test_only_volumes_that_no_new_node_can_use_are_listed():
-    def build_volume(name, key, value):
-        term = {"matchExpressions": [{"key": key, "operator": "In", "values": [value]}]}
-        return {"metadata": {"name": name}, "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}}
+def build_volume(name, key, value):
+    term = {"matchExpressions": [{"key": key, "operator": "In", "values": [value]}]}
+    return {"metadata": {"name": name}, "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}}
 
-    volumes = [build_volume(name, "kubernetes.io/hostname", node) for name, node in (("lost", "a"), ("kept", "x"))]
-    listing, commands = describe_tied_volumes([*volumes, build_volume("zonal", "zone", "eu")], ["x"])
-    assert listing == "volumes that are tied to a: lost"
+
+def test_volumes_of_old_nodes_are_listed_under_any_label():
+    volumes = [
+        build_volume("local", "kubernetes.io/hostname", "deleted"),
+        build_volume("lvm", "topology.topolvm.io/node", "worker"),
+        build_volume("zonal", "zone", "eu"),
+    ]
+    *listing, commands = describe_tied_volumes(volumes, known_nodes={"worker", "x"}, new_nodes=["x"])
+    assert listing == ["volumes that are tied to deleted: local", "volumes that are tied to worker: lvm"]
     assert commands.index("Retain") < commands.index("delete")
+
+
+def test_volume_of_a_node_whose_name_a_new_machine_has_needs_only_its_data():
+    volumes = [build_volume("local", "kubernetes.io/hostname", "a")]
+    (listing,) = describe_tied_volumes(volumes, known_nodes={"a"}, new_nodes=["a"])
+    assert listing.startswith("volumes that are tied to a: local; a new machine has that name")
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("--service-account-issuer=https://{old}:6443 --api-audiences=a,https://{old}:6443", ""),
+        ('["service-account-issuer=https://a","x={old}"]', '["service-account-issuer=https://a","x={new}"]'),
+    ],
+)
+def test_issuer_and_audiences_of_tokens_stay(survey, old, new):
+    hosts = {"old": OLD["a"], "new": NEW["x"]}
+    assert survey.nodes[0].addresses.rewrite_text(old.format(**hosts)) == (new or old).format(**hosts)
+
+
+@pytest.mark.parametrize("path", [KUBELET_CONFIG, KUBELET_PAIR_LINK])
+def test_files_of_a_kubelet_are_laid_only_under_its_host_name(bundle, survey, path):
+    planned = plan_site_restore(build_request(survey), survey).chosen.shares[0]
+    share = replace(planned, member="a", lays=((path, path),))
+    require_old_hostname(bundle, share, "A", X509Reader())
+    with pytest.raises(Refusal, match="made for the Node a, but this machine has the host name spare") as refusal:
+        require_old_hostname(bundle, share, "spare", X509Reader())
+    assert str(refusal.value.next).endswith(" hostnamectl set-hostname a")
+
+    flags = PackedFile("/var/lib/kubelet/kubeadm-flags.env", 0o600, "root", "root", 0, 0, 0, b"--hostname-override=a")
+    named = replace(bundle.nodes["a"], files={**bundle.nodes["a"].files, flags.path: flags})
+    require_old_hostname(replace(bundle, nodes={"a": named}), share, "spare", X509Reader())
 
 
 def add_kube_vip(bundle, host):
     """Describe an old site whose `admin.conf` names the host, and whose kube-vip holds 10.0.0.100."""
     texts = {
         "/etc/kubernetes/admin.conf": format_kubeconfig(f"https://{host}:6443", b"", AUTHORITY.sign("a"), "a"),
-        "/etc/kubernetes/manifests/kube-vip.yaml": b"image: kube-vip:v1\naddress: 10.0.0.100\n",
+        "/etc/kubernetes/manifests/kube-vip.yaml": b"hostNetwork: true\nimage: kube-vip:v1\naddress: 10.0.0.100\n",
     }
     files = {path: PackedFile(path, 0o600, "root", "root", 0, 0, 0, data) for path, data in texts.items()}
     old = {name: replace(node, files={**node.files, **files}) for name, node in bundle.nodes.items()}
@@ -423,6 +462,24 @@ def test_virtual_ip_starts_unless_the_old_site_answers(survey):
     hidden = plan_behind_kube_vip(survey, "10.0.0.100", is_old_site_hidden=True)
     answering = plan_behind_kube_vip(survey, "10.0.0.100", answers={"10.0.0.1:2379": "x"})
     assert [bool(each.chosen.shares[0].site.endpoint_pods) for each in (hidden, answering)] == [True, False]
+
+
+def test_worker_that_has_survived_is_told_the_new_endpoint(survey):
+    afterwards = plan_behind_kube_vip(survey, "10.0.0.100", "10.9.0.100").afterwards
+    (workers,) = (each for each in afterwards if each.startswith("workers"))
+    assert "10.9.0.100 in place of 10.0.0.100" in workers
+
+
+def test_virtual_ip_does_not_start_on_machines_that_its_peers_do_not_know(bundle):
+    hosts = {f"n{number}": f"10.9.0.{number}" for number in range(1, 6)}
+    survey = build_survey(add_kube_vip(bundle, "10.0.0.100"), hosts, manifest="/etc/kubernetes/manifests/etcd.yaml")
+    plan = plan_site_restore(build_request(survey), survey)
+    assert [each.member for each in plan.chosen.shares if each.site.endpoint_pods] == ["n1", "n2", "n3"]
+    (note,) = (each for each in plan.afterwards if each.startswith("virtual IP"))
+    assert ("not started on n4, n5" in note, note.endswith(" /etc/kubernetes/manifests/kube-vip.yaml`")) == (
+        True,
+        True,
+    )
 
 
 def test_command_for_a_node_without_its_role_has_the_annotation_of_kubeadm():

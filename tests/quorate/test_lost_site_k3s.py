@@ -28,6 +28,7 @@ from quorate.site.addresses import AddressRewrite, is_old_node
 from quorate.site.bundle_contents import BundleContents, BundledNode
 from quorate.site.bundled_server import BundledServer
 from quorate.site.credentials import join_server_credentials, locate_server_credentials
+from quorate.site.endpoint import find_old_endpoint
 from quorate.site.gates import NewNode, SiteSurvey, list_old_ports
 from quorate.site.new_entry import list_usable_addresses
 from quorate.site.node_files import SiteFiles
@@ -305,3 +306,21 @@ def test_thaw_says_so_if_the_only_held_server_does_not_answer() -> None:
 def test_thaw_restarts_no_server_without_a_quorum() -> None:
     with pytest.raises(Refusal, match="has no quorum"):
         plan_release(replace(HEALTHY, reads={}), "a", "b", "c")
+
+
+@pytest.mark.parametrize(
+    ("texts", "url"),
+    [
+        ({UNIT: format_unit("--tls-san=10.0.0.100", "--tls-san", "k3s.example.org")}, "https://10.0.0.100:6443"),
+        ({CONFIG: "tls-san: [10.0.0.1, 'fd00::64']", f"{CONFIG}.d/a.yaml": "tls-san+: a"}, "https://[fd00::64]:6443"),
+        ({CONFIG: "tls-san: [10.0.0.100]", f"{CONFIG}.d/a.yaml": "tls-san: a"}, ""),
+        ({CONFIG: "tls-san: [10.0.0.1, k3s.example.org]"}, ""),
+    ],
+)
+def test_fixed_address_is_found_in_the_names_for_the_certificate(texts, url):
+    assert find_old_endpoint(build_survey(pack_server(texts), pack_server(texts)).bundle) == url
+
+
+def test_public_address_of_one_server_is_no_endpoint():
+    servers = (pack_server({CONFIG: f"tls-san: 192.0.2.{number}"}) for number in (1, 2))
+    assert find_old_endpoint(build_survey(*servers).bundle) == ""

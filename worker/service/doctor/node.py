@@ -14,6 +14,7 @@ from quorate.etcd.members import get_minor_version
 from quorate.inventory.models import Cluster
 from quorate.node.probe import NodeState
 from quorate.node.restore_tool import (
+    NOEXEC_REASON,
     RestoreTool,
     advise_fetch,
     check_release_tool,
@@ -188,9 +189,8 @@ def check_release(wiring: Wiring, node: Node, source: str, etcd_version: str) ->
         output = wiring.hosts.tried(node, ("version",), wiring.releases.read_program(source, program))
         version = check_release_tool(source, output, etcd_version)
     except QuorateError as error:
-        return DoctorCheck(
-            "restore-tool", node.name, ok=False, evidence=str(error), advice=advise_fetch(node.cluster)
-        )
+        advice = advise("page", "needs") if NOEXEC_REASON in str(error) else advise_fetch(node.cluster)
+        return DoctorCheck("restore-tool", node.name, ok=False, evidence=str(error), advice=advice)
     evidence = f"{program.name} {version} from {source} runs here, but the store has it only after the next backup"
     return build_warning("restore-tool", node.name, evidence)
 

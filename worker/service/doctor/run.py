@@ -30,7 +30,7 @@ from worker.service.doctor.object_lock import check_object_lock
 from worker.service.doctor.protection import check_protection, warn_of_no_encryption
 from worker.service.doctor.sandbox import check_sandbox
 from worker.service.doctor.sas_end import check_sas_end
-from worker.service.doctor.site_loss import check_bundled_token, check_site_endpoint, check_site_loss
+from worker.service.doctor.site_loss import check_server_bundle, check_site_endpoint, check_site_loss
 from worker.service.doctor.store import check_store
 from worker.service.exit_codes import FINDINGS, UNREACHABLE
 from worker.service.threads import start_thread
@@ -161,7 +161,7 @@ def check_machines(wiring: Wiring, name: str, cluster: Cluster, cluster_ids: dic
     cluster_ids[name] = survey.cluster_id
     yield from check_other_signers(name, cluster, survey)
     yield check_site_loss(name, cluster, survey)
-    yield from check_bundled_token(wiring, name, cluster, survey)
+    yield from check_server_bundle(wiring, name, cluster, survey)
     yield from check_site_endpoint(wiring.secrets, name, cluster)
 
     def check_member(member: Member) -> list[DoctorCheck]:

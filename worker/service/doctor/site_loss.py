@@ -18,7 +18,7 @@ from quorate.node.restore_tool import advise_fetch, describe_missing_tool, find_
 from quorate.ports import SecretResolver
 from quorate.remote.command import Command, build_node
 from quorate.runbooks.restore import build_snapshot_ref
-from quorate.site.endpoint import find_endpoint, parse_endpoint_address
+from quorate.site.endpoint import find_endpoint, find_old_endpoint, parse_endpoint_address
 from quorate.site.server_files import list_bundled_tokens
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, InventoryLine, build_warning
@@ -59,9 +59,13 @@ def check_site_endpoint(secrets: SecretResolver, name: str, cluster: Cluster) ->
         return
     with suppress(QuorateError):  # another check reports the kubeconfig
         url = find_endpoint(cluster, [find_server_url(secrets.resolve(cluster.kubernetes.kubeconfig))])
-        if address := parse_endpoint_address(url):
-            message = f"the endpoint {address} is an IP address: a restore into another network needs --endpoint"
-            yield DoctorCheck(CHECK_ID, name, True, message, is_note=True)
+        yield from note_endpoint_address(name, url)
+
+
+def note_endpoint_address(name: str, url: str) -> Iterator[DoctorCheck]:
+    if address := parse_endpoint_address(url):
+        message = f"the endpoint {address} is an IP address: a restore into another network needs --endpoint"
+        yield DoctorCheck(CHECK_ID, name, True, message, is_note=True)
 
 
 def describe_survival(name: str, cluster: Cluster, survey: ClusterState, newest: Manifest) -> DoctorCheck:
@@ -92,8 +96,8 @@ def find_missing_tool(cluster: Cluster, survey: ClusterState) -> str:
     return ""
 
 
-def check_bundled_token(wiring: Wiring, name: str, cluster: Cluster, survey: ClusterState) -> Iterator[DoctorCheck]:
-    """Warn if a server uses another token than the newest backup has. Later writes need the new one."""
+def check_server_bundle(wiring: Wiring, name: str, cluster: Cluster, survey: ClusterState) -> Iterator[DoctorCheck]:
+    """Warn if a server uses another token than the newest backup has, and note the endpoint in its settings."""
     newest = find_newest_backup(survey.counting, ())
     if not (cluster.has_server_token and newest) or site_loss.explain_missing_keys(cluster, newest):
         return
@@ -111,6 +115,8 @@ def check_bundled_token(wiring: Wiring, name: str, cluster: Cluster, survey: Clu
     except QuorateError as error:
         yield DoctorCheck(CHECK_ID, name, True, f"{unknown}: {error}", is_note=True)
         return
+    if cluster.own_distribution and cluster.own_distribution.has_site_restore:
+        yield from note_endpoint_address(name, find_old_endpoint(contents))
     bundled_passwords = {parse_token_password(each) for each in list_bundled_tokens(contents)}
     passwords = ask_all(survey.reachable, read_password)
     if rotated := sorted(

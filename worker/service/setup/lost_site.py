@@ -23,7 +23,8 @@ from quorate.node.probe import Probe
 from quorate.site.bundle_contents import BundleContents, parse_bundle
 from quorate.site.endpoint import find_old_endpoint, parse_endpoint_address
 from quorate.site.new_entry import BlankMachine, build_new_entry, list_left_out_fields, list_usable_addresses
-from quorate.site.plan import HOSTNAME_FILE, SITE_PAGE, require_supported
+from quorate.site.node_names import HOSTNAME_FILE
+from quorate.site.plan import SITE_PAGE, require_supported
 from worker.inventory_file import Settings
 from worker.runtime.wiring import InitWiring
 from worker.service.setup.access import NodeAccess
