@@ -476,10 +476,8 @@ def test_virtual_ip_does_not_start_on_machines_that_its_peers_do_not_know(bundle
     plan = plan_site_restore(build_request(survey), survey)
     assert [each.member for each in plan.chosen.shares if each.site.endpoint_pods] == ["n1", "n2", "n3"]
     (note,) = (each for each in plan.afterwards if each.startswith("virtual IP"))
-    assert ("not started on n4, n5" in note, note.endswith(" /etc/kubernetes/manifests/kube-vip.yaml`")) == (
-        True,
-        True,
-    )
+    assert "not started on n4, n5" in note
+    assert note.endswith(" /etc/kubernetes/manifests/kube-vip.yaml`")
 
 
 def test_command_for_a_node_without_its_role_has_the_annotation_of_kubeadm():
