@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from deploy.lab import kubeadm, kubespray
 from deploy.lab.https import Caller
 from deploy.lab.k3s_files import AGENT_UNIT
-from deploy.lab.lab import put_files
+from deploy.lab.lab import READY_S, put_files
 from deploy.lab.machine import NodeFile
 from deploy.lab.node_files import list_client_certificates, list_member_certificates, sign_shared_pairs
 from deploy.lab.pki import Pair, load_authority
@@ -72,10 +72,11 @@ def set_api_flag(lab: Lab, node: Node, flag: str, value: str) -> None:
     run_checked(lab, node, "sh", "-ec", SET_API_FLAG, "sh", flag, value)
 
 
-def follow_members(lab: Lab, removed: tuple[Node, ...]) -> None:
+def follow_members(lab: Lab, removed: tuple[Node, ...], advice: str) -> None:
     """After a change of members, retire the old machines, and move what Quorate does not manage."""
     if lab.spec.control_plane == "static-pods":
         for node in removed:
+            give_up_virtual_ip(lab, node, advice)
             run_checked(lab, node, "sh", "-c", RESET_KUBEADM)
             delete_node(lab, node)
     if lab.virtual_ip:
@@ -87,6 +88,13 @@ def follow_members(lab: Lab, removed: tuple[Node, ...]) -> None:
         path.write_text(re.sub(r"server: \S+", f"server: {lab.nodes[0].api_url}", path.read_text()))
     if lab.spec.shape == "kubespray":
         rebuild_events_cluster(lab, removed)
+
+
+def give_up_virtual_ip(lab: Lab, node: Node, advice: str) -> None:
+    """Stop the pods that the result names. `kubeadm reset` would kill keepalived, and its address would stay."""
+    if command := re.search(rf"before you retire {node.name}, run `([^`]+)`", advice):
+        wait = f"while ip address | grep -qwF {lab.virtual_ip}; do sleep 1; done"
+        run_checked(lab, node, "timeout", str(READY_S), "sh", "-ec", f"{command[1]}; {wait}")
 
 
 def delete_node(lab: Lab, node: Node) -> None:

@@ -101,10 +101,10 @@ def change_members(
     add_members(site.lab, added)
     removals = [word for node in removed for word in ("--remove", node.name)]
     gates = (*(SHARED_MACHINE if added else ()), *(list_events_gates(site) if removed else ()))
-    site.run_operation(runbook, *removals, outcome=outcome, gates=gates)
+    advice = site.run_operation(runbook, *removals, outcome=outcome, gates=gates)
     members = (*(each for each in site.expected.members if each not in removed), *added)
     site.expected, site.free = replace(site.expected, members=members), (*site.free[len(added) :], *removed)
-    administrator.follow_members(site.lab, removed)
+    administrator.follow_members(site.lab, removed, advice)
 
 
 def lose_member(site: Site, position: str) -> None:

@@ -5,6 +5,7 @@ API servers list it only once it votes, and stop listing one before it is remove
 no return.
 """
 
+import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from itertools import zip_longest
@@ -276,14 +277,7 @@ def list_followups(case: MembershipContext) -> Iterator[str]:
     for lost in describe_lost_etcds(case, case.leaving):
         yield f"{lost}: move that etcd and change the flag before you retire the machine"
     for each in case.leaving:
-        if each.name not in case.seen.reachable:
-            yield f"{each.name} could not be reached: switch off its machine, or disable etcd there"
-        if get_etcd_process(settings).may_be_from_kubeadm and settings.control_plane:
-            node = case.find_kube_node(each)
-            yield (
-                f"to retire the machine of {each.name}: `kubectl delete node {node.name if node else each.name}`, "
-                "and `kubeadm reset` there"
-            )
+        yield from describe_retirement(case, each)
     if case.endpoint_pods and (
         lacking := [each.name for each in case.joining if each.name not in case.endpoint_pods]
     ):
@@ -297,6 +291,22 @@ def list_followups(case: MembershipContext) -> Iterator[str]:
     elif settings.kubernetes and not settings.api_servers:
         urls = ",".join(each.client_urls[0] for each in case.final)
         yield f"restart one API server after another with --etcd-servers={urls}"
+
+
+def describe_retirement(case: MembershipContext, member: Member) -> Iterator[str]:
+    if member.name not in case.seen.reachable:
+        yield f"{member.name} could not be reached: switch off its machine, or disable etcd there"
+    if pods := case.endpoint_pods.get(member.name):
+        yield (
+            f"before you retire {member.name}, run `rm {shlex.join(pods)}` there, and wait until `ip address` does "
+            "not show the virtual IP: if its pods are killed, the address stays on a machine that serves nothing"
+        )
+    if get_etcd_process(case.settings).may_be_from_kubeadm and case.settings.control_plane:
+        node = case.find_kube_node(member)
+        yield (
+            f"to retire the machine of {member.name}: `kubectl delete node {node.name if node else member.name}`, "
+            "and `kubeadm reset` there"
+        )
 
 
 RUNBOOK = Runbook(

@@ -304,3 +304,10 @@ def test_last_node_with_the_pods_of_the_virtual_ip_stays_and_new_nodes_are_named
     plan = plan_migrate(moving(endpoint_pods=dict.fromkeys("abc", pods)))
     assert refused(plan) == []
     assert f"no pod of the virtual IP runs on d, e: copy {pods[0]} from c" in " ".join(plan.afterwards)
+
+
+def test_node_that_leaves_gives_up_the_virtual_ip_before_its_reset():
+    pods = ("/etc/kubernetes/manifests/haproxy.yaml", "/etc/kubernetes/manifests/keepalived.yaml")
+    plan = plan_migrate(case(settings("abcde"), observe(new="de"), "ab", endpoint_pods=dict.fromkeys("ac", pods)))
+    (note,) = (each for each in plan.afterwards if each.startswith("before you retire"))
+    assert note.startswith(f"before you retire a, run `rm {' '.join(pods)}` there")
