@@ -128,7 +128,8 @@ def diagnose_member_count(case: DiagnosisContext) -> Iterator[Finding]:
     voters, nodes = len(case.settings.members), case.seen.vitals.nodes or 0
     advice = advise("page", "scale", comment="how members are added and removed")
     if voters == 1:
-        evidence = "if its machine is lost, everything written since the newest backup is lost"
+        source = "the change log" if case.settings.backup.continuous else "a backup"
+        evidence = f"if its machine is lost, every write that is not yet in {source} is lost"
         yield Finding(
             "members", "NOTE", "with a single member, the loss of one machine is an outage", evidence, advice
         )

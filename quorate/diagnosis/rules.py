@@ -235,7 +235,10 @@ def report_awaited_restore(case: DiagnosisContext) -> Finding:
         f"`backup.restore_from` names {old}; no machine has etcd data, and {case.name} has no backup of its own"
     )
     moment = ("--at", LATEST) if case.settings.backup.continuous else ()
-    advice = advise("restore", case.name, "--snapshot", f"{old}/{LATEST}", *moment)
+    comment = (
+        "for a new virtual IP, add --endpoint HOST now; it cannot be added later" if case.settings.kubernetes else ""
+    )
+    advice = advise("restore", case.name, "--snapshot", f"{old}/{LATEST}", *moment, comment=comment)
     return Finding("not-restored", "FAIL", message, evidence, advice)
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
-from quorate.diagnosis.cluster_size import CLUSTER_SIZES, LATENCY_LIMITS, get_advised_size
+from quorate.diagnosis.cluster_size import CLUSTER_SIZES, LATENCY_LIMITS, diagnose_member_count, get_advised_size
 from quorate.diagnosis.config_advice import FLAG_LIMITS
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
@@ -273,3 +273,11 @@ def test_nearly_used_quota_is_a_failure_finding(tmp_path: Path) -> None:
         ]
 
     assert [level(part) for part in (0.5, 0.85, 0.96)] == [[], ["WARN"], ["FAIL"]]
+
+
+@pytest.mark.parametrize(("policy", "source"), [({}, "a backup"), ({"continuous": {}}, "the change log")])
+def test_single_member_loses_what_its_kind_of_backup_lacks(policy, source, tmp_path):
+    settings = cluster_with_api_servers(tmp_path, "a")
+    settings = settings.model_copy(update={"backup": settings.backup.model_validate({"store": "here", **policy})})
+    (finding,) = diagnose_member_count(DiagnosisContext("demo", settings, HEALTHY, BACKUP_TIME))
+    assert finding.evidence.endswith(f"not yet in {source} is lost")

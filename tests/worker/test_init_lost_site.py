@@ -48,7 +48,9 @@ def diagnose_new_cluster(seen: ClusterState, **backup: str) -> tuple[Finding, ..
 def test_blank_machines_lead_to_the_restore_of_the_lost_cluster() -> None:
     (finding,) = diagnose_new_cluster(BLANK, restore_from="prod")
     steps = render_next_steps((), (finding,), ("prod-new",), str)
-    assert steps.endswith("\nnext: quorate restore prod-new --snapshot prod/latest")
+    *_, command, comment = steps.splitlines()
+    assert command == "next: quorate restore prod-new --snapshot prod/latest"
+    assert "add --endpoint HOST now" in comment
 
 
 @pytest.mark.parametrize(

@@ -154,7 +154,8 @@ class Journey:
             machine.type(machine.type(init, exit_code=2).next)  # it adds the signer that the key file names
             move_console(machine)
             machine.type("quorate up --detach")
-            machine.type(f"{machine.type('quorate', exit_code=3).next} --confirm prod-new")
+            restore = machine.type("quorate", exit_code=3).next.partition("  # ")[0]
+            machine.type(f"{restore} --confirm prod-new")
             assert self.journal.take_lost_writes(self.lab.spares) == []
             yield machine
 
