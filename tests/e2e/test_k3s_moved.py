@@ -65,9 +65,11 @@ def test_lost_site_gets_a_new_endpoint_and_fetches_its_tool(journey, mirror):
         init = f"quorate init {node} --from prod --store {journey.store} --age-key prod-age.key"
         assert "quorate fetch-etcd prod-new" in machine.type(machine.type(init, exit_code=2).next).said
         move_console(machine)
-        restore = f"{machine.type('quorate up --detach').next} --endpoint {old}={new} --confirm prod-new"
+        advised = machine.type("quorate up --detach").next
+        assert "--endpoint" in advised
+        restore = f"{advised.partition('  #')[0]} --endpoint {old}={new} --confirm prod-new"
         fetch = machine.type(restore, exit_code=4).next.partition("  #")[0]
-        assert machine.type(machine.type(f"{fetch} {mirror.options}").next, exit_code=3).next in restore
+        assert machine.type(machine.type(f"{fetch} {mirror.options}").next, exit_code=3).next == advised
         machine.type(restore)
 
     assert read_secret(lab, spare, "at-the-old-site") == "kept"
