@@ -17,10 +17,10 @@ from quorate.etcd.transactions import GuardedWrite, StoredRecord
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store
-from quorate.node.certificates import Certificate
-from quorate.node.etcd_release import ReleaseProgram
-from quorate.node.probe import NodeState, Probe
-from quorate.node.stored_tool import StoredTool
+from quorate.node.facts.certificates import Certificate
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.facts.stored_tool import StoredTool
+from quorate.node.programs.etcd_release import ReleaseProgram
 from quorate.remote.command import Command, Node, Ticket
 from quorate.remote.known_hosts import HostKey
 from quorate.ssh_signatures import SshSignature

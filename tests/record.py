@@ -39,7 +39,7 @@ from tests.support.queues import STEPS_QUEUE
 from tests.support.recorded_plans import ON_RECORDED_PLANS
 from tests.support.restore_on_fakes import RestoreOnFakes, approve, resolve_hold, wait_for_hold
 from tests.support.undelete_endings import UNDELETE_ENDINGS
-from worker.service.wanted_schedules import list_wanted_schedules
+from worker.service.schedules.wanted_schedules import list_wanted_schedules
 from workflows.backup import Backup
 from workflows.drill import Drill
 from workflows.prove import Prove

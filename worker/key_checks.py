@@ -5,7 +5,7 @@ import stat
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from activities.adapters.signing_key import load_signing_key
+from activities.adapters.crypto.signing_key import load_signing_key
 from activities.streams.encryption import decrypt_stream
 from quorate.advice import Advice, advise
 from quorate.backup.untrusted_backups import format_trust_line

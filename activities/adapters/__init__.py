@@ -1,1 +1,1 @@
-"""One file for each library or protocol. Only the wiring imports them."""
+"""One file or folder for each library or protocol. Only the wiring imports them."""

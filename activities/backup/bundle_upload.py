@@ -22,8 +22,8 @@ from quorate.backup.catalogue import join_key
 from quorate.backup.request import BundleRequest
 from quorate.converge import Heartbeat
 from quorate.errors import Corrupt, NoAnswer, QuorateError, Unreachable
-from quorate.node.flag_comparison import mask_flag_value
-from quorate.node.probe import NodeState
+from quorate.node.facts.probe import NodeState
+from quorate.node.flags.flag_comparison import mask_flag_value
 from quorate.node.tar_archive import PackedFile, build_tar_command, unpack_tar
 from quorate.remote.command import Command, Node, Ticket
 from quorate.remote.disk_sync import get_parent

@@ -26,8 +26,8 @@ from quorate.backup.request import BackupRequest
 from quorate.converge import Heartbeat
 from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import get_minor_version
-from quorate.node.probe import NodeState, Probe
-from quorate.node.restore_tool import build_image_read_command
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.programs.restore_tool import build_image_read_command
 from quorate.ports import ObjectStore, RemoteNodes
 from quorate.remote.command import Ticket
 

@@ -10,7 +10,7 @@ from activities.engine.services import Services
 from quorate.backup.request import BackupRequest
 from quorate.backup.restore_tools import list_node_tools
 from quorate.errors import NoAnswer
-from quorate.node.probe import NodeState
+from quorate.node.facts.probe import NodeState
 from quorate.remote.command import Node
 from quorate.runbooks.backup import NodeInformation, collect_etcd_flags, find_backup_clock_skew
 

@@ -25,8 +25,8 @@ from quorate.backup.restore_tools import (
 )
 from quorate.converge import Clock, Heartbeat
 from quorate.errors import AlreadyThere, Corrupt, Missing, Unreachable
-from quorate.node.probe import Probe
-from quorate.node.restore_tool import RestoreTool, check_release_tool
+from quorate.node.facts.probe import Probe
+from quorate.node.programs.restore_tool import RestoreTool, check_release_tool
 from quorate.ports import ObjectStore
 from quorate.remote.command import Command, Ticket
 from quorate.runbooks.backup import BackupStepInput, get_node_information

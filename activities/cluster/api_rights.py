@@ -7,7 +7,7 @@ from activities.cluster.tunnels import ForwardedApis
 from quorate.advice import advise
 from quorate.errors import Denied, Forbidden, NoAnswer, Refusal
 from quorate.inventory.models import Cluster
-from quorate.node.supervised_processes import may_any_be_from_kubeadm
+from quorate.node.supervision.supervised_processes import may_any_be_from_kubeadm
 from quorate.ports import ApiServerClient
 from quorate.remote.command import build_node
 

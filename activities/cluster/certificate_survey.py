@@ -12,13 +12,13 @@ from quorate.errors import BadInput, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus, build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.kubeconfig import parse_kubeconfig
-from quorate.node.authority_files import PEM_BLOCK
-from quorate.node.certificates import Certificate
-from quorate.node.leaf_files import (
+from quorate.node.facts.certificates import Certificate
+from quorate.node.tls.authority_files import PEM_BLOCK
+from quorate.node.tls.leaf_files import (
     NodeLeaves,
 )
-from quorate.node.leaf_renewal import AuthorityKey
-from quorate.node.other_etcd import OtherEtcd
+from quorate.node.tls.leaf_renewal import AuthorityKey
+from quorate.node.tls.other_etcd import OtherEtcd
 from quorate.ports import Certificates, EtcdClients, RemoteNodes, SecretResolver
 from quorate.remote.command import build_node, get_reference_path, list_machines
 

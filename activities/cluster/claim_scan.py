@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from activities.cluster.queries import PARALLEL, try_asking
 from quorate.errors import CommandFailed, Unreachable
 from quorate.inventory.models import Cluster
-from quorate.node.data_directory import NodeClaim
-from quorate.node.probe import Probe
+from quorate.node.data.data_directory import NodeClaim
+from quorate.node.facts.probe import Probe
 from quorate.ports import RemoteNodes
 from quorate.remote.command import Command, Node, build_node
 from quorate.runbooks.adopt import (

@@ -27,9 +27,9 @@ from quorate.inventory.machines import ApiServer, Member
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.kubeadm_fields import RunningImages
 from quorate.kubernetes.readiness import ETCD_CHECK_PASSES
-from quorate.node.file_users import build_user_listing, parse_file_users
-from quorate.node.probe import NodeState
-from quorate.node.running_services import build_service_listing, parse_service_listing
+from quorate.node.facts.file_users import build_user_listing, parse_file_users
+from quorate.node.facts.probe import NodeState
+from quorate.node.facts.running_services import build_service_listing, parse_service_listing
 from quorate.ports import ApiServerClient, Certificates, RemoteNodes
 from quorate.remote.command import Command, Node, build_node
 

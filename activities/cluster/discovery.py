@@ -28,7 +28,7 @@ from quorate.distributions.server_state import read_server_state
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember
 from quorate.etcd.members_in_database import StoredMembers, read_stored_members
-from quorate.node.processes import ETCD_PROGRAM
+from quorate.node.facts.processes import ETCD_PROGRAM
 from quorate.ports import EtcdClients, RemoteNodes, SecretResolver
 from quorate.remote.command import Command, Node, Ticket, format_root_ssh
 

@@ -7,13 +7,13 @@ from typing import TypeVar
 
 from activities.cluster.queries import PARALLEL
 from quorate.inventory.machines import Member
-from quorate.node.etcd_release import build_flag_trial, parse_program_version
-from quorate.node.kubeadm_forecast import JoinForecast, build_forecast_command, parse_forecast
-from quorate.node.kubeadm_settings import build_kubeadm_query, parse_kubeadm_node
-from quorate.node.kubelet_pods import PODS_QUERY, parse_dependent_pods
+from quorate.node.facts.kubelet_pods import PODS_QUERY, parse_dependent_pods
+from quorate.node.join.kubeadm_forecast import JoinForecast, build_forecast_command, parse_forecast
+from quorate.node.join.kubeadm_settings import build_kubeadm_query, parse_kubeadm_node
 from quorate.node.process_setup import build_setup_query, parse_setup_answers
-from quorate.node.restore_tool import find_local_image, parse_image_version
-from quorate.node.temporary_etcd import find_etcd_program
+from quorate.node.programs.etcd_release import build_flag_trial, parse_program_version
+from quorate.node.programs.restore_tool import find_local_image, parse_image_version
+from quorate.node.programs.temporary_etcd import find_etcd_program
 from quorate.remote.command import Command
 from quorate.rolling.api_servers import LOOPBACK_HOSTS, list_api_processes
 from quorate.rolling.membership_context import MembershipContext, get_address

@@ -4,10 +4,12 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from quorate.inventory.models import Cluster
-from quorate.node.authority_files import PEM_BLOCK
-from quorate.node.certificates import Certificate
-from quorate.node.file_users import FileUser, build_user_listing, parse_file_users
-from quorate.node.leaf_files import (
+from quorate.node.facts.certificates import Certificate
+from quorate.node.facts.file_users import FileUser, build_user_listing, parse_file_users
+from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.node.facts.processes import ETCD_PROGRAM
+from quorate.node.tls.authority_files import PEM_BLOCK
+from quorate.node.tls.leaf_files import (
     OTHER,
     PEER,
     PEER_CLIENT,
@@ -26,10 +28,8 @@ from quorate.node.leaf_files import (
     parse_etcdctl_pair,
     parse_leaf_listing,
 )
-from quorate.node.leaf_renewal import AuthorityKey
-from quorate.node.other_etcd import OtherEtcd, build_other_etcd, list_other_users
-from quorate.node.probe import NodeState, Probe, UnitState
-from quorate.node.processes import ETCD_PROGRAM
+from quorate.node.tls.leaf_renewal import AuthorityKey
+from quorate.node.tls.other_etcd import OtherEtcd, build_other_etcd, list_other_users
 from quorate.ports import Certificates, RemoteNodes
 from quorate.remote.command import Command, Node
 

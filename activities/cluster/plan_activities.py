@@ -28,9 +28,7 @@ from quorate.engine.runbook import Runbook
 from quorate.errors import Refusal
 from quorate.etcd.defragmentation import list_nospace_members
 from quorate.inventory.models import Cluster
-from quorate.node.bootstrap_files import list_bootstrap_paths
-from quorate.node.freeze_note import FreezeNote
-from quorate.node.leaf_files import list_replaced_files
+from quorate.node.data.bootstrap_files import list_bootstrap_paths
 from quorate.node.leftovers import (
     Leftover,
     build_kept_pair_listing,
@@ -39,6 +37,8 @@ from quorate.node.leftovers import (
     parse_kept_pairs,
     parse_leftovers,
 )
+from quorate.node.supervision.freeze_note import FreezeNote
+from quorate.node.tls.leaf_files import list_replaced_files
 from quorate.ports import RemoteNodes, SecretResolver
 from quorate.remote.command import Command, Node, build_node
 from quorate.restore.untried_distributions import UNTRIED_GATE, add_untried_gate

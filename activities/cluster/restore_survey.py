@@ -34,13 +34,13 @@ from quorate.engine.options import LayOptions, RestoreOptions
 from quorate.engine.plan import Plan
 from quorate.errors import Archived, BadInput, CommandFailed, NoAnswer, NoSpace, QuorateError, Refusal
 from quorate.inventory.models import Cluster
-from quorate.node.client_firewall import NFT_PATH, ClientFirewall, build_rule_trial
-from quorate.node.etcd_release import parse_program_version
-from quorate.node.etcd_servers_flag import list_url_searches
-from quorate.node.leaf_files import get_unit
-from quorate.node.probe import NodeState, Probe
-from quorate.node.restore_tool import IMAGE_ETCD, advise_fetch
-from quorate.node.temporary_etcd import find_etcd_program
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.firewall.client_firewall import NFT_PATH, ClientFirewall, build_rule_trial
+from quorate.node.flags.etcd_servers_flag import list_url_searches
+from quorate.node.programs.etcd_release import parse_program_version
+from quorate.node.programs.restore_tool import IMAGE_ETCD, advise_fetch
+from quorate.node.programs.temporary_etcd import find_etcd_program
+from quorate.node.tls.leaf_files import get_unit
 from quorate.ports import ObjectStore
 from quorate.remote.command import Command, Node, build_node
 from quorate.restore.gates import list_doubtful_versions

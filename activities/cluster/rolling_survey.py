@@ -22,13 +22,13 @@ from quorate.errors import NoAnswer, Unreachable
 from quorate.etcd.members import HashKV, build_etcd_target
 from quorate.etcd.membership import find_member_row, get_member_list
 from quorate.inventory.machines import Member
-from quorate.node.certificates import normalize_address
-from quorate.node.endpoint_pods import build_endpoint_pod_listing
-from quorate.node.file_listing import parse_file_listing
-from quorate.node.flag_edit import build_settings_listing
-from quorate.node.probe import Probe
+from quorate.node.facts.certificates import normalize_address
+from quorate.node.facts.endpoint_pods import build_endpoint_pod_listing
+from quorate.node.facts.file_listing import parse_file_listing
+from quorate.node.facts.probe import Probe
+from quorate.node.flags.flag_edit import build_settings_listing
 from quorate.node.speed_test import RoundTrips, build_network_test, parse_network_test
-from quorate.node.supervised_processes import build_process_probe
+from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.ports import ApiServerClient, EtcdClients, ReleaseFiles, RemoteNodes
 from quorate.remote.command import Command, build_node, list_machines
 from quorate.remote.disk_sync import get_parent

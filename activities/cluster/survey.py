@@ -41,10 +41,10 @@ from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
-from quorate.node.certificates import Certificate, normalize_address
-from quorate.node.etcd_config import build_config_probe
-from quorate.node.probe import NodeState, Probe
-from quorate.node.restore_tool import find_restore_tool
+from quorate.node.facts.certificates import Certificate, normalize_address
+from quorate.node.facts.etcd_config import build_config_probe
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.programs.restore_tool import find_restore_tool
 from quorate.ports import (
     Certificates,
     Cipher,

@@ -8,10 +8,10 @@ from dataclasses import replace
 
 from quorate.errors import QuorateError
 from quorate.inventory.models import Cluster
-from quorate.node.authority_files import PEM_BLOCK
-from quorate.node.leaf_files import build_leaf_listing, get_unit, parse_leaf_listing
-from quorate.node.probe import NodeState
-from quorate.node.tls_files import list_certificate_files, list_self_signed_files
+from quorate.node.facts.probe import NodeState
+from quorate.node.facts.tls_files import list_certificate_files, list_self_signed_files
+from quorate.node.tls.authority_files import PEM_BLOCK
+from quorate.node.tls.leaf_files import build_leaf_listing, get_unit, parse_leaf_listing
 from quorate.ports import RemoteNodes
 from quorate.remote.command import Node
 

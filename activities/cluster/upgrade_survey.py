@@ -7,12 +7,12 @@ from activities.cluster.certificate_survey import ask_other_etcds
 from activities.cluster.queries import ask_any_member
 from activities.cluster.survey import ClusterSurveyor
 from quorate.etcd.members import build_etcd_target
-from quorate.node.file_listing import parse_file_listing
-from quorate.node.file_users import build_user_listing, parse_file_users
-from quorate.node.flag_edit import build_settings_listing
-from quorate.node.other_etcd import build_other_etcd, is_process_of
-from quorate.node.probe import NodeState, Probe, UnitState
-from quorate.node.temporary_etcd import find_etcd_program
+from quorate.node.facts.file_listing import parse_file_listing
+from quorate.node.facts.file_users import build_user_listing, parse_file_users
+from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.node.flags.flag_edit import build_settings_listing
+from quorate.node.programs.temporary_etcd import find_etcd_program
+from quorate.node.tls.other_etcd import build_other_etcd, is_process_of
 from quorate.remote.command import Command, build_node
 from quorate.rolling.shared_program import ProgramUser, SharedProgram
 from quorate.rolling.upgrade_context import UpgradeContext

@@ -24,10 +24,10 @@ from quorate.errors import NoAnswer, QuorateError
 from quorate.etcd.data_loss import account_loss
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV
 from quorate.etcd.membership import order_leader_last
-from quorate.node.client_firewall import NFT_PATH
-from quorate.node.data_directory import NodeClaim
-from quorate.node.probe import NodeState, Probe
-from quorate.node.supervised_processes import build_process_probe
+from quorate.node.data.data_directory import NodeClaim
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.firewall.client_firewall import NFT_PATH
+from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.ports import EtcdClient, EtcdClients, RevisionSamples
 from quorate.remote.command import Command, Ticket
 from quorate.restore.node_plans import build_supervised_process, list_url_ports

@@ -14,8 +14,8 @@ from quorate.backup.catalogue import LATEST, Manifest, find_backup
 from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.drill import targets
 from quorate.errors import BadInput, Refusal
-from quorate.node.probe import NodeState, Probe
-from quorate.node.supervised_processes import build_process_probe
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.remote.command import Ticket
 from quorate.restore.node_plans import build_component
 from quorate.runbooks import lay

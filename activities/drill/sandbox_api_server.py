@@ -15,7 +15,7 @@ from quorate.backup.catalogue import Manifest
 from quorate.backup.image_programs import API_SERVER, list_api_server_minors
 from quorate.converge import Heartbeat, converge
 from quorate.errors import CommandFailed, DidNotConverge, QuorateError, Refusal, Unreachable
-from quorate.node.probe import Probe
+from quorate.node.facts.probe import Probe
 from quorate.node.tar_archive import PackedFile, unpack_tar
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Node, Ticket

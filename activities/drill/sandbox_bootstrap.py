@@ -11,7 +11,7 @@ from activities.engine.services import Services
 from quorate.distributions.bootstrap_data import parse_bootstrap_files
 from quorate.distributions.server_token import BOOTSTRAP_PREFIX, parse_token_password
 from quorate.errors import CommandFailed
-from quorate.node.bootstrap_files import BOOTSTRAP_FILES
+from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES
 from quorate.node.tar_archive import PackedFile
 from quorate.remote.command import Ticket
 from quorate.runbooks.prove import ProveRequest

@@ -12,7 +12,7 @@ from quorate.advice import advise
 from quorate.errors import QuorateError, Refusal
 from quorate.etcd.disk_latency import NO_FSYNCS, WINDOW_S, DiskStats, compute_mean_fsync_s, has_enough_fsyncs
 from quorate.etcd.members import EtcdStatus
-from quorate.node.free_space import MIB
+from quorate.node.data.free_space import MIB
 from quorate.remote.command import Ticket
 from quorate.runbooks.prove import ProveRequest
 from quorate.sandbox.cleanup_watch import ALIVE_SIGN_S, CleanupWatch

@@ -15,10 +15,10 @@ from quorate.backup.catalogue import Manifest
 from quorate.backup.image_programs import RESTORE_TOOL, ProgramRecord, WantedProgram, choose_program
 from quorate.converge import Heartbeat, require_success
 from quorate.errors import BadInput, Corrupt, Refusal
-from quorate.node.etcd_release import ReleaseProgram
-from quorate.node.probe import Probe
-from quorate.node.processes import NodeProcess
-from quorate.node.restore_tool import UploadedTool
+from quorate.node.facts.probe import Probe
+from quorate.node.facts.processes import NodeProcess
+from quorate.node.programs.etcd_release import ReleaseProgram
+from quorate.node.programs.restore_tool import UploadedTool
 from quorate.ports import ReleaseFiles, RemoteNode
 from quorate.remote.command import Command, Ticket
 from quorate.runbooks.prove import ProveRequest

@@ -30,8 +30,8 @@ from quorate.database.content_digest import DatabaseContent
 from quorate.database.snapshot_check import SnapshotCheck, join_blobs
 from quorate.errors import BadInput, Busy, CommandFailed, Corrupt, DidNotConverge, Refusal
 from quorate.etcd.members import get_minor_version
-from quorate.node.probe import NodeState, Probe
-from quorate.node.restore_tool import UploadedTool
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.programs.restore_tool import UploadedTool
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Ticket
 from quorate.runbooks.prove import (

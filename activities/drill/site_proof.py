@@ -25,7 +25,7 @@ from quorate.drill.site_proof import KitCluster
 from quorate.errors import Denied, QuorateError, Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.parser import parse_inventory
-from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.remote.command import Ticket
 from quorate.runbooks.drill import DrillRequest, DrillStepInput, SiteProofResult
 from quorate.runbooks.prove import ProveRequest, ProveResult

@@ -10,7 +10,7 @@ from quorate.distributions.bootstrap_data import parse_bootstrap_files
 from quorate.distributions.server_token import BOOTSTRAP_PREFIX, parse_token_password
 from quorate.drill.site_listeners import SiteListeners
 from quorate.errors import Corrupt, Failed, Refusal
-from quorate.node.bootstrap_files import BOOTSTRAP_FILES
+from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES
 from quorate.remote.command import Command
 from quorate.runbooks.prove import ProveStepInput
 from quorate.sandbox.etcd_server import parse_range_answer

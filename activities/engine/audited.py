@@ -17,7 +17,7 @@ from quorate.etcd.transactions import GuardedWrite, StoredRecord
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store
-from quorate.node.probe import NodeState, Probe
+from quorate.node.facts.probe import NodeState, Probe
 from quorate.ports import (
     AuditJournal,
     EtcdClient,

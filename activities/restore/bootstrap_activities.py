@@ -27,8 +27,8 @@ from quorate.distributions.server_state import ServerState, read_server_state
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.errors import Refusal
-from quorate.node.bootstrap_files import LIST_FILE, FilesAside, parse_differing_files
-from quorate.node.probe import NodeState, Probe
+from quorate.node.data.bootstrap_files import LIST_FILE, FilesAside, parse_differing_files
+from quorate.node.facts.probe import NodeState, Probe
 from quorate.remote.command import Command, Ticket
 from quorate.remote.disk_sync import list_missing_syncs
 

@@ -16,9 +16,9 @@ from activities.restore.node_activities import build_node_ticket
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import DidNotConverge, Forbidden, QuorateError, Refusal, Unreachable
-from quorate.node.controller_leases import LEASE_CONTROLLERS, LeaderElection
-from quorate.node.log_errors import build_error_query, choose_cause_line
-from quorate.node.processes import API_SERVER_PROGRAM
+from quorate.node.controllers.controller_leases import LEASE_CONTROLLERS, LeaderElection
+from quorate.node.facts.processes import API_SERVER_PROGRAM
+from quorate.node.supervision.log_errors import build_error_query, choose_cause_line
 from quorate.ports import ApiServerClient, ControllerLease, KubeNode
 from quorate.restore.former_members import list_url_hosts
 from quorate.restore.outage import describe_unreadable_secrets

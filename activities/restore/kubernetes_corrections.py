@@ -24,9 +24,9 @@ from quorate.errors import Denied, QuorateError, Unreachable
 from quorate.inventory.machines import is_loopback_url
 from quorate.kubernetes.kubeadm_config import has_local_etcd
 from quorate.kubernetes.kubeadm_fields import correct_server_list, correct_versions, list_record_edits
-from quorate.node.probe import NodeState, Probe
-from quorate.node.restore_tool import parse_image_version
-from quorate.node.unknown_flags import drop_removed_arguments
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.flags.unknown_flags import drop_removed_arguments
+from quorate.node.programs.restore_tool import parse_image_version
 from quorate.ports import ApiServerClient
 from quorate.remote.command import Ticket
 from quorate.restore.former_members import find_control_plane_role, has_control_plane_role, list_url_hosts

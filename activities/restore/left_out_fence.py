@@ -14,10 +14,10 @@ from quorate.errors import QuorateError
 from quorate.etcd.members import EtcdStatus, build_etcd_target
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.data_directory import NodeClaim
-from quorate.node.freeze_note import FreezeNote, format_freeze_note
-from quorate.node.probe import NodeState
-from quorate.node.supervised_processes import NodeServices, SupervisedProcess
+from quorate.node.data.data_directory import NodeClaim
+from quorate.node.facts.probe import NodeState
+from quorate.node.supervision.freeze_note import FreezeNote, format_freeze_note
+from quorate.node.supervision.supervised_processes import NodeServices, SupervisedProcess
 from quorate.operation_ids import parse_operation_time
 from quorate.ports import EtcdClients, RemoteNode
 from quorate.remote.command import Command, Node, Ticket, build_node

@@ -12,11 +12,11 @@ from quorate.converge import Decide, Heartbeat, Receipt, RemainingActs, converge
 from quorate.engine.step_input import NodeStepInput
 from quorate.errors import Corrupt
 from quorate.node import missing_files
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.node.missing_files import MissingFiles
-from quorate.node.probe import NodeState, Probe
-from quorate.node.processes import KUBELET_UNIT
-from quorate.node.static_pod import STOPPED_STATES
-from quorate.node.supervised_processes import NodeServices, SupervisedProcess
+from quorate.node.supervision.static_pod import STOPPED_STATES
+from quorate.node.supervision.supervised_processes import NodeServices, SupervisedProcess
 from quorate.node.tar_archive import PackedFile, unpack_tar
 from quorate.remote.command import Command, Ticket
 

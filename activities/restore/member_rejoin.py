@@ -11,9 +11,9 @@ from quorate.distributions.rejoin import find_join_url_problem, format_dial_addr
 from quorate.distributions.server_state import read_server_state
 from quorate.engine.step_input import NodeStepInput
 from quorate.errors import Refusal
-from quorate.node.directory_swap import DirectoryOwnership
-from quorate.node.member_rejoin import MemberRejoin
-from quorate.node.probe import NodeState, Probe
+from quorate.node.data.directory_swap import DirectoryOwnership
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.join.member_rejoin import MemberRejoin
 from quorate.remote.command import Command
 
 

@@ -17,15 +17,15 @@ from quorate.distributions.old_token import TokenFiles
 from quorate.engine.approved_plan import SnapshotRef
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.errors import CommandFailed, DidNotConverge
-from quorate.node.client_firewall import PEER_TABLE
-from quorate.node.data_directory import RestoreCommand
-from quorate.node.directory_swap import DirectoryOwnership
-from quorate.node.etcd_release import ReleaseProgram, build_flag_trial
-from quorate.node.log_errors import find_exit_reason
-from quorate.node.member_join_trial import MemberJoinTrial
-from quorate.node.probe import NodeState, Probe
-from quorate.node.restore_tool import IMAGE_ETCD, UploadedTool
-from quorate.node.systemd import merge_acts
+from quorate.node.data.data_directory import RestoreCommand
+from quorate.node.data.directory_swap import DirectoryOwnership
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.firewall.client_firewall import PEER_TABLE
+from quorate.node.join.member_join_trial import MemberJoinTrial
+from quorate.node.programs.etcd_release import ReleaseProgram, build_flag_trial
+from quorate.node.programs.restore_tool import IMAGE_ETCD, UploadedTool
+from quorate.node.supervision.log_errors import find_exit_reason
+from quorate.node.supervision.systemd import merge_acts
 from quorate.operation_ids import parse_operation_time
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Ticket

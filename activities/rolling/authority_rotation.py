@@ -15,7 +15,9 @@ from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import Failed, Refusal
-from quorate.node.authority_files import (
+from quorate.node.facts.file_listing import build_file_listing, parse_file_listing
+from quorate.node.supervision.process_restart import ProcessRestart, build_file_write
+from quorate.node.tls.authority_files import (
     PEM_BLOCK,
     AuthorityPlaces,
     add_authority,
@@ -24,10 +26,8 @@ from quorate.node.authority_files import (
     drop_authority,
     format_staged_key,
 )
-from quorate.node.file_listing import build_file_listing, parse_file_listing
-from quorate.node.leaf_files import CLIENT, PEER, PEER_CLIENT, SERVER
-from quorate.node.leaf_renewal import LeafRenewal, RenewedPair
-from quorate.node.process_restart import ProcessRestart, build_file_write
+from quorate.node.tls.leaf_files import CLIENT, PEER, PEER_CLIENT, SERVER
+from quorate.node.tls.leaf_renewal import LeafRenewal, RenewedPair
 from quorate.remote.command import Command, build_write_commands, get_reference_path
 
 NEW_CERTIFICATE = "authority.crt"  # in the operation's directory on every node

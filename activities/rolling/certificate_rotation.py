@@ -19,9 +19,11 @@ from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.errors import CommandFailed, Corrupt, Denied, DidNotConverge, QuorateError, Refusal
 from quorate.kubernetes.kubeconfig import parse_kubeconfig, replace_client_pair
-from quorate.node.certificates import Certificate, is_from_kubeadm
-from quorate.node.leaf_files import CLIENT, PEER, SERVER, build_leaf_listing, parse_leaf_listing
-from quorate.node.leaf_renewal import (
+from quorate.node.facts.certificates import Certificate, is_from_kubeadm
+from quorate.node.facts.probe import NodeState
+from quorate.node.facts.processes import API_SERVER_PROGRAM
+from quorate.node.tls.leaf_files import CLIENT, PEER, SERVER, build_leaf_listing, parse_leaf_listing
+from quorate.node.tls.leaf_renewal import (
     AuthorityKey,
     NodeRenewals,
     RenewedPair,
@@ -31,8 +33,6 @@ from quorate.node.leaf_renewal import (
     build_signature_command,
     describe_unserved,
 )
-from quorate.node.probe import NodeState
-from quorate.node.processes import API_SERVER_PROGRAM
 from quorate.ports import CertificateComposer, CredentialFiles, SecretResolver, UnsignedCertificate
 from quorate.remote.command import Command, Node, Ticket, get_reference_path
 

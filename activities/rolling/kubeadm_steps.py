@@ -14,16 +14,16 @@ from quorate.errors import DidNotConverge
 from quorate.etcd.readiness import SETTLED_S
 from quorate.kubernetes.kubeadm_config import set_etcd_image
 from quorate.kubernetes.kubeadm_record import set_etcd_servers
-from quorate.node.kubeadm_join import (
+from quorate.node.facts.processes import API_SERVER_PROGRAM
+from quorate.node.join.kubeadm_join import (
     CONFIG_QUERY,
     KubeadmJoin,
     build_node_deletion,
     find_joined_member,
     format_join_config,
 )
-from quorate.node.kubeadm_settings import JoinSettings
-from quorate.node.log_errors import build_error_query, choose_cause_line, find_exit_reason
-from quorate.node.processes import API_SERVER_PROGRAM
+from quorate.node.join.kubeadm_settings import JoinSettings
+from quorate.node.supervision.log_errors import build_error_query, choose_cause_line, find_exit_reason
 from quorate.remote.command import Command, build_write_commands
 from quorate.rolling.api_servers import get_host
 

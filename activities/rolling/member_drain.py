@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from activities.rolling.rolling_cluster import RollingCluster
 from quorate.errors import CommandFailed, Unreachable
-from quorate.node.api_drain import (
+from quorate.node.firewall.api_drain import (
     END_DRAIN,
     ApiConnection,
     ApiDrain,

@@ -29,8 +29,8 @@ from quorate.etcd.heartbeats import KUBERNETES_KEY
 from quorate.etcd.members import EtcdStatus
 from quorate.etcd.readiness import SETTLED_S, MemberReading, get_statuses
 from quorate.etcd.space_usage import describe_largest_kinds, sample_keys
-from quorate.node.free_space import format_mib
-from quorate.node.probe import Probe
+from quorate.node.data.free_space import format_mib
+from quorate.node.facts.probe import Probe
 from quorate.ports import RevisionSamples
 from quorate.remote.command import Command
 from quorate.rolling.maintain_gates import COPY_FACTOR

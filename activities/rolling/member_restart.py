@@ -12,12 +12,12 @@ from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import DidNotConverge, Refusal
 from quorate.etcd.readiness import SETTLED_S
-from quorate.node.file_listing import build_file_listing, parse_file_listing
-from quorate.node.flag_values import is_same_value
-from quorate.node.log_errors import build_error_query, choose_cause_line, format_log_line
-from quorate.node.probe import Probe
-from quorate.node.process_restart import ProcessRestart
-from quorate.node.processes import ETCD_PROGRAM
+from quorate.node.facts.file_listing import build_file_listing, parse_file_listing
+from quorate.node.facts.flag_values import is_same_value
+from quorate.node.facts.probe import Probe
+from quorate.node.facts.processes import ETCD_PROGRAM
+from quorate.node.supervision.log_errors import build_error_query, choose_cause_line, format_log_line
+from quorate.node.supervision.process_restart import ProcessRestart
 from quorate.remote.command import Command
 from quorate.rolling.api_servers import get_host
 

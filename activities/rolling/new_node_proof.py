@@ -14,11 +14,11 @@ from quorate.converge import Receipt, RemainingActs, Wait
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import DidNotConverge, Failed, NotForwarded, Refusal
-from quorate.node.log_errors import build_error_query, choose_cause_line, format_log_line
-from quorate.node.probe import NodeState, Probe, UnitState
+from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.process_setup import build_process_setup, build_setup_query, parse_setup_answers
-from quorate.node.processes import API_SERVER_PROGRAM
-from quorate.node.supervised_processes import SupervisedProcess, build_process_probe
+from quorate.node.supervision.log_errors import build_error_query, choose_cause_line, format_log_line
+from quorate.node.supervision.supervised_processes import SupervisedProcess, build_process_probe
 from quorate.ports import ApiServerClient
 from quorate.remote.command import Command
 from quorate.rolling.api_servers import get_host

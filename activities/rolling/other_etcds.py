@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from activities.rolling.rolling_cluster import RollingCluster
 from quorate.engine.approved_plan import NodePlan
-from quorate.node.other_etcd import OtherEtcd
+from quorate.node.tls.other_etcd import OtherEtcd
 
 
 def list_other_clusters(cluster: RollingCluster) -> Iterator[RollingCluster]:

@@ -21,7 +21,7 @@ from quorate.etcd.members import EtcdStatus, HashKV
 from quorate.etcd.membership import order_leader_last
 from quorate.etcd.own_keys import build_canary_key
 from quorate.etcd.readiness import MemberReading, find_unrest, get_statuses
-from quorate.node.probe import NodeState, Probe
+from quorate.node.facts.probe import NodeState, Probe
 from quorate.ports import DiskStatsReader, EtcdClient, RemoteNode
 from quorate.remote.command import Command, Ticket
 

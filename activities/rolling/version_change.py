@@ -18,8 +18,9 @@ from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import CommandFailed, Failed, Refusal
 from quorate.etcd.members import get_minor_version
 from quorate.etcd.readiness import get_statuses
-from quorate.node.effective_flags import parse_arguments
-from quorate.node.etcd_release import (
+from quorate.node.facts.effective_flags import parse_arguments
+from quorate.node.facts.probe import Probe
+from quorate.node.programs.etcd_release import (
     EtcdRelease,
     ReleaseProgram,
     build_flag_trial,
@@ -28,8 +29,7 @@ from quorate.node.etcd_release import (
     list_rehearsal_flags,
     parse_program_version,
 )
-from quorate.node.probe import Probe
-from quorate.node.restore_tool import PROGRAM_BYTES, ImagePrograms
+from quorate.node.programs.restore_tool import PROGRAM_BYTES, ImagePrograms
 from quorate.ports import ReleaseFiles
 from quorate.remote.command import Command
 from quorate.runbooks.prove import ProveRequest, ProveStepInput, build_sandbox_request

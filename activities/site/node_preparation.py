@@ -18,9 +18,9 @@ from quorate.engine.approved_plan import NodePlan
 from quorate.engine.site_move import SiteMove
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.errors import Denied, Refusal
+from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.missing_files import build_checksum_command, parse_checksums
-from quorate.node.probe import NodeState, Probe
-from quorate.node.supervised_processes import NodeServices
+from quorate.node.supervision.supervised_processes import NodeServices
 from quorate.ports import CredentialFiles
 from quorate.remote.command import Command, Ticket, build_rename_command, get_reference_path
 from quorate.remote.disk_sync import build_file_sync

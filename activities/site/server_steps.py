@@ -11,8 +11,8 @@ from activities.site.node_preparation import get_move
 from quorate.converge import Receipt, RemainingActs, Wait, converge
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.errors import CommandFailed, DidNotConverge
-from quorate.node.controller_hold import ControllerHold
-from quorate.node.probe import NodeState, Probe
+from quorate.node.controllers.controller_hold import ControllerHold
+from quorate.node.facts.probe import NodeState, Probe
 from quorate.ports import CredentialFiles
 from quorate.remote.command import Command, get_reference_path
 from quorate.site.credentials import join_server_credentials

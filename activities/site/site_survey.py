@@ -20,8 +20,8 @@ from quorate.engine.site_move import SiteMove
 from quorate.errors import BadInput, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
+from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.missing_files import build_checksum_command, parse_checksums
-from quorate.node.probe import NodeState, Probe
 from quorate.remote.command import Command, Node, build_node
 from quorate.runbooks.restore import build_snapshot_ref
 from quorate.site import plan

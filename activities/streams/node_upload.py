@@ -6,7 +6,7 @@ from activities.streams.checksums import verify_sha256
 from activities.streams.compression import decompress_zstd
 from quorate.converge import ActRun, Heartbeat, require_success
 from quorate.errors import CommandFailed
-from quorate.node.restore_tool import UploadedTool
+from quorate.node.programs.restore_tool import UploadedTool
 from quorate.ports import ObjectStore, RemoteNode
 from quorate.remote.command import Command, Ticket
 

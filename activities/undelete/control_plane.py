@@ -18,9 +18,8 @@ from quorate.errors import AlreadyThere, Failed, NoAnswer, Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.machines import ApiServer, Member
 from quorate.kubernetes.encryption import EncryptionConfig, parse_encryption_config
-from quorate.node.bootstrap_files import BOOTSTRAP_FILES
-from quorate.node.controller_hold import ControllerHold
-from quorate.node.controller_pause import (
+from quorate.node.controllers.controller_hold import ControllerHold
+from quorate.node.controllers.controller_pause import (
     CONTROLLER_MANAGER,
     PAUSE_S,
     PAUSE_SETTING,
@@ -29,9 +28,10 @@ from quorate.node.controller_pause import (
     ControllerPause,
     find_controller_manager,
 )
-from quorate.node.probe import NodeState, Probe
-from quorate.node.processes import API_SERVER_PROGRAM
-from quorate.node.supervised_processes import SupervisedProcess
+from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.facts.processes import API_SERVER_PROGRAM
+from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.ports import KubeObjectClient
 from quorate.remote.command import Command, Node, Ticket, build_node
 from quorate.sandbox.api_server import ENCRYPTION_FLAG

@@ -32,7 +32,7 @@ from quorate.engine.plan import Gate, Plan
 from quorate.engine.undeletion import Omission, UndeletedObjects, Undeletion, Untouched
 from quorate.errors import Failed, NoAnswer, Unreachable
 from quorate.kubernetes.recreation import Recreation
-from quorate.node.controller_pause import PAUSE_S, find_controller_manager
+from quorate.node.controllers.controller_pause import PAUSE_S, find_controller_manager
 from quorate.remote.command import Ticket
 from quorate.runbooks.undelete import (
     UndeleteStepInput,

@@ -15,7 +15,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from activities.adapters.signing_key import load_signing_key
+from activities.adapters.crypto.signing_key import load_signing_key
 from deploy.bench.rows import Row
 from deploy.lab import s3
 from deploy.lab.binaries import VERSITYGW, make_recipe

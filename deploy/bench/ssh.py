@@ -7,8 +7,8 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from activities.adapters.local_secrets import LocalSecrets
-from activities.adapters.ssh import SshHosts, ignore_tick
+from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.ssh.commands import SshHosts, ignore_tick
 from quorate.inventory.parser import parse_inventory
 from quorate.remote.command import Node
 

@@ -22,8 +22,8 @@ from quorate.schedule.due_runs import DueResult
 from worker.inventory_file import load_settings
 from worker.runtime.namespace_ownership import read_ownership
 from worker.runtime.operations_client import connect_client
-from worker.service.schedule_status import ScheduleRun, read_schedule_status
-from worker.service.wanted_schedules import list_wanted_schedules
+from worker.service.schedules.schedule_status import ScheduleRun, read_schedule_status
+from worker.service.schedules.wanted_schedules import list_wanted_schedules
 
 RUN_S = 900.0  # the longest time of a run, also of one that fails
 POLL_S = 0.1

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.backup.request import BundleRequest
-from quorate.node.endpoint_pods import is_endpoint_pod
-from quorate.node.probe import NodeState, UnitState
+from quorate.node.facts.endpoint_pods import is_endpoint_pod
+from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.tar_archive import TAR_END, PackedFile, write_tar_member
 from quorate.remote.command import Command
 

@@ -19,9 +19,9 @@ from quorate.backup.restore_tools import list_object_sizes
 from quorate.backup.signers import TrustedSigners, sign_line
 from quorate.errors import Archived, Corrupt, Missing
 from quorate.etcd.members import get_minor_version
-from quorate.node.probe import NodeState, UnitState
-from quorate.node.restore_tool import RestoreTool, get_image_tool_version, parse_image_version
-from quorate.node.stored_tool import StoredTool
+from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.facts.stored_tool import StoredTool
+from quorate.node.programs.restore_tool import RestoreTool, get_image_tool_version, parse_image_version
 from quorate.node.tar_archive import PackedFile
 from quorate.ports import KeySigner, ObjectStore
 from quorate.remote.command import Node

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from quorate.inventory.machines import ApiServer, Member
 from quorate.inventory.models import Cluster
-from quorate.node.probe import Probe
+from quorate.node.facts.probe import Probe
 from quorate.remote.command import Node, build_node
 
 ETCD_ROLE, API_SERVER_ROLE = "etcd", "kube-apiserver"

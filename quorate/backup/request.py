@@ -9,10 +9,10 @@ from quorate.inventory.distribution_files import locate_files
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
 from quorate.inventory.writer import dump_inventory
-from quorate.node.etcd_config import build_config_probe
-from quorate.node.probe import Probe
-from quorate.node.processes import KUBELET_UNIT
-from quorate.node.supervised_processes import build_process_probe
+from quorate.node.facts.etcd_config import build_config_probe
+from quorate.node.facts.probe import Probe
+from quorate.node.facts.processes import KUBELET_UNIT
+from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.remote.command import Node, build_node
 
 NO_RECIPIENTS = (

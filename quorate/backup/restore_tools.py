@@ -17,9 +17,9 @@ from quorate.backup.catalogue import NonNegativeCount, Sha256Hex, StoredModel, r
 from quorate.backup.signers import TrustedSigners, sign_line
 from quorate.errors import Archived, Corrupt, Missing, NoAnswer
 from quorate.etcd.members import get_minor_version
-from quorate.node.probe import NodeState
-from quorate.node.restore_tool import RestoreTool
-from quorate.node.stored_tool import StoredTool
+from quorate.node.facts.probe import NodeState
+from quorate.node.facts.stored_tool import StoredTool
+from quorate.node.programs.restore_tool import RestoreTool
 from quorate.ports import KeySigner, ObjectStore
 
 TOOLS_PREFIX = "tools"

@@ -15,9 +15,9 @@ from pathlib import PurePosixPath
 from quorate.advice import Advice
 from quorate.cluster.state import ClusterState
 from quorate.inventory.models import Cluster
-from quorate.node.probe import NodeState
-from quorate.node.processes import KUBELET_UNIT, PodManifest
-from quorate.node.supervised_processes import get_process
+from quorate.node.facts.probe import NodeState
+from quorate.node.facts.processes import KUBELET_UNIT, PodManifest
+from quorate.node.supervision.supervised_processes import get_process
 from quorate.remote.command import format_root_shell
 
 

@@ -13,9 +13,9 @@ from quorate.errors import BadInput
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.probe import NodeState, UnitState
-from quorate.node.restore_tool import find_restore_tool
-from quorate.node.temporary_etcd import TemporaryEtcd, build_temporary_etcd
+from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.programs.restore_tool import find_restore_tool
+from quorate.node.programs.temporary_etcd import TemporaryEtcd, build_temporary_etcd
 
 STREAM, REPLAY, BARE, STAGED = "stream", "replay", "bare", "staged"
 

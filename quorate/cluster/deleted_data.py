@@ -5,8 +5,8 @@ etcd exits by itself within half a minute, when it looks for old snapshots to re
 
 from quorate.cluster.state import ClusterState
 from quorate.inventory.models import Cluster
-from quorate.node.probe import NodeState
-from quorate.node.supervised_processes import get_etcd_process, get_process
+from quorate.node.facts.probe import NodeState
+from quorate.node.supervision.supervised_processes import get_etcd_process, get_process
 
 
 def is_data_deleted(settings: Cluster, node: NodeState | None) -> bool:

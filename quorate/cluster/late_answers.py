@@ -10,7 +10,7 @@ from quorate.cluster.state import ClusterState
 from quorate.errors import NoAnswer, Unreachable
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.models import Cluster
-from quorate.node.probe import NodeState
+from quorate.node.facts.probe import NodeState
 
 LONGER_LOOK_S = 30.0  # operations wait this long by themselves; what is silent for so long counts as lost
 ADVISED_TIMEOUT_S = 60.0

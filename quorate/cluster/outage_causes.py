@@ -17,14 +17,14 @@ from quorate.cluster.state import ClusterState
 from quorate.errors import NoAnswer
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node import effective_flags
-from quorate.node.certificates import Certificate, list_in_use, normalize_address
-from quorate.node.log_errors import format_log_line
-from quorate.node.probe import NodeState, UnitState
-from quorate.node.processes import KUBELET_UNIT
-from quorate.node.supervised_processes import SupervisedProcess, get_etcd_process
-from quorate.node.tls_files import is_self_signed_file
-from quorate.node.unknown_flags import list_unknown_flags
+from quorate.node.facts import effective_flags
+from quorate.node.facts.certificates import Certificate, list_in_use, normalize_address
+from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.facts.processes import KUBELET_UNIT
+from quorate.node.facts.tls_files import is_self_signed_file
+from quorate.node.flags.unknown_flags import list_unknown_flags
+from quorate.node.supervision.log_errors import format_log_line
+from quorate.node.supervision.supervised_processes import SupervisedProcess, get_etcd_process
 from quorate.remote.command import format_root_shell, quote_script
 
 DISK_BYTES_MIN = 64 * 1024 * 1024  # etcd preallocates its log in files of 64 MB and does not start without the space

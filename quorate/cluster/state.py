@@ -15,8 +15,8 @@ from quorate.etcd.latencies import ClusterVitals
 from quorate.etcd.members import EtcdStatus, ListedMember, compute_quorum
 from quorate.etcd.membership import get_member_list
 from quorate.etcd.revision_clock import RevisionSample
-from quorate.node.certificates import Certificate
-from quorate.node.probe import NodeState
+from quorate.node.facts.certificates import Certificate
+from quorate.node.facts.probe import NodeState
 
 
 @dataclass(frozen=True, slots=True)

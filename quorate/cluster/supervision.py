@@ -2,8 +2,8 @@
 
 from quorate.errors import Refusal
 from quorate.inventory.models import Cluster
-from quorate.node.containers import NEEDS_PAGE
-from quorate.node.probe import NodeState, UnitState
+from quorate.node.facts.containers import NEEDS_PAGE
+from quorate.node.facts.probe import NodeState, UnitState
 
 
 def explain_unsupervised(settings: Cluster, member: str, node: NodeState) -> str:

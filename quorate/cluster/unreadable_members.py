@@ -9,8 +9,8 @@ from quorate.cluster.state import ClusterState
 from quorate.errors import CredentialUnreadable, LoginRefused, NoAnswer, TlsRefused
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.certificates import CLIENT_EXPIRED
-from quorate.node.probe import NodeState, UnitState
+from quorate.node.facts.certificates import CLIENT_EXPIRED
+from quorate.node.facts.probe import NodeState, UnitState
 
 REFUSAL_KINDS = frozenset({CredentialUnreadable.kind, LoginRefused.kind, TlsRefused.kind})
 CLOCK_OFFSET_S_MAX = 60.0  # allowed clock difference to the nodes; a survey takes some seconds

@@ -9,8 +9,8 @@ from quorate.comparison.node_observations import list_cluster_processes
 from quorate.comparison.observations import MISSING, STOPPED, Kind, Observation
 from quorate.comparison.regressions import Difference, Verdict
 from quorate.inventory.models import Cluster
-from quorate.node.static_pod_state import NAMESPACE_LABEL, POD_NAME_LABEL, get_container_name
-from quorate.node.supervised_processes import get_process
+from quorate.node.facts.static_pod_state import NAMESPACE_LABEL, POD_NAME_LABEL, get_container_name
+from quorate.node.supervision.supervised_processes import get_process
 from quorate.remote.command import format_root_ssh, list_machines, quote_script
 
 MIB = 1 << 20

@@ -6,8 +6,8 @@ from urllib.parse import urlsplit
 from quorate.comparison.observations import Gap, Kind, Look, Observation
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.kubeadm_fields import RunningImages, choose_common_image, list_record_fields
-from quorate.node.probe import NodeState
-from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.node.facts.probe import NodeState
+from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.ports import KubeNode
 
 # Controllers set and remove these taints by themselves, as the state of a node changes.

@@ -6,13 +6,13 @@ from pathlib import PurePosixPath
 from quorate.comparison.observations import MISSING, RUNNING, STARTING, Gap, Kind, Look, Observation, format_time
 from quorate.etcd.space_usage import DEFAULT_QUOTA_BYTES
 from quorate.inventory.models import Cluster
-from quorate.node.certificates import Certificate
-from quorate.node.diagnostics import DiagnosticsRequest
-from quorate.node.file_users import FileUser
-from quorate.node.probe import NodeState, Probe
-from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM, KUBELET_UNIT
-from quorate.node.running_services import RunningServices
-from quorate.node.supervised_processes import build_process_probe, get_etcd_process
+from quorate.node.facts.certificates import Certificate
+from quorate.node.facts.diagnostics import DiagnosticsRequest
+from quorate.node.facts.file_users import FileUser
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM, KUBELET_UNIT
+from quorate.node.facts.running_services import RunningServices
+from quorate.node.supervision.supervised_processes import build_process_probe, get_etcd_process
 
 # These read their own certificate and key again at each handshake, but their authorities only when they start.
 REREADING_PROGRAMS = (ETCD_PROGRAM, API_SERVER_PROGRAM)

@@ -15,7 +15,7 @@ from quorate.comparison.observations import (
     Observation,
     parse_time,
 )
-from quorate.node.certificates import CLOCK_ALLOWANCE_S
+from quorate.node.facts.certificates import CLOCK_ALLOWANCE_S
 
 # A new certificate begins a little in the past, so it ends that much earlier than one of the same duration.
 END_TOLERANCE_S = 2 * CLOCK_ALLOWANCE_S

@@ -7,8 +7,8 @@ from quorate.cluster.outage_causes import advise_rotation, list_etcd_certificate
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
-from quorate.node.certificates import DAY_S, EXPIRY_NOTICE_DAYS, Certificate, list_issuers
-from quorate.node.tls_files import is_self_signed_file
+from quorate.node.facts.certificates import DAY_S, EXPIRY_NOTICE_DAYS, Certificate, list_issuers
+from quorate.node.facts.tls_files import is_self_signed_file
 from quorate.restore.environment_gates import CERTIFICATE_DAYS_MIN
 
 

@@ -9,7 +9,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.etcd.latencies import MemberLatencies
 from quorate.etcd.members import EtcdStatus
-from quorate.node.free_space import compute_staging_bytes
+from quorate.node.data.free_space import compute_staging_bytes
 
 GIB, MIB = 2**30, 2**20
 MEMBERS_MAX = 7  # each further member slows writes down and adds no safety

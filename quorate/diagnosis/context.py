@@ -10,10 +10,10 @@ from quorate.cluster.state import ClusterState
 from quorate.diagnosis.lost_files import find_lost_file_causes
 from quorate.errors import NoAnswer, Unreachable
 from quorate.inventory.models import Cluster
-from quorate.node.client_firewall import CLIENT_TABLE
-from quorate.node.log_errors import find_exit_reason
-from quorate.node.probe import NodeState, UnitState
-from quorate.node.supervised_processes import SupervisedProcess, get_etcd_process, get_process
+from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.firewall.client_firewall import CLIENT_TABLE
+from quorate.node.supervision.log_errors import find_exit_reason
+from quorate.node.supervision.supervised_processes import SupervisedProcess, get_etcd_process, get_process
 from quorate.remote.command import format_root_shell
 from quorate.runbooks.freeze import find_frozen_processes, find_parked_manifests
 

@@ -14,11 +14,11 @@ from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.lost_files import advise_lay
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.diagnosis.startup import advise_waiting, list_restarting_pods
-from quorate.node.leaf_files import list_leaf_places
-from quorate.node.probe import UnitState
-from quorate.node.processes import KUBELET_UNIT
-from quorate.node.static_pod_state import get_parked_path
-from quorate.node.supervised_processes import get_process
+from quorate.node.facts.probe import UnitState
+from quorate.node.facts.processes import KUBELET_UNIT
+from quorate.node.facts.static_pod_state import get_parked_path
+from quorate.node.supervision.supervised_processes import get_process
+from quorate.node.tls.leaf_files import list_leaf_places
 from quorate.remote.command import quote_script
 from quorate.restore.environment_gates import CERTIFICATE_DAYS_MIN, describe_certificate_end
 from quorate.runbooks.freeze import find_parked_manifests

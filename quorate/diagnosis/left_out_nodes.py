@@ -7,7 +7,7 @@ from typing import TypeVar
 from quorate.advice import advise
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
-from quorate.node.probe import NodeState, UnitState
+from quorate.node.facts.probe import NodeState, UnitState
 
 T = TypeVar("T")
 

@@ -13,8 +13,8 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.etcd.hash_comparison import DIFFERS_TEXT
 from quorate.etcd.membership import get_member_list
-from quorate.node.log_errors import format_log_line
-from quorate.node.probe import NodeState
+from quorate.node.facts.probe import NodeState
+from quorate.node.supervision.log_errors import format_log_line
 
 # Logged by an etcd that was started on an empty directory while the others still list it.
 REJOIN_ERRORS = re.compile(

@@ -15,7 +15,7 @@ from quorate.diagnosis.quorum import count_answering_voters
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, compute_quorum
 from quorate.inventory.models import Cluster
-from quorate.node.probe import NodeState
+from quorate.node.facts.probe import NodeState
 
 MemberStatuses = Mapping[str, EtcdStatus | NoAnswer]
 

@@ -8,7 +8,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes, exclude_nodes
 from quorate.etcd.membership import describe_deciding_zones, find_member_row, get_member_list
-from quorate.node.flag_values import is_same_value
+from quorate.node.facts.flag_values import is_same_value
 
 
 def find_future_members(case: DiagnosisContext) -> tuple[str, ...]:

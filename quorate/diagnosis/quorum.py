@@ -14,8 +14,8 @@ from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.recovery_options import find_majority_cluster_id, find_recovery_options, find_thaw_problem
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row, get_member_list
-from quorate.node.controller_hold import HOLD_FILE_NAME
-from quorate.node.process_kind import FROZEN_STATE
+from quorate.node.controllers.controller_hold import HOLD_FILE_NAME
+from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.runbooks.freeze import are_controllers_held, list_held_servers
 
 

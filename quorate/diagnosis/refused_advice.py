@@ -6,7 +6,7 @@ from quorate.advice import Advice, advise
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.finding import Finding
 from quorate.inventory.models import Cluster
-from quorate.node.restore_tool import advise_fetch, lacks_restore_tool
+from quorate.node.programs.restore_tool import advise_fetch, lacks_restore_tool
 from quorate.restore.gates import find_refusing_node_gate
 from quorate.runbooks import find_runbook
 

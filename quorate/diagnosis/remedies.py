@@ -13,8 +13,8 @@ from quorate.diagnosis.membership import list_learners
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.etcd.defragmentation import list_nospace_members
 from quorate.inventory.remedy_policy import FaultKind
-from quorate.node.certificates import EXPIRY_NOTICE_DAYS
-from quorate.node.supervised_processes import get_etcd_process
+from quorate.node.facts.certificates import EXPIRY_NOTICE_DAYS
+from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.runbooks import get_runbook
 from quorate.runbooks.start_member import explain_not_failed
 

@@ -9,7 +9,7 @@ from quorate.diagnosis.rules import diagnose_backups
 from quorate.etcd.defragmentation import list_nospace_members
 from quorate.etcd.membership import count_votes, find_member_row, get_member_list
 from quorate.inventory.remedy_policy import FaultKind
-from quorate.node.probe import NodeState
+from quorate.node.facts.probe import NodeState
 from quorate.restore.environment_gates import get_quota_bytes
 from quorate.rolling.rolling_gates import GateTable
 

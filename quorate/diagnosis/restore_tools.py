@@ -6,7 +6,12 @@ from quorate.advice import advise
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.etcd.members import get_minor_version
-from quorate.node.restore_tool import advise_fetch, describe_missing_tool, find_restore_tool, lacks_restore_tool
+from quorate.node.programs.restore_tool import (
+    advise_fetch,
+    describe_missing_tool,
+    find_restore_tool,
+    lacks_restore_tool,
+)
 
 
 def diagnose_restore_tools(case: DiagnosisContext) -> Iterator[Finding]:

@@ -27,8 +27,8 @@ from quorate.diagnosis.refused_advice import adapt_to_distribution, advise_step_
 from quorate.diagnosis.remedies import attach_remedies
 from quorate.diagnosis.restore_tools import diagnose_restore_tools
 from quorate.inventory.fields import format_setting_duration
-from quorate.node.probe import NodeState
-from quorate.node.process_kind import FROZEN_STATE
+from quorate.node.facts.probe import NodeState
+from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.restore.environment_gates import (
     QUOTA_PART_MAX,
     check_clock_skew,

@@ -9,9 +9,9 @@ from quorate.diagnosis.member_data import find_damage_message
 from quorate.errors import NoAnswer, Unreachable
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.log_errors import reports_failure
-from quorate.node.probe import NodeState, UnitState
-from quorate.node.supervised_processes import get_process
+from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.supervision.log_errors import reports_failure
+from quorate.node.supervision.supervised_processes import get_process
 
 START_WAIT_S = 120.0  # a kubelet pauses 10, 20, 40, then 80 s before it starts a container again
 

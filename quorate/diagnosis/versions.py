@@ -7,7 +7,7 @@ from quorate.advice import Advice, advise
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.etcd.members import CORRUPTING_VERSIONS, get_minor_version, parse_vendor_version
-from quorate.node.probe import NodeState
+from quorate.node.facts.probe import NodeState
 
 # Up to 1.32 the lowest recommended version, later the one that kubeadm installs with the first release.
 ETCD_MIN_BY_KUBERNETES = {

@@ -11,7 +11,7 @@ from quorate.discovery.node_survey import (
     list_client_credentials,
     list_client_urls,
 )
-from quorate.node.processes import API_SERVER_PROGRAM
+from quorate.node.facts.processes import API_SERVER_PROGRAM
 
 TLS_FILES = ("ca.crt", "client.crt", "client.key")  # their names on this machine
 KUBECONFIG_FILE = "admin.kubeconfig"

@@ -11,9 +11,9 @@ from quorate.errors import Refusal
 from quorate.etcd.members import EtcdStatus, get_minor_version, parse_version
 from quorate.inventory.distributions import Distribution
 from quorate.inventory.writer import InventoryEntry
-from quorate.node.processes import ETCD_PROGRAM
-from quorate.node.restore_tool import get_image_tool_version
-from quorate.node.supervised_processes import get_process
+from quorate.node.facts.processes import ETCD_PROGRAM
+from quorate.node.programs.restore_tool import get_image_tool_version
+from quorate.node.supervision.supervised_processes import get_process
 
 TlsValues = tuple[DraftValue, DraftValue, DraftValue]  # ca, cert, key
 DEFAULT_TOOL = "/usr/local/bin/etcdutl"

@@ -11,8 +11,8 @@ from quorate.distributions.start_checks import list_restore_obstacles
 from quorate.etcd.members import ListedMember, rename_members
 from quorate.inventory.distribution_files import DistributionFiles, locate_files, move_path
 from quorate.inventory.distributions import API_PORT, DISTRIBUTIONS, Distribution, find_unit_distribution
-from quorate.node.effective_flags import parse_arguments
-from quorate.node.probe import NodeState, Probe, UnitState
+from quorate.node.facts.effective_flags import parse_arguments
+from quorate.node.facts.probe import NodeState, Probe, UnitState
 
 # A node has one of these even if the distribution's `data-dir` was moved.
 HINT_PATHS = ("/etc/rancher", "/etc/k0s", "/run/k0s")

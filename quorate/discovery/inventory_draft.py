@@ -42,7 +42,7 @@ from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.inventory.distributions import API_PORT, Distribution, describe_distribution_support
 from quorate.inventory.machines import OwnSsh, Ssh
 from quorate.inventory.writer import InventoryEntry, build_entry
-from quorate.node.processes import API_SERVER_PROGRAM, CLUSTER_PROGRAMS, ETCD_PROGRAM
+from quorate.node.facts.processes import API_SERVER_PROGRAM, CLUSTER_PROGRAMS, ETCD_PROGRAM
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,13 +11,13 @@ from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.etcd.members_in_database import StoredMembers
 from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
-from quorate.node.containers import NEEDS_PAGE
-from quorate.node.effective_flags import parse_arguments
-from quorate.node.probe import NodeState, Probe, UnitState
-from quorate.node.processes import API_SERVER_PROGRAM, CLUSTER_PROGRAMS, ETCD_PROGRAM, PodManifest
-from quorate.node.supervised_processes import build_process_probe
-from quorate.node.tls_files import CLIENT_SIDE, PEER_SIDE, get_tls_setting
-from quorate.node.unit_command import is_program
+from quorate.node.facts.containers import NEEDS_PAGE
+from quorate.node.facts.effective_flags import parse_arguments
+from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.node.facts.processes import API_SERVER_PROGRAM, CLUSTER_PROGRAMS, ETCD_PROGRAM, PodManifest
+from quorate.node.facts.tls_files import CLIENT_SIDE, PEER_SIDE, get_tls_setting
+from quorate.node.facts.unit_command import is_program
+from quorate.node.supervision.supervised_processes import build_process_probe
 
 KUBE_PKI = "/etc/kubernetes/pki"
 ADMIN_KUBECONFIG = "/etc/kubernetes/admin.conf"

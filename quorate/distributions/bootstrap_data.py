@@ -15,7 +15,7 @@ from quorate.database.tree_reader import TreeReader
 from quorate.distributions.server_token import BOOTSTRAP_PREFIX
 from quorate.distributions.stored_nodes import NODES_PREFIX, StoredNode, parse_stored_node
 from quorate.errors import Corrupt
-from quorate.node.bootstrap_files import BOOTSTRAP_FILES
+from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES
 
 STORED_PREFIXES = (BOOTSTRAP_PREFIX, NODES_PREFIX)
 

@@ -8,8 +8,8 @@ import yaml
 
 from quorate.distributions.server_state import ReadOutput, read_rows
 from quorate.inventory.distribution_files import K0S_CONFIG
-from quorate.node.effective_flags import parse_arguments
-from quorate.node.probe import UnitState
+from quorate.node.facts.effective_flags import parse_arguments
+from quorate.node.facts.probe import UnitState
 from quorate.text.yaml_reader import load_typed_yaml
 
 PORT_PATHS = (

@@ -13,7 +13,7 @@ from quorate.distributions.server_settings import ARGUMENTS_SOURCE, HTTPS_PORT
 from quorate.distributions.server_state import ServerState
 from quorate.inventory.distributions import API_PORT, Distribution
 from quorate.inventory.machines import Member
-from quorate.node.member_rejoin import JoinFile
+from quorate.node.join.member_rejoin import JoinFile
 
 JOIN_FILE_NAME = "zz-quorate-join.yaml"  # of several files, the last by name wins
 OWN_HOSTS = ("localhost", "127.0.0.1", "::1")

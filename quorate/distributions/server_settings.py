@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 from quorate.distributions.config_file import parse_config_file
 from quorate.inventory.distributions import RANCHER_DIRECTORY
-from quorate.node.unit_command import is_program, resolve_unit_command
+from quorate.node.facts.unit_command import is_program, resolve_unit_command
 from quorate.text.yaml_reader import YamlError
 
 ARGUMENTS_SOURCE, ENVIRONMENT_SOURCE = "the arguments of its unit", "the environment of its unit"

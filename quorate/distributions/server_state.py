@@ -15,8 +15,8 @@ from quorate.distributions.server_settings import (
     parse_unit_settings,
 )
 from quorate.distributions.server_token import parse_token_password
-from quorate.node.bootstrap_files import BOOTSTRAP_FILES
-from quorate.node.unit_command import parse_environment, parse_environment_file
+from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES
+from quorate.node.facts.unit_command import parse_environment, parse_environment_file
 from quorate.remote.command import Command
 
 RANCHER_AGENT_UNIT = "rancher-system-agent.service"

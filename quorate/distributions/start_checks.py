@@ -8,7 +8,7 @@ from quorate.distributions.server_settings import ServerSettings
 from quorate.distributions.server_state import RANCHER_AGENT_UNIT, ServerState
 from quorate.distributions.server_token import compute_bootstrap_key
 from quorate.distributions.stored_nodes import CONTROL_PLANE_ROLE, ETCD_ROLE, StoredNode
-from quorate.node.bootstrap_files import BOOTSTRAP_FILES, DifferingFiles
+from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES, DifferingFiles
 
 AUTHORITY_FILES = frozenset(path for name, path in BOOTSTRAP_FILES.items() if name.endswith("CA"))
 

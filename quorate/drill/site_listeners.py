@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from quorate.engine.site_move import SiteMachine
 from quorate.errors import Refusal
-from quorate.node.tls_files import CLIENT_SIDE, PEER_SIDE, get_tls_setting
+from quorate.node.facts.tls_files import CLIENT_SIDE, PEER_SIDE, get_tls_setting
 from quorate.remote.command import Command
 from quorate.sandbox.api_server import API_SERVER_PORT
 from quorate.sandbox.etcd_server import PRIVATE_NETWORK_CHECK, SANDBOX_CLIENT_URL, SANDBOX_PEER_URL, SandboxTrial

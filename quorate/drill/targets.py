@@ -11,8 +11,8 @@ from quorate.errors import Refusal
 from quorate.etcd.members import compute_quorum
 from quorate.inventory.machines import Member
 from quorate.inventory.stores import Store
-from quorate.node.client_firewall import NFT_PATH
-from quorate.node.data_directory import NodeClaim
+from quorate.node.data.data_directory import NodeClaim
+from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.remote.command import build_node
 from quorate.runbooks.drill import DrillRequest, DrillSituation, FaultInput
 from quorate.scenario.fault import (

@@ -13,17 +13,17 @@ from quorate.engine.step_detail import StepDetail
 from quorate.engine.undeletion import Undeletion
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.stores import Store
-from quorate.node.block_removed import BlockedAddresses
-from quorate.node.client_firewall import ClientFirewall
-from quorate.node.controller_leases import LeaderElection
-from quorate.node.data_directory import DataDir, NodeClaim
-from quorate.node.leaf_renewal import AuthorityKey, LeafRenewal
-from quorate.node.member_join import JoiningEtcd
-from quorate.node.member_rejoin import JoinFile
-from quorate.node.peer_firewall import PeerFirewall
-from quorate.node.stored_tool import StoredTool
-from quorate.node.supervised_processes import SupervisedProcess
-from quorate.node.text_search import TextSearch
+from quorate.node.controllers.controller_leases import LeaderElection
+from quorate.node.data.data_directory import DataDir, NodeClaim
+from quorate.node.facts.stored_tool import StoredTool
+from quorate.node.facts.text_search import TextSearch
+from quorate.node.firewall.block_removed import BlockedAddresses
+from quorate.node.firewall.client_firewall import ClientFirewall
+from quorate.node.firewall.peer_firewall import PeerFirewall
+from quorate.node.join.member_join import JoiningEtcd
+from quorate.node.join.member_rejoin import JoinFile
+from quorate.node.supervision.supervised_processes import SupervisedProcess
+from quorate.node.tls.leaf_renewal import AuthorityKey, LeafRenewal
 from quorate.remote.command import Node
 from quorate.ssh_signatures import Signer
 

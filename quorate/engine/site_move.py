@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from quorate.inventory.same_cluster import is_loopback
-from quorate.node.supervised_processes import SupervisedProcess
+from quorate.node.supervision.supervised_processes import SupervisedProcess
 
 
 @dataclass(frozen=True, slots=True)

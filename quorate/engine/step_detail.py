@@ -2,13 +2,13 @@
 
 from dataclasses import dataclass
 
-from quorate.node.api_drain import ApiDrain
-from quorate.node.authority_files import AuthorityPlaces
-from quorate.node.etcd_release import EtcdRelease
-from quorate.node.flag_edit import SettingsEdit
-from quorate.node.kubeadm_settings import JoinSettings
-from quorate.node.member_join import JoiningEtcd
-from quorate.node.other_etcd import OtherEtcd
+from quorate.node.firewall.api_drain import ApiDrain
+from quorate.node.flags.flag_edit import SettingsEdit
+from quorate.node.join.kubeadm_settings import JoinSettings
+from quorate.node.join.member_join import JoiningEtcd
+from quorate.node.programs.etcd_release import EtcdRelease
+from quorate.node.tls.authority_files import AuthorityPlaces
+from quorate.node.tls.other_etcd import OtherEtcd
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,19 +7,19 @@ from quorate.engine.approved_plan import BundleRef, MemberReplacement, MomentSou
 from quorate.engine.step_detail import StepDetail
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
-from quorate.node.block_removed import BlockedAddresses, BlockRule
-from quorate.node.data_directory import DataDir, NodeClaim, OperationFiles
-from quorate.node.directory_swap import DirectoryOwnership
-from quorate.node.etcd_servers_flag import EtcdServersEdit
-from quorate.node.freeze_note import FreezeNote
-from quorate.node.kubelet_restart import KubeletRestart
-from quorate.node.leaf_renewal import NodeRenewals
+from quorate.node.data.data_directory import DataDir, NodeClaim, OperationFiles
+from quorate.node.data.directory_swap import DirectoryOwnership
+from quorate.node.firewall.block_removed import BlockedAddresses, BlockRule
+from quorate.node.flags.etcd_servers_flag import EtcdServersEdit
+from quorate.node.join.member_join import MemberJoin
 from quorate.node.leftovers import LeftoverRemoval, list_live_paths
-from quorate.node.member_join import MemberJoin
 from quorate.node.missing_files import MissingFiles
-from quorate.node.restore_tool import IMAGE_ETCD, ImagePrograms, UploadedTool
-from quorate.node.supervised_processes import NodeServices
-from quorate.node.temporary_etcd import DataReplay
+from quorate.node.programs.restore_tool import IMAGE_ETCD, ImagePrograms, UploadedTool
+from quorate.node.programs.temporary_etcd import DataReplay
+from quorate.node.supervision.freeze_note import FreezeNote
+from quorate.node.supervision.kubelet_restart import KubeletRestart
+from quorate.node.supervision.supervised_processes import NodeServices
+from quorate.node.tls.leaf_renewal import NodeRenewals
 
 
 @dataclass(frozen=True, slots=True)

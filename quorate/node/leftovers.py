@@ -8,9 +8,9 @@ from pathlib import PurePosixPath
 
 from quorate.converge import RemainingActs
 from quorate.errors import Refusal
-from quorate.node.bootstrap_files import KEPT_BOOTSTRAP_NAME
-from quorate.node.leaf_renewal import KEPT_PAIR_NAME
-from quorate.node.probe import NodeState, Probe
+from quorate.node.data.bootstrap_files import KEPT_BOOTSTRAP_NAME
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.tls.leaf_renewal import KEPT_PAIR_NAME
 from quorate.operation_ids import ULID_LETTERS, parse_operation_time
 from quorate.remote.command import Command
 

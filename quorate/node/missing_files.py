@@ -11,8 +11,8 @@ from pathlib import PurePosixPath
 
 from quorate.converge import RemainingActs
 from quorate.errors import CommandFailed
-from quorate.node.probe import NodeState, Probe
-from quorate.node.static_pod_state import get_parked_path
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.facts.static_pod_state import get_parked_path
 from quorate.node.tar_archive import TAR_END, PackedFile, write_tar_member
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import build_file_sync, get_parent

@@ -3,10 +3,10 @@
 import shlex
 from collections.abc import Iterator
 
-from quorate.node import containers, diagnostics, effective_flags, processes, static_pod_state, text_search
-from quorate.node.probe import UNIT_PROPERTIES, Probe
-from quorate.node.processes import KUBELET_UNIT
-from quorate.node.supervised_processes import get_process
+from quorate.node.facts import containers, diagnostics, effective_flags, processes, static_pod_state, text_search
+from quorate.node.facts.probe import UNIT_PROPERTIES, Probe
+from quorate.node.facts.processes import KUBELET_UNIT
+from quorate.node.supervision.supervised_processes import get_process
 
 _STAT = r"stat --printf 'path\t%n\t%F\t%U:%G\t%a\t%d\t%s\t%u:%g\t%i\n'"
 

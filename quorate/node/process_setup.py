@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 
 from quorate.etcd.members import get_minor_version
-from quorate.node.effective_flags import parse_arguments
-from quorate.node.probe import UnitState
-from quorate.node.processes import ETCD_PROGRAM
-from quorate.node.restore_tool import parse_image_version
-from quorate.node.supervised_processes import get_process
+from quorate.node.facts.effective_flags import parse_arguments
+from quorate.node.facts.probe import UnitState
+from quorate.node.facts.processes import ETCD_PROGRAM
+from quorate.node.programs.restore_tool import parse_image_version
+from quorate.node.supervision.supervised_processes import get_process
 from quorate.remote.command import Command
 
 MISSING, NOT_MOUNTED = "is missing", "is not mounted into the pod"  # in place of a file's hash

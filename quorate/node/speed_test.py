@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from quorate.etcd.latencies import parse_latencies
-from quorate.node.free_space import RESERVE_BYTES, WAL_BYTES
+from quorate.node.data.free_space import RESERVE_BYTES, WAL_BYTES
 from quorate.remote.command import Command
 
 SCRATCH_BYTES = 2 * WAL_BYTES + RESERVE_BYTES

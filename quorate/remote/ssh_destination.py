@@ -1,6 +1,6 @@
 """What ssh would do for one destination, and the settings of an inventory that do the same.
 
-`activities.adapters.ssh_config` reads the value, and its docstring shows how these functions are used together.
+`activities.adapters.ssh.config` reads the value, and its docstring shows how these functions are used together.
 """
 
 from collections.abc import Callable

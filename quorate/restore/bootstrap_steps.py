@@ -6,7 +6,7 @@ from dataclasses import replace
 from quorate.distributions.start_checks import AUTHORITY_FILES, SERVER_GATES, StartFindings
 from quorate.engine.approved_plan import Step
 from quorate.engine.step_detail import StepDetail
-from quorate.node.bootstrap_files import BOOTSTRAP_FILES
+from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES
 
 NAMES_MAX = 10
 BOOTSTRAP_STEP = Step(

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 
 from quorate.engine.operation import StepRecord
 from quorate.engine.plan import Plan
-from quorate.node.data_directory import DataDir
-from quorate.node.directory_swap import DirectorySwap
+from quorate.node.data.data_directory import DataDir
+from quorate.node.data.directory_swap import DirectorySwap
 
 
 def describe_data_locations(plan: Plan, steps: Iterable[StepRecord]) -> tuple[str, ...]:

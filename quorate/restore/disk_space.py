@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from quorate.cluster.data_source import MemberHoldings, RestoreOrigin
 from quorate.cluster.state import ClusterState
 from quorate.inventory.models import Cluster
-from quorate.node.free_space import RESERVE_BYTES, WAL_BYTES, compute_staging_bytes, format_mib
-from quorate.node.probe import NodeState
-from quorate.node.restore_tool import PROGRAM_BYTES, find_local_image, find_restore_tool
+from quorate.node.data.free_space import RESERVE_BYTES, WAL_BYTES, compute_staging_bytes, format_mib
+from quorate.node.facts.probe import NodeState
+from quorate.node.programs.restore_tool import PROGRAM_BYTES, find_local_image, find_restore_tool
 from quorate.restore.login_rehearsal import choose_rehearsal_source
 
 

@@ -7,7 +7,7 @@ from quorate.cluster.state import ClusterState
 from quorate.errors import Refusal
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.supervised_processes import get_etcd_process
+from quorate.node.supervision.supervised_processes import get_etcd_process
 
 
 def require_no_other_servers(settings: Cluster) -> None:

@@ -17,12 +17,12 @@ from quorate.cluster.state import ClusterState
 from quorate.etcd.space_usage import DEFAULT_QUOTA_BYTES
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.certificates import Certificate, normalize_address
-from quorate.node.diagnostics import NodeDiagnostics
-from quorate.node.probe import NodeState, UnitState
-from quorate.node.processes import KUBELET_UNIT
-from quorate.node.static_pod_state import NO_CRICTL
-from quorate.node.tls_files import CLIENT_SIDE, PEER_SIDE, get_tls_setting
+from quorate.node.facts.certificates import Certificate, normalize_address
+from quorate.node.facts.diagnostics import NodeDiagnostics
+from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.facts.processes import KUBELET_UNIT
+from quorate.node.facts.static_pod_state import NO_CRICTL
+from quorate.node.facts.tls_files import CLIENT_SIDE, PEER_SIDE, get_tls_setting
 from quorate.remote.command import format_root_shell
 from quorate.restore.disk_space import is_replayed
 from quorate.restore.login_rehearsal import choose_rehearsal_source

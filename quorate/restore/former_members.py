@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 from quorate.backup.catalogue import Manifest
 from quorate.cluster.data_source import RestoreOrigin
 from quorate.inventory.machines import Member
-from quorate.node.kubeadm_settings import copy_taints
+from quorate.node.join.kubeadm_settings import copy_taints
 from quorate.ports import CRI_SOCKET_ANNOTATION, KubeNode
 
 ROLE_PREFIX = "node-role.kubernetes.io/"

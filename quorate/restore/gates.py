@@ -15,14 +15,14 @@ from quorate.errors import LoginRefused
 from quorate.etcd.members import can_bump_revision, get_minor_version, parse_vendor_version
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.data_directory import is_inside
-from quorate.node.effective_flags import CONFIG_FILE_FLAG, UNKNOWN_FLAG_KEY, UNREADABLE_FLAG_KEY
-from quorate.node.flag_comparison import list_changed_flags, record_flags
-from quorate.node.flag_values import is_same_value
-from quorate.node.probe import NodeState, UnitState
-from quorate.node.restore_tool import describe_missing_tool, find_restore_tool
-from quorate.node.stored_tool import UNSIGNED_TOOL_GATE
-from quorate.node.unknown_flags import FLAG_ADDED_IN, FLAG_DROPPED_IN, is_renamed_flag
+from quorate.node.data.data_directory import is_inside
+from quorate.node.facts.effective_flags import CONFIG_FILE_FLAG, UNKNOWN_FLAG_KEY, UNREADABLE_FLAG_KEY
+from quorate.node.facts.flag_values import is_same_value
+from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.facts.stored_tool import UNSIGNED_TOOL_GATE
+from quorate.node.flags.flag_comparison import list_changed_flags, record_flags
+from quorate.node.flags.unknown_flags import FLAG_ADDED_IN, FLAG_DROPPED_IN, is_renamed_flag
+from quorate.node.programs.restore_tool import describe_missing_tool, find_restore_tool
 from quorate.restore import environment_gates
 from quorate.restore.canary_writes import PUTS_MAX, count_canary_writes, is_canary_practical
 from quorate.restore.disk_space import check_disk_space

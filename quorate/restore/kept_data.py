@@ -15,11 +15,11 @@ from quorate.cluster.state import ClusterState
 from quorate.database.wal import LogPosition
 from quorate.errors import BadInput
 from quorate.inventory.models import Cluster
-from quorate.node.data_directory import is_inside
+from quorate.node.data.data_directory import is_inside
+from quorate.node.facts.probe import NodeState
 from quorate.node.leftovers import list_live_paths, parse_leftover_name
-from quorate.node.probe import NodeState
-from quorate.node.restore_tool import find_restore_tool
-from quorate.node.temporary_etcd import build_temporary_etcd
+from quorate.node.programs.restore_tool import find_restore_tool
+from quorate.node.programs.temporary_etcd import build_temporary_etcd
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,8 +1,8 @@
 """Test the login of the snapshot's time before anything is stopped, if authentication is enabled.
 
 A restore brings back users and passwords as they were. Without a working login the restored cluster could not be
-verified. So etcd runs on a copy of the staged data (`quorate.node.temporary_etcd`), and the account that will verify
-logs in there first.
+verified. So etcd runs on a copy of the staged data (`quorate.node.programs.temporary_etcd`), and the account that
+will verify logs in there first.
 """
 
 from collections.abc import Iterator
@@ -12,7 +12,7 @@ from quorate.cluster.data_source import STAGED, MemberHoldings, MemberSource, Re
 from quorate.cluster.state import ClusterState
 from quorate.errors import BadInput, LoginRefused, NoAnswer
 from quorate.inventory.models import Cluster
-from quorate.node.temporary_etcd import build_temporary_etcd
+from quorate.node.programs.temporary_etcd import build_temporary_etcd
 
 
 def needs_login(settings: Cluster, origin: RestoreOrigin) -> bool:

@@ -11,21 +11,26 @@ from quorate.engine.operation import OperationRequest
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.machines import Component, EtcdSettings, Member
 from quorate.inventory.models import Cluster
-from quorate.node.client_firewall import NFT_PATH, ClientFirewall
-from quorate.node.controller_leases import list_leader_elections
-from quorate.node.directory_swap import DirectoryOwnership
-from quorate.node.etcd_servers_flag import find_listed_urls
-from quorate.node.peer_firewall import (
+from quorate.node.controllers.controller_leases import list_leader_elections
+from quorate.node.data.directory_swap import DirectoryOwnership
+from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.firewall.client_firewall import NFT_PATH, ClientFirewall
+from quorate.node.firewall.peer_firewall import (
     DISTRIBUTION_EXPIRY_S,
     UNIT_EXPIRY_S,
     PeerFirewall,
     has_initial_corruption_check,
 )
-from quorate.node.probe import NodeState, UnitState
-from quorate.node.process_kind import FROZEN_STATE
-from quorate.node.restore_tool import IMAGE_ETCD, RestoreTool, find_restore_tool, get_etcd_image
-from quorate.node.supervised_processes import RUNNING_STATES, SupervisedProcess, get_etcd_process, get_process_kind
-from quorate.node.temporary_etcd import TemporaryEtcd
+from quorate.node.flags.etcd_servers_flag import find_listed_urls
+from quorate.node.programs.restore_tool import IMAGE_ETCD, RestoreTool, find_restore_tool, get_etcd_image
+from quorate.node.programs.temporary_etcd import TemporaryEtcd
+from quorate.node.supervision.process_kind import FROZEN_STATE
+from quorate.node.supervision.supervised_processes import (
+    RUNNING_STATES,
+    SupervisedProcess,
+    get_etcd_process,
+    get_process_kind,
+)
 from quorate.remote.command import build_node
 
 CLIENT_LISTEN_FLAGS = ("listen-client-urls", "listen-client-http-urls")

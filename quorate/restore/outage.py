@@ -10,8 +10,8 @@ from quorate.converge import ActRun, Receipt
 from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.key_differences import KeyDifference
 from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
-from quorate.node.processes import API_SERVER_PROGRAM
-from quorate.node.supervised_processes import is_stop_command
+from quorate.node.facts.processes import API_SERVER_PROGRAM
+from quorate.node.supervision.supervised_processes import is_stop_command
 
 DIFFERENCES_ADAPTER: TypeAdapter[tuple[KeyDifference, ...]] = TypeAdapter(tuple[KeyDifference, ...])
 

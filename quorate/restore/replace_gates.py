@@ -28,10 +28,10 @@ from quorate.etcd.membership import (
 )
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.free_space import RESERVE_BYTES, WAL_BYTES, compute_staging_bytes, format_mib
-from quorate.node.member_join import JoiningEtcd, build_joining_etcd
-from quorate.node.probe import NodeState
-from quorate.node.temporary_etcd import find_etcd_program
+from quorate.node.data.free_space import RESERVE_BYTES, WAL_BYTES, compute_staging_bytes, format_mib
+from quorate.node.facts.probe import NodeState
+from quorate.node.join.member_join import JoiningEtcd, build_joining_etcd
+from quorate.node.programs.temporary_etcd import find_etcd_program
 from quorate.restore.environment_gates import QUOTA_PART_MAX, find_certificate_problems, get_quota_bytes
 from quorate.restore.gates import find_mount_problem, list_configuration_differences
 

@@ -10,10 +10,10 @@ from quorate.engine.options import MemberOptions
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row
 from quorate.inventory.machines import Member
-from quorate.node.certificates import normalize_address
-from quorate.node.leaf_files import PEER, SERVER, list_leaf_places
+from quorate.node.facts.certificates import normalize_address
 from quorate.node.speed_test import RoundTrips
-from quorate.node.supervised_processes import get_etcd_process
+from quorate.node.supervision.supervised_processes import get_etcd_process
+from quorate.node.tls.leaf_files import PEER, SERVER, list_leaf_places
 from quorate.restore.environment_gates import check_unknown_clients
 from quorate.rolling.api_servers import LOOPBACK_HOSTS, check_api_servers_listed, get_host
 from quorate.rolling.rolling_gates import (

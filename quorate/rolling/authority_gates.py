@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from quorate.node.leaf_files import list_kubernetes_authorities
-from quorate.node.leaf_renewal import AuthorityKey
+from quorate.node.tls.leaf_files import list_kubernetes_authorities
+from quorate.node.tls.leaf_renewal import AuthorityKey
 from quorate.remote.command import get_reference_path
 from quorate.restore.environment_gates import check_unknown_clients
 from quorate.rolling.api_servers import check_api_servers_listed, list_api_processes, list_override_urls

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from quorate.comparison.announcements import Announcement, announce_certificate_end
 from quorate.comparison.observations import format_time
 from quorate.comparison.regressions import END_TOLERANCE_S
-from quorate.node.certificates import (
+from quorate.node.facts.certificates import (
     DAY_S,
     Certificate,
     choose_lifetime_s,

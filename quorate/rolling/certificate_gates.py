@@ -12,10 +12,10 @@ from quorate.cluster.state import ClusterState
 from quorate.comparison.observations import format_time
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Gate
-from quorate.node.certificates import CLOCK_ALLOWANCE_S, DAY_S, EXPIRY_NOTICE_DAYS, Certificate
-from quorate.node.leaf_files import LeafCertificate, NodeLeaves
-from quorate.node.leaf_renewal import AuthorityKey
-from quorate.node.supervised_processes import get_etcd_process, may_any_be_from_kubeadm
+from quorate.node.facts.certificates import CLOCK_ALLOWANCE_S, DAY_S, EXPIRY_NOTICE_DAYS, Certificate
+from quorate.node.supervision.supervised_processes import get_etcd_process, may_any_be_from_kubeadm
+from quorate.node.tls.leaf_files import LeafCertificate, NodeLeaves
+from quorate.node.tls.leaf_renewal import AuthorityKey
 from quorate.rolling.certificate_ends import THIS_MACHINE, CertificateEnd, EndForecast, group_paths
 
 RECENT_BACKUP_S = DAY_S  # longer than for work on data: a rotation changes none

@@ -6,7 +6,7 @@ from quorate.engine.plan import Gate
 from quorate.etcd.defragmentation import estimate_defragmentation_s, is_defragmentation_worthwhile, list_members_above
 from quorate.etcd.members import get_minor_version, parse_vendor_version
 from quorate.etcd.readiness import LAG_MAX
-from quorate.node.free_space import format_mib
+from quorate.node.data.free_space import format_mib
 from quorate.restore.environment_gates import QUOTA_PART_MAX, get_quota_bytes
 from quorate.rolling.rolling_gates import ROLLING_GATES, RollingCheck, RollingContext
 from quorate.text.quantities import format_size

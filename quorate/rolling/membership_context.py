@@ -10,10 +10,12 @@ from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.etcd_servers_flag import get_etcd_servers
-from quorate.node.kubeadm_forecast import JoinForecast, list_join_files
-from quorate.node.kubeadm_join import forget_pods_after_reset
-from quorate.node.kubeadm_settings import (
+from quorate.node.facts.probe import UnitState
+from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.node.flags.etcd_servers_flag import get_etcd_servers
+from quorate.node.join.kubeadm_forecast import JoinForecast, list_join_files
+from quorate.node.join.kubeadm_join import forget_pods_after_reset
+from quorate.node.join.kubeadm_settings import (
     API_PORT,
     PATCHES_DIR,
     JoinSettings,
@@ -21,11 +23,9 @@ from quorate.node.kubeadm_settings import (
     copy_kubelet_flags,
     copy_taints,
 )
-from quorate.node.probe import UnitState
 from quorate.node.process_setup import NamedFile, ProcessSetup, build_process_setup
-from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.node.speed_test import RoundTrips
-from quorate.node.supervised_processes import get_etcd_process
+from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.ports import KubeNode
 from quorate.restore.replace_gates import ReplaceContext
 from quorate.rolling.api_servers import LOOPBACK_HOSTS, ApiProcess, find_owners, get_host, list_api_processes

@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 from quorate.etcd.membership import describe_deciding_zones
 from quorate.inventory.machines import Member
 from quorate.kubernetes.kubeadm_config import read_endpoint
-from quorate.node.flag_values import is_same_value
+from quorate.node.facts.flag_values import is_same_value
 from quorate.node.speed_test import format_address
 from quorate.restore.environment_gates import check_unknown_clients
 from quorate.rolling.api_servers import (

@@ -6,10 +6,10 @@ from urllib.parse import urlsplit
 from quorate.etcd.members import get_minor_version, parse_vendor_version
 from quorate.inventory.machines import Member
 from quorate.kubernetes.kubeadm_record import read_etcd_arguments, read_etcd_server_names, read_kubernetes_version
-from quorate.node.certificates import normalize_address
-from quorate.node.kubeadm_join import KUBELET_PORT
-from quorate.node.kubeadm_settings import KubeadmNode
-from quorate.node.restore_tool import get_etcd_image, parse_image_version
+from quorate.node.facts.certificates import normalize_address
+from quorate.node.join.kubeadm_join import KUBELET_PORT
+from quorate.node.join.kubeadm_settings import KubeadmNode
+from quorate.node.programs.restore_tool import get_etcd_image, parse_image_version
 from quorate.restore import replace_gates
 from quorate.restore.gates import list_inventory_differences
 from quorate.restore.replace_gates import ReplaceContext

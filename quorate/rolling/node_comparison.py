@@ -8,14 +8,14 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from quorate.node.flag_comparison import (
+from quorate.node.facts.flag_values import is_same_value
+from quorate.node.flags.flag_comparison import (
     BOOTSTRAP_FLAGS,
     DISCOVERY_PREFIX,
     INVENTORY_FLAGS,
     UNSET_TEXT,
     mask_flag_value,
 )
-from quorate.node.flag_values import is_same_value
 from quorate.node.process_setup import NamedFile, ProcessSetup
 
 DIFFERS_GATE = "node-differs"

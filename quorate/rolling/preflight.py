@@ -13,10 +13,10 @@ from quorate.etcd.defragmentation import QUOTA_PART_TIGHT
 from quorate.etcd.space_usage import DEFAULT_QUOTA_BYTES
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.free_space import format_mib
-from quorate.node.probe import NodeState
+from quorate.node.data.free_space import format_mib
+from quorate.node.facts.probe import NodeState
+from quorate.node.programs.temporary_etcd import find_etcd_program
 from quorate.node.speed_test import SCRATCH_BYTES, find_quantile
-from quorate.node.temporary_etcd import find_etcd_program
 from quorate.restore.environment_gates import get_quota_bytes
 from quorate.rolling.rolling_gates import GateTable
 from quorate.rolling.speed_limits import RaftTiming, SpeedFigure, format_ms, read_timing

@@ -17,7 +17,7 @@ from quorate.etcd.members import EtcdStatus, HashKV, ListedMember, get_minor_ver
 from quorate.etcd.membership import get_member_list
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.probe import NodeState, UnitState
+from quorate.node.facts.probe import NodeState, UnitState
 from quorate.restore.environment_gates import check_crictl, check_duplicate_manifests, check_kubelets
 
 RECENT_BACKUP_S = 3600.0

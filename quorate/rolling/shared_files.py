@@ -9,8 +9,8 @@ from urllib.parse import urlsplit
 
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus
-from quorate.node.leaf_files import NodeLeaves
-from quorate.node.other_etcd import LOOPBACK_HOSTS, OtherEtcd
+from quorate.node.tls.leaf_files import NodeLeaves
+from quorate.node.tls.other_etcd import LOOPBACK_HOSTS, OtherEtcd
 
 OtherStatuses = Mapping[OtherEtcd, EtcdStatus | NoAnswer]
 

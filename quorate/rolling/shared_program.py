@@ -8,8 +8,8 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from quorate.etcd.members import EtcdStatus
-from quorate.node.other_etcd import OtherEtcd
-from quorate.node.probe import UnitState
+from quorate.node.facts.probe import UnitState
+from quorate.node.tls.other_etcd import OtherEtcd
 from quorate.rolling.shared_files import OtherStatuses, explain_restart_obstacle
 
 

@@ -6,11 +6,11 @@ from dataclasses import dataclass, field
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import UpgradeOptions, UpgradeTarget
 from quorate.etcd.members import EtcdStatus, parse_vendor_version
-from quorate.node.etcd_release import ReleaseProgram, derive_image
-from quorate.node.other_etcd import OtherEtcd
-from quorate.node.probe import UnitState
-from quorate.node.restore_tool import get_etcd_image
-from quorate.node.stranded_settings import Fate, list_stranded_settings
+from quorate.node.facts.probe import UnitState
+from quorate.node.flags.stranded_settings import Fate, list_stranded_settings
+from quorate.node.programs.etcd_release import ReleaseProgram, derive_image
+from quorate.node.programs.restore_tool import get_etcd_image
+from quorate.node.tls.other_etcd import OtherEtcd
 from quorate.rolling.rolling_gates import RollingContext
 from quorate.rolling.shared_program import ProgramUser, SharedProgram
 

@@ -3,12 +3,12 @@
 from quorate.etcd.members import CORRUPTING_VERSIONS, parse_vendor_version
 from quorate.kubernetes.kubeadm_config import has_local_etcd
 from quorate.kubernetes.kubeadm_record import read_etcd_arguments
-from quorate.node.free_space import RESERVE_BYTES, format_mib
-from quorate.node.restore_tool import PROGRAM_BYTES
-from quorate.node.stranded_settings import Fate
-from quorate.node.supervised_processes import get_etcd_process
-from quorate.node.temporary_etcd import find_etcd_program
-from quorate.node.unknown_flags import explain_unknown_flag
+from quorate.node.data.free_space import RESERVE_BYTES, format_mib
+from quorate.node.flags.stranded_settings import Fate
+from quorate.node.flags.unknown_flags import explain_unknown_flag
+from quorate.node.programs.restore_tool import PROGRAM_BYTES
+from quorate.node.programs.temporary_etcd import find_etcd_program
+from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.rolling.etcd_pin import explain_unstartable_etcd, read_kubernetes_minor
 from quorate.rolling.rolling_gates import RESTART_GATES, GateTable, omit_gates
 from quorate.rolling.upgrade_context import UpgradeContext

@@ -12,7 +12,7 @@ from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.etcd.own_keys import build_probe_key
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
-from quorate.node.supervised_processes import SupervisedProcess
+from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.remote.command import Node, build_node
 from quorate.runbooks.prove import ProveRequest, ProveResult
 from quorate.scenario.fault import AppliedFault

@@ -19,12 +19,12 @@ from quorate.engine.plan import Gate, Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import Busy, Refusal
 from quorate.inventory.models import Cluster
-from quorate.node.controller_hold import ControllerHold
-from quorate.node.freeze_note import format_freeze_note, parse_freeze_note
-from quorate.node.probe import NodeState
-from quorate.node.process_kind import FROZEN_STATE
-from quorate.node.processes import API_SERVER_PROGRAM
-from quorate.node.supervised_processes import get_etcd_process
+from quorate.node.controllers.controller_hold import ControllerHold
+from quorate.node.facts.probe import NodeState
+from quorate.node.facts.processes import API_SERVER_PROGRAM
+from quorate.node.supervision.freeze_note import format_freeze_note, parse_freeze_note
+from quorate.node.supervision.process_kind import FROZEN_STATE
+from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.restore.environment_gates import check_crictl
 from quorate.restore.node_plans import build_node_plan, build_supervised_process
 from quorate.restore.untried_distributions import UNTRIED_GATE

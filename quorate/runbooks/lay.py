@@ -18,11 +18,11 @@ from quorate.errors import NoAnswer, Refusal
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.inventory.same_cluster import is_loopback
-from quorate.node.certificates import normalize_address
-from quorate.node.endpoint_pods import has_endpoint_name
+from quorate.node.facts.certificates import normalize_address
+from quorate.node.facts.endpoint_pods import has_endpoint_name
+from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.missing_files import get_lay_path, list_parent_directories
-from quorate.node.probe import NodeState, Probe, UnitState
-from quorate.node.process_kind import FROZEN_STATE
+from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.remote.command import Node, build_node
 from quorate.restore.former_members import list_url_hosts
 from quorate.restore.node_plans import build_node_plan

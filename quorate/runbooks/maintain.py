@@ -13,8 +13,8 @@ from quorate.engine.step_detail import StepDetail
 from quorate.errors import NoAnswer
 from quorate.etcd.defragmentation import estimate_defragmentation_s, needs_drain
 from quorate.etcd.members import HashKV
-from quorate.node.probe import NodeState
-from quorate.node.supervised_processes import get_etcd_process
+from quorate.node.facts.probe import NodeState
+from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.rolling.api_servers import list_api_processes, plan_drains
 from quorate.rolling.maintain_gates import MAINTAIN_GATE_IDS, list_maintain_gates

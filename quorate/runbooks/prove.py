@@ -17,7 +17,7 @@ from quorate.inventory.distribution_files import locate_files
 from quorate.inventory.machines import DEFAULT_API_SERVER, Sandbox
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
-from quorate.node.data_directory import NodeClaim
+from quorate.node.data.data_directory import NodeClaim
 from quorate.remote.command import Node, build_node
 from quorate.sandbox.etcd_server import SANDBOX_CLAIM, SANDBOX_LOCK_DIR, SandboxTrial, build_sandbox_node
 from quorate.sandbox.member_choice import MemberPlacement, MemberSandbox, SandboxMember

@@ -24,11 +24,16 @@ from quorate.errors import BadInput, NoAnswer
 from quorate.etcd.hash_comparison import describe_hashes, find_differing_members
 from quorate.etcd.membership import VoteCount, count_votes
 from quorate.inventory.machines import Member
-from quorate.node.block_removed import BlockedAddresses, has_block_rule, list_blocked_addresses, list_member_addresses
-from quorate.node.member_join import JoiningEtcd
-from quorate.node.restore_tool import IMAGE_ETCD, get_etcd_image
-from quorate.node.static_pod import STOPPED_STATES
-from quorate.node.supervised_processes import SupervisedProcess, get_etcd_process
+from quorate.node.firewall.block_removed import (
+    BlockedAddresses,
+    has_block_rule,
+    list_blocked_addresses,
+    list_member_addresses,
+)
+from quorate.node.join.member_join import JoiningEtcd
+from quorate.node.programs.restore_tool import IMAGE_ETCD, get_etcd_image
+from quorate.node.supervision.static_pod import STOPPED_STATES
+from quorate.node.supervision.supervised_processes import SupervisedProcess, get_etcd_process
 from quorate.remote.command import format_root_shell
 from quorate.restore.node_plans import build_node_plan
 from quorate.restore.replace_gates import (

@@ -37,7 +37,11 @@ from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.members import compute_revision_bump
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.block_removed import (
+from quorate.node.controllers.controller_hold import ControllerHold
+from quorate.node.facts.diagnostics import DiagnosticsRequest
+from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.node.facts.processes import KUBELET_KUBECONFIG
+from quorate.node.firewall.block_removed import (
     BLOCK_RULES_FILE,
     BlockedAddresses,
     has_block_rule,
@@ -45,18 +49,14 @@ from quorate.node.block_removed import (
     list_removed_node_followups,
     list_return_risks,
 )
-from quorate.node.client_firewall import NFT_PATH
-from quorate.node.controller_hold import ControllerHold
-from quorate.node.diagnostics import DiagnosticsRequest
-from quorate.node.probe import NodeState, Probe, UnitState
-from quorate.node.processes import KUBELET_KUBECONFIG
-from quorate.node.supervised_processes import (
+from quorate.node.firewall.client_firewall import NFT_PATH
+from quorate.node.flags.v2_keys import V2_FLAG, serves_v2_api
+from quorate.node.supervision.supervised_processes import (
     build_process_probe,
     get_etcd_process,
     get_process,
     may_any_be_from_kubeadm,
 )
-from quorate.node.v2_keys import V2_FLAG, serves_v2_api
 from quorate.remote.disk_sync import get_parent
 from quorate.restore import distribution_notes, environment_gates, moments
 from quorate.restore.bootstrap_steps import (

@@ -10,12 +10,12 @@ from quorate.engine.step_detail import StepDetail
 from quorate.engine.step_input import ClusterStepInput
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.machines import ApiServer, Component, Member
-from quorate.node.client_firewall import ClientFirewall
-from quorate.node.kubeadm_settings import API_PORT
-from quorate.node.kubelet_pods import NODE_GRACE_S
-from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
-from quorate.node.supervised_processes import SupervisedProcess, get_process
-from quorate.node.systemd import SystemdUnit
+from quorate.node.facts.kubelet_pods import NODE_GRACE_S
+from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.node.firewall.client_firewall import ClientFirewall
+from quorate.node.join.kubeadm_settings import API_PORT
+from quorate.node.supervision.supervised_processes import SupervisedProcess, get_process
+from quorate.node.supervision.systemd import SystemdUnit
 from quorate.remote.command import build_node
 from quorate.restore.node_plans import build_component, build_node_plan
 from quorate.rolling.api_servers import ApiProcess, find_owners, list_api_processes, plan_servers_edit

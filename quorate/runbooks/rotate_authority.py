@@ -15,10 +15,10 @@ from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.engine.step_detail import StepDetail
 from quorate.errors import Refusal
-from quorate.node.authority_files import AuthorityPlaces
-from quorate.node.certificates import choose_successor_validity
-from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
-from quorate.node.systemd import SystemdUnit
+from quorate.node.facts.certificates import choose_successor_validity
+from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.node.supervision.systemd import SystemdUnit
+from quorate.node.tls.authority_files import AuthorityPlaces
 from quorate.rolling.api_servers import list_api_processes
 from quorate.rolling.authority_gates import AUTHORITY_GATES, AuthorityContext
 from quorate.rolling.certificate_ends import THIS_MACHINE, announce_earlier_ends, group_paths, summarize_ends

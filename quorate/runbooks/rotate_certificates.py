@@ -19,10 +19,10 @@ from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import Refusal
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.certificates import DAY_S, Certificate
-from quorate.node.leaf_files import PEER, PEER_CLIENT, SERVER, LeafCertificate, NodeLeaves
-from quorate.node.leaf_renewal import AuthorityKey, LeafRenewal
-from quorate.node.supervised_processes import may_any_be_from_kubeadm
+from quorate.node.facts.certificates import DAY_S, Certificate
+from quorate.node.supervision.supervised_processes import may_any_be_from_kubeadm
+from quorate.node.tls.leaf_files import PEER, PEER_CLIENT, SERVER, LeafCertificate, NodeLeaves
+from quorate.node.tls.leaf_renewal import AuthorityKey, LeafRenewal
 from quorate.remote.command import get_reference_path
 from quorate.rolling.certificate_ends import announce_earlier_ends, group_paths, summarize_ends
 from quorate.rolling.certificate_gates import ROTATION_GATE_IDS, RotationContext, list_rotation_gates

@@ -20,9 +20,9 @@ from quorate.errors import BadInput, Refusal
 from quorate.etcd.membership import VoteCount, count_votes
 from quorate.inventory.machines import Member
 from quorate.kubernetes.kubeadm_record import read_etcd_servers
-from quorate.node.member_join import JoiningEtcd, build_joining_etcd
-from quorate.node.restore_tool import IMAGE_ETCD, find_local_image
-from quorate.node.supervised_processes import get_etcd_process
+from quorate.node.join.member_join import JoiningEtcd, build_joining_etcd
+from quorate.node.programs.restore_tool import IMAGE_ETCD, find_local_image
+from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.rolling.api_servers import ApiProcess, choose_servers, get_host
 from quorate.rolling.membership_context import MembershipContext
 from quorate.rolling.membership_gates import DISK_GATE, MEMBERSHIP_GATES, describe_lost_etcds, describe_pods

@@ -10,9 +10,9 @@ from quorate.engine.options import MemberOptions
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.engine.step_detail import StepDetail
-from quorate.node.probe import UnitState
-from quorate.node.processes import ETCD_PROGRAM
-from quorate.node.supervised_processes import get_process
+from quorate.node.facts.probe import UnitState
+from quorate.node.facts.processes import ETCD_PROGRAM
+from quorate.node.supervision.supervised_processes import get_process
 from quorate.rolling.rolling_gates import (
     ROLLING_GATES,
     GateTable,

@@ -10,8 +10,8 @@ from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import Refusal
-from quorate.node.process_kind import FROZEN_STATE
-from quorate.node.supervised_processes import SupervisedProcess
+from quorate.node.supervision.process_kind import FROZEN_STATE
+from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.runbooks.freeze import (
     NodeNotes,
     build_fence_node_plans,

@@ -18,7 +18,7 @@ from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.undeletion import Omission, UndeleteChoice, UndeletedObjects, Undeletion, Untouched
 from quorate.errors import BadInput
 from quorate.inventory.models import Cluster
-from quorate.node.controller_pause import find_controller_manager
+from quorate.node.controllers.controller_pause import find_controller_manager
 from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.runbooks.restore import build_snapshot_ref
 from quorate.undelete.differences import MISSING_REASON, advise_mending

@@ -15,8 +15,8 @@ from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.engine.step_detail import FormerAddress, StepDetail
 from quorate.errors import Refusal
 from quorate.kubernetes.kubeadm_config import read_external_endpoints
-from quorate.node.flag_edit import plan_edit
-from quorate.node.processes import ETCD_PROGRAM
+from quorate.node.facts.processes import ETCD_PROGRAM
+from quorate.node.flags.flag_edit import plan_edit
 from quorate.rolling.address_gates import ADDRESS_GATES, AddressContext
 from quorate.rolling.api_servers import get_host, list_api_processes
 from quorate.rolling.certificate_ends import announce_earlier_ends

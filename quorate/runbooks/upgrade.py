@@ -18,12 +18,12 @@ from quorate.engine.step_detail import StepDetail
 from quorate.errors import Refusal
 from quorate.kubernetes.kubeadm_config import has_local_etcd
 from quorate.kubernetes.kubeadm_fields import get_image_tag
-from quorate.node.etcd_release import EtcdRelease, skips_v2_check
-from quorate.node.flag_edit import SettingsEdit
-from quorate.node.processes import ETCD_PROGRAM
-from quorate.node.stranded_settings import Fate
-from quorate.node.supervised_processes import get_etcd_process
-from quorate.node.temporary_etcd import find_etcd_program
+from quorate.node.facts.processes import ETCD_PROGRAM
+from quorate.node.flags.flag_edit import SettingsEdit
+from quorate.node.flags.stranded_settings import Fate
+from quorate.node.programs.etcd_release import EtcdRelease, skips_v2_check
+from quorate.node.programs.temporary_etcd import find_etcd_program
+from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.rolling.etcd_pin import UNPIN_COMMAND, describe_pin
 from quorate.rolling.rolling_gates import list_gate_ids, list_gates
 from quorate.rolling.upgrade_context import UpgradeContext

@@ -17,7 +17,7 @@ from quorate.converge import RemainingActs, Wait
 from quorate.database.content_digest import OTHER_PREFIXES
 from quorate.errors import CommandFailed
 from quorate.etcd.members import get_minor_version
-from quorate.node.probe import NodeState, UnitState
+from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.tar_archive import PackedFile
 from quorate.remote.command import Command
 from quorate.sandbox.etcd_server import POLL_S, PRIVATE_NETWORK_CHECK, SANDBOX_CLIENT_URL, SandboxTrial, opens_version

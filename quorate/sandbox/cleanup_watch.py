@@ -10,7 +10,7 @@ On a member's node a proof has this watch too, because nobody protects the membe
 from dataclasses import dataclass
 
 from quorate.converge import RemainingActs, Wait
-from quorate.node.probe import NodeState, Probe, UnitState
+from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.remote.command import Command
 from quorate.sandbox.etcd_server import POLL_S, UNIT_DESCRIPTION, SandboxTrial
 from quorate.sandbox.member_limits import SLICE

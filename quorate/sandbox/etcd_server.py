@@ -11,9 +11,9 @@ from quorate.errors import CommandFailed, Refusal
 from quorate.etcd.members import HashKV, get_minor_version, parse_vendor_version
 from quorate.inventory.machines import Sandbox
 from quorate.inventory.models import Cluster
-from quorate.node.data_directory import NodeClaim
-from quorate.node.free_space import build_receive_command, compute_staging_bytes
-from quorate.node.probe import NodeState, Probe, UnitState
+from quorate.node.data.data_directory import NodeClaim
+from quorate.node.data.free_space import build_receive_command, compute_staging_bytes
+from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.remote.command import Command, Node, build_rename_command, format_root_ssh, quote_script
 from quorate.sandbox.member_limits import IN_SLICE, MemberLimits
 from quorate.sandbox.wording import name_sandbox

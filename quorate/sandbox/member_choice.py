@@ -8,7 +8,7 @@ from quorate.advice import advise
 from quorate.backup.member_choice import is_corrupt
 from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, EtcdTarget, compute_quorum
-from quorate.node.free_space import MIB, compute_staging_bytes, format_mib
+from quorate.node.data.free_space import MIB, compute_staging_bytes, format_mib
 from quorate.remote.command import Command, Node
 from quorate.sandbox.member_limits import MemberLimits, WriteLimit, find_write_limit
 

@@ -8,10 +8,10 @@ import re
 from collections.abc import Mapping
 
 from quorate.etcd.members import parse_vendor_version
-from quorate.node.effective_flags import parse_arguments
-from quorate.node.probe import NodeState
-from quorate.node.processes import NodeProcess
-from quorate.node.restore_tool import IMAGE_PROGRAMS_DIRECTORY
+from quorate.node.facts.effective_flags import parse_arguments
+from quorate.node.facts.probe import NodeState
+from quorate.node.facts.processes import NodeProcess
+from quorate.node.programs.restore_tool import IMAGE_PROGRAMS_DIRECTORY
 from quorate.remote.command import Command
 from quorate.sandbox.api_server import ENCRYPTION_FLAG, KEY_FLAGS, ApiServerKeys, select_carried_flags
 from quorate.sandbox.member_limits import IN_SLICE

@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 from enum import StrEnum
 
-from quorate.node.data_directory import NodeClaim
-from quorate.node.free_space import MIB
+from quorate.node.data.data_directory import NodeClaim
+from quorate.node.data.free_space import MIB
 from quorate.remote.command import Command
 
 SLICE = "quorate_sandbox.slice"  # a dash would make it the child of another slice

@@ -11,10 +11,10 @@ from typing import Literal, TypeAlias
 
 from quorate.converge import RemainingActs, Wait
 from quorate.errors import Refusal
-from quorate.node.client_firewall import NFT_PATH
-from quorate.node.data_directory import NodeClaim
-from quorate.node.probe import NodeState, Probe, UnitState
-from quorate.node.supervised_processes import NodeServices, SupervisedProcess
+from quorate.node.data.data_directory import NodeClaim
+from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.node.firewall.client_firewall import NFT_PATH
+from quorate.node.supervision.supervised_processes import NodeServices, SupervisedProcess
 from quorate.remote.command import Command, Node, build_rename_command, format_root_ssh, quote_script
 
 DRILL_OPERATION = "drill"  # cluster name in a drill's claim, so that it does not conflict with claims of operations

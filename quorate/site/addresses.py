@@ -10,8 +10,8 @@ from quorate.distributions.stored_nodes import ETCD_ROLE
 from quorate.engine.site_move import SiteMachine, SiteMove
 from quorate.inventory.machines import Member
 from quorate.inventory.same_cluster import is_loopback
-from quorate.node.certificates import normalize_address
-from quorate.node.flag_edit import find_settings, replace_values
+from quorate.node.facts.certificates import normalize_address
+from quorate.node.flags.flag_edit import find_settings, replace_values
 from quorate.ports import KubeNode
 
 # The issuer and the audiences of service account tokens stay, or all these tokens would be void.

@@ -6,14 +6,14 @@ from dataclasses import dataclass, field
 
 from quorate.distributions.server_settings import ServerSettings, add_config_files, parse_unit_settings
 from quorate.distributions.server_state import ServerState, choose_token
-from quorate.node.tar_archive import PackedFile
-from quorate.node.unit_command import (
+from quorate.node.facts.unit_command import (
     is_program,
     parse_environment,
     parse_environment_file,
     resolve_unit_command,
     split_words,
 )
+from quorate.node.tar_archive import PackedFile
 
 
 @dataclass(frozen=True, slots=True)

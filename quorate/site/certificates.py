@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from quorate.backup.bundle import is_ca_key
 from quorate.engine.site_move import SiteMachine, SiteMove
-from quorate.node.certificates import DAY_S, Certificate
+from quorate.node.facts.certificates import DAY_S, Certificate
 from quorate.ports import CertificateIssuer, Certificates
 from quorate.site.bundle_contents import BundleContents
 

@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable, Sequence
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.distribution_files import locate_files, move_path
 from quorate.inventory.models import Cluster
-from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
-from quorate.node.tls_files import get_tls_setting
+from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.node.facts.tls_files import get_tls_setting
 from quorate.site.bundle_contents import BundledNode
 from quorate.site.certificates import Authorities, find_certificates
 from quorate.site.node_files import SiteFiles

@@ -10,8 +10,8 @@ from quorate.inventory.distributions import API_PORT
 from quorate.inventory.models import Cluster
 from quorate.inventory.same_cluster import is_loopback
 from quorate.kubernetes.kubeconfig import find_server_url
-from quorate.node.certificates import normalize_address
-from quorate.node.endpoint_pods import is_endpoint_pod
+from quorate.node.facts.certificates import normalize_address
+from quorate.node.facts.endpoint_pods import is_endpoint_pod
 from quorate.node.missing_files import get_lay_path
 from quorate.runbooks.lay import list_pod_manifests
 from quorate.site.addresses import build_host_pattern, get_kind

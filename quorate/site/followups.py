@@ -6,8 +6,8 @@ from urllib.parse import urlsplit
 
 from quorate.advice import advise
 from quorate.engine.approved_plan import NodePlan
-from quorate.node.certificates import normalize_address
-from quorate.node.processes import API_SERVER_PROGRAM, KUBELET_UNIT
+from quorate.node.facts.certificates import normalize_address
+from quorate.node.facts.processes import API_SERVER_PROGRAM, KUBELET_UNIT
 from quorate.runbooks.restore import list_processes
 from quorate.site.addresses import PROVIDER_ID
 from quorate.site.endpoint import find_old_endpoint, list_endpoint_pods

@@ -13,9 +13,9 @@ from quorate.engine.site_move import SiteMove
 from quorate.inventory.models import Cluster
 from quorate.inventory.same_cluster import is_loopback
 from quorate.kubernetes.encryption import StorageKey, parse_encryption_config
-from quorate.node.certificates import normalize_address
-from quorate.node.probe import NodeState
-from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.node.facts.certificates import normalize_address
+from quorate.node.facts.probe import NodeState
+from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.runbooks.restore import list_processes
 from quorate.site.addresses import AddressRewrite
 from quorate.site.bundle_contents import BundleContents, BundledNode

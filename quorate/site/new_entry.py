@@ -10,8 +10,8 @@ from quorate.discovery.node_survey import bracket_ipv6
 from quorate.inventory.distributions import API_PORT
 from quorate.inventory.machines import Member, is_loopback_url
 from quorate.inventory.models import Cluster
-from quorate.node.certificates import normalize_address
-from quorate.node.processes import API_SERVER_PROGRAM
+from quorate.node.facts.certificates import normalize_address
+from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.site.addresses import choose_templates, get_kind
 from quorate.site.bundle_contents import BundleContents
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from quorate.engine.site_move import SiteMove
-from quorate.node.processes import KUBELET_UNIT
+from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.node.tar_archive import PackedFile
 from quorate.remote.command import Command
 from quorate.site.addresses import AddressRewrite

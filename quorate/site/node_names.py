@@ -9,7 +9,7 @@ from contextlib import suppress
 from quorate.advice import Advice
 from quorate.engine.approved_plan import NodePlan
 from quorate.errors import Refusal
-from quorate.node.flag_edit import find_settings
+from quorate.node.flags.flag_edit import find_settings
 from quorate.ports import Certificates
 from quorate.remote.command import format_root_ssh
 from quorate.site.bundle_contents import BundleContents

@@ -14,12 +14,12 @@ from quorate.engine.plan import Gate, Plan, split_gates
 from quorate.engine.site_move import SiteMove
 from quorate.errors import BadInput, NoAnswer, Refusal
 from quorate.inventory.models import Cluster
-from quorate.node.controller_hold import HELD_CONTROLLERS, ControllerHold
+from quorate.node.controllers.controller_hold import HELD_CONTROLLERS, ControllerHold
+from quorate.node.facts.probe import NodeState, PathState, Probe, UnitState
+from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM, KUBELET_UNIT, PodManifest
 from quorate.node.missing_files import get_lay_path, list_parent_directories
-from quorate.node.probe import NodeState, PathState, Probe, UnitState
-from quorate.node.process_kind import FROZEN_STATE
-from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM, KUBELET_UNIT, PodManifest
-from quorate.node.supervised_processes import SupervisedProcess, get_etcd_process, may_any_be_from_kubeadm
+from quorate.node.supervision.process_kind import FROZEN_STATE
+from quorate.node.supervision.supervised_processes import SupervisedProcess, get_etcd_process, may_any_be_from_kubeadm
 from quorate.restore.bootstrap_steps import SET_ASIDE_STEP, add_bootstrap_steps
 from quorate.restore.canary_writes import compute_revision_mark
 from quorate.restore.distribution_notes import require_no_other_servers

@@ -12,9 +12,9 @@ from quorate.engine.site_move import SiteMachine, SiteMove
 from quorate.inventory.distribution_files import locate_files
 from quorate.inventory.distributions import API_PORT
 from quorate.inventory.models import Cluster
-from quorate.node.certificates import normalize_address
-from quorate.node.controller_hold import HOLD_FILE_NAME, HOLD_SETTINGS, ControllerHold
-from quorate.node.supervised_processes import get_etcd_process
+from quorate.node.controllers.controller_hold import HOLD_FILE_NAME, HOLD_SETTINGS, ControllerHold
+from quorate.node.facts.certificates import normalize_address
+from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.node.tar_archive import PackedFile
 from quorate.site.addresses import AddressRewrite
 from quorate.site.bundle_contents import BundleContents

@@ -7,8 +7,8 @@ from quorate.distributions.server_settings import ServerSettings
 from quorate.distributions.start_checks import list_settings_problems
 from quorate.distributions.stored_nodes import ETCD_ROLE, StoredNode
 from quorate.engine.site_move import SiteMachine, SiteMove
-from quorate.node.certificates import normalize_address
-from quorate.node.controller_hold import HOLD_SETTINGS
+from quorate.node.controllers.controller_hold import HOLD_SETTINGS
+from quorate.node.facts.certificates import normalize_address
 from quorate.site.addresses import get_kind
 from quorate.site.server_files import get_peer_host
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.audit_files import KEPT_JOURNALS, FileJournals
+from activities.adapters.local.audit_files import KEPT_JOURNALS, FileJournals
 from quorate.audit import AuditedAct, find_broken_records, is_chain_sealed, mask_secrets
 from quorate.converge import ActRun
 from quorate.errors import Failed

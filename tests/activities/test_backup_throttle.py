@@ -13,8 +13,8 @@ from shutil import which
 
 import pytest
 
-from activities.adapters.directory_store import DirectoryStore
-from activities.adapters.etcd_metrics import EtcdMetrics, parse_disk, parse_latencies
+from activities.adapters.etcd.metrics import EtcdMetrics, parse_disk, parse_latencies
+from activities.adapters.stores.directory_store import DirectoryStore
 from activities.backup.throttle import BackupThrottle
 from activities.streams.pipeline import RateLimit
 from deploy.lab.process import poll_until

@@ -11,9 +11,9 @@ from temporalio.testing import ActivityEnvironment
 from activities.restore.bootstrap_activities import BootstrapActivities
 from quorate.engine.plan import Plan
 from quorate.errors import CommandFailed, Refusal
-from quorate.node.bootstrap_files import BOOTSTRAP_FILES, list_bootstrap_paths
-from quorate.node.distribution_unit import K3sUnit
+from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES, list_bootstrap_paths
 from quorate.node.leftovers import LeftoverRemoval, build_kept_pair_listing, parse_kept_pairs
+from quorate.node.supervision.distribution_unit import K3sUnit
 from quorate.restore.bootstrap_steps import add_bootstrap_steps
 from quorate.runbooks.restore import RESTORE_STEPS
 from tests.fakes.store import MemoryStore, MemoryStores

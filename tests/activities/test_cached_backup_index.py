@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.directory_store import DirectoryStore
-from activities.adapters.signature_check import SshSignatures
-from activities.adapters.signing_key import load_signing_key
-from activities.adapters.sqlite_store_cache import SqliteStoreCache
+from activities.adapters.crypto.signature_check import SshSignatures
+from activities.adapters.crypto.signing_key import load_signing_key
+from activities.adapters.local.sqlite_store_cache import SqliteStoreCache
+from activities.adapters.stores.directory_store import DirectoryStore
 from activities.cluster.cached_backup_index import FRESH_S, PAGE, CachedBackupIndex, ComparedIndex
 from activities.engine.store_wrappers import CacheInvalidatingStore
 from quorate.backup.catalogue import Manifest, load_backup_index

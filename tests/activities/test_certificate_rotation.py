@@ -13,10 +13,10 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 from temporalio.testing import ActivityEnvironment
 
-from activities.adapters.credential_files import LocalCredentialFiles
-from activities.adapters.local_secrets import LocalSecrets
-from activities.adapters.x509 import X509Reader
-from activities.adapters.x509_renewal import X509Composer
+from activities.adapters.crypto.x509 import X509Reader
+from activities.adapters.crypto.x509_renewal import X509Composer
+from activities.adapters.local.credential_files import LocalCredentialFiles
+from activities.adapters.local.local_secrets import LocalSecrets
 from activities.rolling.certificate_rotation import CertificateActivities, list_served_pairs
 from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.pki import Authority, build_subject, create_authority, sign_authority
@@ -27,8 +27,8 @@ from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.errors import DidNotConverge, QuorateError, Refusal
 from quorate.etcd.members import EtcdTarget
 from quorate.kubernetes.kubeconfig import parse_kubeconfig
-from quorate.node.leaf_renewal import AuthorityKey, LeafRenewal
-from quorate.node.static_pod import StaticPod
+from quorate.node.supervision.static_pod import StaticPod
+from quorate.node.tls.leaf_renewal import AuthorityKey, LeafRenewal
 from tests.support.demo_plans import plan
 from tests.support.etcd_processes import ETCD_CLIENTS, prepare_etcd
 from tests.support.journal import MemoryJournal

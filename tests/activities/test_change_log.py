@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.directory_store import DirectoryStore
+from activities.adapters.stores.directory_store import DirectoryStore
 from activities.continuous.change_log import ChangeLog
 from quorate.backup.cluster_listing import list_cluster_objects
 from quorate.continuous.changes import Change, Transaction

@@ -12,8 +12,8 @@ from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import DidNotConverge, Failed, NotForwarded, Refusal, Unreachable
 from quorate.etcd.members import HashKV, compute_cluster_id, compute_member_id
-from quorate.node.data_directory import DataDir, NodeClaim
-from quorate.node.distribution_unit import K3sUnit
+from quorate.node.data.data_directory import DataDir, NodeClaim
+from quorate.node.supervision.distribution_unit import K3sUnit
 from quorate.remote.command import Node
 from quorate.restore.canary_writes import CANARY_S
 from tests.fakes.etcd import FakeCluster, FakeEtcd

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.directory_marker import MARKER_FILE
-from activities.adapters.directory_store import DirectoryStore
+from activities.adapters.stores.directory_marker import MARKER_FILE
+from activities.adapters.stores.directory_store import DirectoryStore
 from quorate.errors import AlreadyThere, Unreachable
 
 USES: dict[str, Callable[[DirectoryStore], object]] = {

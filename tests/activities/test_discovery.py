@@ -15,8 +15,8 @@ from quorate.converge import ActRun
 from quorate.discovery.node_survey import VisitedNode, build_roster
 from quorate.errors import Denied, NoAnswer, NotApproved, NotForwarded, Unreachable
 from quorate.etcd.members import EtcdStatus, EtcdTarget
-from quorate.node.probe import NodeState, Probe, parse_probe_output
-from quorate.node.processes import ETCD_PROGRAM
+from quorate.node.facts.probe import NodeState, Probe, parse_probe_output
+from quorate.node.facts.processes import ETCD_PROGRAM
 from quorate.ports import EtcdClient
 from quorate.remote.command import Command, Node, Ticket
 from tests.fakes.database import database

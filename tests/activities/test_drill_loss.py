@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.adapters.sqlite_revision_clock import SqliteRevisionSamples
+from activities.adapters.local.sqlite_revision_clock import SqliteRevisionSamples
 from activities.drill.drill_activities import DrillActivities
 from quorate.continuous.changes import Moment
 from quorate.errors import BadInput

@@ -14,8 +14,8 @@ from pathlib import Path
 import grpc
 import pytest
 
-from activities.adapters.etcd_watch import LAST_EVENTS_S, GrpcWatchedMembers
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.etcd.watch import LAST_EVENTS_S, GrpcWatchedMembers
+from activities.adapters.local.local_secrets import LocalSecrets
 from activities.continuous import backup_keeper, follower, member_watch, outbox
 from activities.continuous.spool import Spool
 from quorate.continuous import continuation

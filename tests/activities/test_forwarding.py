@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.adapters.audit_files import FileJournals
+from activities.adapters.local.audit_files import FileJournals
 from activities.cluster.tunnels import ForwardedApis, ForwardedEtcds
 from activities.restore.control_plane_check import ControlPlaneActivities
 from quorate.engine.step_input import ClusterStepInput

@@ -13,11 +13,11 @@ from quorate.diagnosis.rules import collect_findings
 from quorate.engine.plan import HoldChoice
 from quorate.engine.runbook import Outcome
 from quorate.errors import Busy, NoAnswer, Refusal
-from quorate.node.freeze_note import FreezeNote, format_freeze_note, parse_freeze_note
-from quorate.node.probe import NodeState, PathState, UnitState
-from quorate.node.process_kind import FROZEN_STATE
-from quorate.node.static_pod import StaticPod
-from quorate.node.systemd import SystemdUnit
+from quorate.node.facts.probe import NodeState, PathState, UnitState
+from quorate.node.supervision.freeze_note import FreezeNote, format_freeze_note, parse_freeze_note
+from quorate.node.supervision.process_kind import FROZEN_STATE
+from quorate.node.supervision.static_pod import StaticPod
+from quorate.node.supervision.systemd import SystemdUnit
 from quorate.runbooks import freeze, get_exit_code, thaw
 from quorate.runbooks.adopt import find_adoption_point
 from tests.fakes.machine import FakeHosts

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from activities.restore.node_activities import LAST_TURN
 from quorate.errors import Busy, Superseded, Unreachable
-from quorate.node.free_space import build_receive_command
+from quorate.node.data.free_space import build_receive_command
 from quorate.remote import guard
 from quorate.remote.command import Command, Ticket
 from tests.support.waiting import wait_until

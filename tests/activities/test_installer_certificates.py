@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.tls_diagnosis import ClientIdentity, explain_tls_refusal
-from activities.adapters.x509 import X509Reader
-from activities.adapters.x509_renewal import X509Composer
+from activities.adapters.crypto.x509 import X509Reader
+from activities.adapters.crypto.x509_renewal import X509Composer
+from activities.adapters.etcd.tls_diagnosis import ClientIdentity, explain_tls_refusal
 from activities.cluster.node_certificates import NodeCertificateReader
 from activities.cluster.unread_certificates import add_unread_certificates
-from quorate.node.authority_files import build_handshake
-from quorate.node.leaf_files import NodeLeaves
-from quorate.node.probe import NodeState
+from quorate.node.facts.probe import NodeState
+from quorate.node.tls.authority_files import build_handshake
+from quorate.node.tls.leaf_files import NodeLeaves
 from quorate.remote.command import build_node
 from tests.support.etcd_processes import prepare_etcd
 from tests.support.local_node import LocalNodes

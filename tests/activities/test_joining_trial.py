@@ -10,12 +10,12 @@ import pytest
 
 from deploy.lab.process import poll_until
 from quorate.inventory.machines import Member
-from quorate.node.data_directory import DataDir
-from quorate.node.directory_swap import DirectoryOwnership
-from quorate.node.effective_flags import parse_config_file
-from quorate.node.member_join import JoiningEtcd, MemberJoin, list_join_flags
-from quorate.node.member_join_trial import MemberJoinTrial
-from quorate.node.temporary_etcd import CLIENT_PORT, PEER_PORT
+from quorate.node.data.data_directory import DataDir
+from quorate.node.data.directory_swap import DirectoryOwnership
+from quorate.node.facts.effective_flags import parse_config_file
+from quorate.node.join.member_join import JoiningEtcd, MemberJoin, list_join_flags
+from quorate.node.join.member_join_trial import MemberJoinTrial
+from quorate.node.programs.temporary_etcd import CLIENT_PORT, PEER_PORT
 from quorate.remote.command import Command
 from tests.support.etcd_processes import (
     MINORS,

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from temporalio.testing import ActivityEnvironment
 
-from activities.adapters.audit_files import FileJournals
+from activities.adapters.local.audit_files import FileJournals
 from activities.cluster.tunnels import ForwardedApis
 from activities.restore.control_plane_check import ControlPlaneActivities
 from activities.restore.kubernetes_corrections import CorrectionActivities

@@ -23,6 +23,7 @@ from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.runbook import Outcome
 from quorate.errors import BadInput, Busy, CommandFailed, Refusal
 from quorate.inventory.machines import Component
+from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.missing_files import (
     MissingFiles,
     build_checksum_command,
@@ -31,9 +32,8 @@ from quorate.node.missing_files import (
     list_parent_directories,
     parse_checksums,
 )
-from quorate.node.probe import NodeState, PathState, UnitState
-from quorate.node.static_pod import StaticPod
-from quorate.node.systemd import SystemdUnit
+from quorate.node.supervision.static_pod import StaticPod
+from quorate.node.supervision.systemd import SystemdUnit
 from quorate.node.tar_archive import PackedFile
 from quorate.remote.command import Command
 from quorate.runbooks.adopt import find_adoption_point

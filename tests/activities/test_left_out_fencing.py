@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from activities.adapters.audit_files import FileJournals
+from activities.adapters.local.audit_files import FileJournals
 from activities.engine.audited import AuditedHosts
 from activities.restore.left_out_fence import LeftOutFence, LeftOutNode, is_fenced
 from quorate.cluster.left_out_members import LeftOutMember

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.adapters.etcd_metrics import EtcdMetrics
+from activities.adapters.etcd.metrics import EtcdMetrics
 from activities.rolling.member_maintenance import MaintenanceActivities
 from activities.rolling.rolling_cluster import RollingServices
 from quorate.cluster.state import ClusterState
@@ -20,8 +20,8 @@ from quorate.errors import Busy, DidNotConverge, Failed, NoAnswer, NoSpace
 from quorate.etcd.members import EtcdTarget, HashKV, ListedMember
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.machines import Kubernetes
-from quorate.node.probe import NodeState
-from quorate.node.processes import PodManifest
+from quorate.node.facts.probe import NodeState
+from quorate.node.facts.processes import PodManifest
 from quorate.ports import EtcdClients
 from quorate.runbooks.maintain import MAINTAIN_STEPS, plan_maintain
 from tests.fakes.disks import FakeDisks

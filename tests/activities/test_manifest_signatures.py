@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from activities.adapters.signature_check import SshSignatures
-from activities.adapters.signing_key import Ed25519SigningKey, load_signing_key
+from activities.adapters.crypto.signature_check import SshSignatures
+from activities.adapters.crypto.signing_key import Ed25519SigningKey, load_signing_key
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, load_manifests, parse_manifest
 from quorate.backup.manifest_signature import find_signature_problem, find_untrusted_backups, sign_manifest
 from quorate.engine.operation import OperationRequest

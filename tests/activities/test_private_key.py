@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.ssh_private_key import load_private_key
+from activities.adapters.ssh.private_key import load_private_key
 from quorate.errors import Denied
 
 

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.x509 import X509Reader
+from activities.adapters.crypto.x509 import X509Reader
 from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.pki import create_authority
-from quorate.node.diagnostics import DiagnosticsRequest, NodeDiagnostics, SecretFile
-from quorate.node.probe import DirectoryState, NodeState, Probe, parse_probe_output
+from quorate.node.facts.diagnostics import DiagnosticsRequest, NodeDiagnostics, SecretFile
+from quorate.node.facts.probe import DirectoryState, NodeState, Probe, parse_probe_output
 from quorate.node.probe_script import build_probe_script
 
 

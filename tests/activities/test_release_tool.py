@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import zstandard
 
-from activities.adapters.release_files import LocalReleases
+from activities.adapters.local.release_files import LocalReleases
 from quorate.backup.request import BackupRequest
 from quorate.backup.restore_tools import find_stored_tool
 from quorate.errors import BadInput

@@ -24,11 +24,11 @@ from quorate.etcd.membership import (
     find_membership_problem,
     find_new_member,
 )
-from quorate.node.data_directory import DataDir
-from quorate.node.directory_swap import DirectoryOwnership
+from quorate.node.data.data_directory import DataDir
+from quorate.node.data.directory_swap import DirectoryOwnership
+from quorate.node.facts.probe import NodeState, PathState, UnitState, parse_probe_output
+from quorate.node.join.member_join import MemberJoin, build_joining_etcd, list_peer_tls_flags
 from quorate.node.leftovers import parse_leftover_name
-from quorate.node.member_join import MemberJoin, build_joining_etcd, list_peer_tls_flags
-from quorate.node.probe import NodeState, PathState, UnitState, parse_probe_output
 from quorate.runbooks import get_exit_code, replace_member
 from quorate.runbooks.adopt import find_adoption_point
 from tests.fakes.etcd import FakeCluster

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from activities.adapters.signature_check import SshSignatures
+from activities.adapters.crypto.signature_check import SshSignatures
 from quorate.errors import Corrupt
 from quorate.report.document import Report
 from quorate.report.html_page import render_html_page

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from activities.adapters.sqlite_revision_clock import SqliteRevisionSamples
+from activities.adapters.local.sqlite_revision_clock import SqliteRevisionSamples
 from activities.cluster.survey import ClusterSurveyor
 from quorate.errors import Failed
 from quorate.etcd.data_loss import LossAccount, LossEstimate, account_loss, choose_stop_time, select_deciding_samples

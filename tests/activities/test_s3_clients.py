@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from activities.adapters import s3_store
-from activities.adapters.s3_store import S3Stores, parse_answer_time
+from activities.adapters.stores import s3_store
+from activities.adapters.stores.s3_store import S3Stores, parse_answer_time
 from quorate.errors import Denied
 from quorate.inventory.stores import S3
 from tests.support.s3_fault_proxy import Fault, run_fault_proxy

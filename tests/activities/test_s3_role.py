@@ -10,7 +10,7 @@ from typing import ClassVar
 import pytest
 from pydantic import ValidationError
 
-from activities.adapters.s3_store import S3Stores
+from activities.adapters.stores.s3_store import S3Stores
 from quorate.errors import Denied, QuorateError
 from quorate.inventory.stores import S3
 from tests.support.s3_stores import KnownSecrets

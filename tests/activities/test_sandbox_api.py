@@ -16,7 +16,7 @@ from quorate.converge import Wait
 from quorate.database.content_digest import OTHER_PREFIXES
 from quorate.errors import CommandFailed
 from quorate.inventory.parser import parse_inventory
-from quorate.node.probe import NodeState, UnitState
+from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.tar_archive import PackedFile
 from quorate.remote.command import Command, Node
 from quorate.report.input import ReportInput

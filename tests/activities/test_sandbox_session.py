@@ -12,7 +12,7 @@ from activities.drill.sandbox_api_server import ApiServerActivities
 from activities.drill.sandbox_restore import SandboxActivities
 from activities.drill.sandbox_session import SandboxSession, build_session_ticket, ignore_progress
 from quorate.errors import Busy, QuorateError, Refusal
-from quorate.node.probe import NodeState, Probe
+from quorate.node.facts.probe import NodeState, Probe
 from quorate.remote.command import Node
 from quorate.runbooks.prove import ProveStepInput, build_prove_request
 from quorate.sandbox.cleanup_watch import CleanupWatch

@@ -10,7 +10,7 @@ from activities.drill.sandbox_moment import draw_moment
 from quorate.backup.catalogue import LiveKeyCounts
 from quorate.continuous.log_index import RestorableRange
 from quorate.errors import QuorateError
-from quorate.node.probe import NodeState
+from quorate.node.facts.probe import NodeState
 from quorate.remote.command import Ticket
 from quorate.sandbox.api_server import (
     ApiAnswer,

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.age import PyrageCipher
-from activities.adapters.known_hosts_files import LocalKnownHosts
-from activities.adapters.local_secrets import LocalSecrets
-from activities.adapters.ssh_private_key import load_private_key
+from activities.adapters.crypto.age import PyrageCipher
+from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.ssh.known_hosts_files import LocalKnownHosts
+from activities.adapters.ssh.private_key import load_private_key
 from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.pki import create_authority
 from quorate.errors import Denied

@@ -15,7 +15,7 @@ import pyrage
 import pytest
 import zstandard
 
-from activities.adapters.directory_store import DirectoryStore
+from activities.adapters.stores.directory_store import DirectoryStore
 from quorate.continuous.changes import Change, Transaction
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.change_log import build_change_log, write_log

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters import etcd_rpc_pb2 as rpc
-from activities.adapters.directory_store import DirectoryStore
-from activities.adapters.etcd_client import GrpcEtcd
+from activities.adapters.etcd import etcd_rpc_pb2 as rpc
+from activities.adapters.etcd.client import GrpcEtcd
+from activities.adapters.stores.directory_store import DirectoryStore
 from activities.streams.compression import decompress_zstd
 from quorate.errors import QuorateError
 from quorate.etcd.members import EtcdStatus

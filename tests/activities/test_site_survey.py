@@ -9,9 +9,9 @@ import pytest
 import yaml
 import zstandard
 
-from activities.adapters.local_secrets import LocalSecrets
-from activities.adapters.x509 import X509Reader
-from activities.adapters.x509_issue import X509Issuer
+from activities.adapters.crypto.x509 import X509Reader
+from activities.adapters.crypto.x509_issue import X509Issuer
+from activities.adapters.local.local_secrets import LocalSecrets
 from activities.site.bundle_opening import BundleOpener
 from activities.site.site_survey import SiteSurveyor
 from quorate.backup.bundle import write_bundle_tar

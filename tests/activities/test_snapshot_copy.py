@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.directory_store import DirectoryStore
+from activities.adapters.stores.directory_store import DirectoryStore
 from activities.backup.snapshot_copy import CopyActivities
 from quorate.backup.catalogue import load_manifests
 from quorate.backup.restore_tools import format_tools_prefix, list_object_sizes

@@ -13,11 +13,11 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from activities.adapters.local_secrets import LocalSecrets
-from activities.adapters.ssh import SshHosts, ignore_tick
+from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.ssh.commands import SshHosts, ignore_tick
 from quorate.errors import Busy, CommandFailed, HostKeyChanged, HostKeyUnknown, Unreachable
 from quorate.inventory.machines import Jump, Ssh
-from quorate.node.probe import Probe
+from quorate.node.facts.probe import Probe
 from quorate.remote.command import Command, Node, Ticket
 from quorate.remote.known_hosts import HostKey
 from tests.fakes.sshd import Sshd, sshd

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.local_secrets import LocalSecrets
-from activities.adapters.ssh import SshHosts, ignore_tick
-from activities.adapters.ssh_config import SshConfig
-from activities.adapters.ssh_proxy import choose_proxy_shell
+from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.ssh.commands import SshHosts, ignore_tick
+from activities.adapters.ssh.config import SshConfig
+from activities.adapters.ssh.proxy import choose_proxy_shell
 from quorate.errors import Denied, HostKeyChanged, HostKeyUnknown, Unreachable
 from quorate.inventory.machines import Jump
 from quorate.remote.command import Node, format_ssh_command
@@ -170,7 +170,7 @@ class TestProxyCommand:
     @pytest.mark.skipif(os.geteuid() != 0, reason="only root can start a process 1")
     def test_process_1_reaps_children_of_command(self) -> None:
         script = (
-            "import os; from activities.adapters.ssh_proxy import ProxySocket\n"
+            "import os; from activities.adapters.ssh.proxy import ProxySocket\n"
             "proxy = ProxySocket('sh -c \"sleep 600 & echo started; wait\"', '/bin/sh')\n"
             "proxy.recv(1); proxy.close(); print(*filter(str.isdigit, os.listdir('/proc')))"
         )
@@ -226,7 +226,7 @@ class TestProxyCommand:
     def test_idle_connection_stays_until_command_hangs(
         self, servers: list[OpenSsh], hosts: SshHosts, proxy: LoggingProxy, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr("activities.adapters.ssh_proxy.ASK_S", 0.2)
+        monkeypatch.setattr("activities.adapters.ssh.proxy.ASK_S", 0.2)
         node = route_to(servers, proxy_command=proxy.format_command())
         assert run(hosts, node, "sleep 3; echo still there") == "still there"
         os.kill(proxy.list_pids()[0], signal.SIGSTOP)
@@ -237,7 +237,7 @@ class TestProxyCommand:
     def test_upload_to_command_that_hangs_fails(
         self, servers: list[OpenSsh], hosts: SshHosts, proxy: LoggingProxy, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr("activities.adapters.ssh_proxy.STALLED_S", 1.0)
+        monkeypatch.setattr("activities.adapters.ssh.proxy.STALLED_S", 1.0)
 
         def stop_and_send() -> Iterator[bytes]:
             os.kill(proxy.list_pids()[0], signal.SIGSTOP)
@@ -253,7 +253,7 @@ class TestProxyCommand:
         self, servers: list[OpenSsh], hosts: SshHosts, proxy: LoggingProxy, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         for name in ("SILENT_S", "ANSWER_S"):
-            monkeypatch.setattr(f"activities.adapters.ssh_keepalive.{name}", 0.5)
+            monkeypatch.setattr(f"activities.adapters.ssh.keepalive.{name}", 0.5)
 
         def cut_route(_progress: str) -> None:
             proxy.script.write_text("raise SystemExit(1)")

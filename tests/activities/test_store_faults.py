@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.s3_store import S3Store
+from activities.adapters.stores.s3_store import S3Store
 from deploy.lab import s3 as lab_s3
 from quorate.backup.catalogue import load_manifests
 from quorate.errors import QuorateError

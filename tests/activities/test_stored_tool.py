@@ -18,7 +18,7 @@ from quorate.backup.restore_tools import (
 from quorate.converge import Heartbeat
 from quorate.errors import Corrupt, Denied, NoAnswer, QuorateError
 from quorate.incomplete_uploads import IncompleteUpload
-from quorate.node.probe import NodeState
+from quorate.node.facts.probe import NodeState
 from quorate.ports import StoredObject
 from quorate.remote.command import Command, Node
 from tests.fakes.machine import FakeHosts

@@ -25,8 +25,8 @@ from quorate.errors import Archived, Denied, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.inventory.machines import Jump, Kubernetes
 from quorate.inventory.stores import Store as StoreSettings
-from quorate.node.probe import NodeState, Probe, UnitState
-from quorate.node.processes import KUBELET_UNIT
+from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.ports import EtcdClient, ObjectStore
 from quorate.remote.command import Node
 from tests.fakes.etcd import FakeCluster

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.adapters.release_files import LocalReleases
+from activities.adapters.local.release_files import LocalReleases
 from activities.rolling.rolling_cluster import RollingServices
 from activities.rolling.version_change import UpgradeActivities
 from quorate.engine.options import UpgradeOptions, UpgradeTarget
-from quorate.node.etcd_release import ReleaseProgram
+from quorate.node.programs.etcd_release import ReleaseProgram
 from quorate.remote.command import Command, Node, Ticket
 from quorate.rolling.upgrade_context import UpgradeContext
 from quorate.runbooks.upgrade import V2_UNCHECKED, plan_upgrade

@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 from pyrage import x25519
 
-from activities.adapters.age import PyrageCipher
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.crypto.age import PyrageCipher
+from activities.adapters.local.local_secrets import LocalSecrets
 from deploy.lab.binaries import AGE, make_recipe
 from quorate.errors import BadInput, Corrupt, Denied, Unreachable
 

@@ -13,10 +13,10 @@ from urllib.parse import parse_qs, quote
 import pytest
 from azure.core.exceptions import AzureError
 
-from activities.adapters.azure_clients import CONNECT_TIMEOUT_S
-from activities.adapters.azure_errors import map_azure_errors
-from activities.adapters.azure_store import BLOCK_BYTES, AzureStore
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.stores.azure_clients import CONNECT_TIMEOUT_S
+from activities.adapters.stores.azure_errors import map_azure_errors
+from activities.adapters.stores.azure_store import BLOCK_BYTES, AzureStore
 from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, QuorateError, Unreachable
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.stores import Azure

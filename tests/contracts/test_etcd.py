@@ -16,10 +16,10 @@ from typing import Any, TypeVar
 import grpc
 import pytest
 
-from activities.adapters import etcd_rpc_pb2 as rpc
-from activities.adapters.etcd_client import GrpcEtcd, GrpcEtcds, get_range_end
-from activities.adapters.etcd_connection import ERROR_KINDS, map_grpc_error, map_grpc_errors
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.etcd import etcd_rpc_pb2 as rpc
+from activities.adapters.etcd.client import GrpcEtcd, GrpcEtcds, get_range_end
+from activities.adapters.etcd.connection import ERROR_KINDS, map_grpc_error, map_grpc_errors
+from activities.adapters.local.local_secrets import LocalSecrets
 from activities.undelete.record_write import write_absent_records
 from deploy.lab.pki import create_authority
 from deploy.lab.process import poll_until

@@ -15,7 +15,7 @@ from urllib.error import HTTPError
 
 import pytest
 
-from activities.adapters.etcd_watch import GrpcWatchedMembers
+from activities.adapters.etcd.watch import GrpcWatchedMembers
 from activities.continuous.fold import fold_snapshot
 from activities.continuous.fold_proof import prove_log
 from deploy.lab.process import poll_until

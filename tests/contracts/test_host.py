@@ -8,17 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.local_secrets import LocalSecrets
-from activities.adapters.ssh import SshHosts
+from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.ssh.commands import SshHosts
 from deploy.lab.lab import LabSpec, down, up
 from quorate.converge import converge
 from quorate.errors import Busy, CommandFailed, Superseded
 from quorate.inventory.machines import Jump
-from quorate.node.data_directory import NodeClaim
-from quorate.node.free_space import build_receive_command, build_space_check
-from quorate.node.probe import Probe
-from quorate.node.supervised_processes import NodeServices
-from quorate.node.systemd import SystemdUnit
+from quorate.node.data.data_directory import NodeClaim
+from quorate.node.data.free_space import build_receive_command, build_space_check
+from quorate.node.facts.probe import Probe
+from quorate.node.supervision.supervised_processes import NodeServices
+from quorate.node.supervision.systemd import SystemdUnit
 from quorate.ports import RemoteNode, RemoteNodes
 from quorate.remote.command import Command, Node, Ticket, build_rename_command
 from tests.fakes.machine import FakeHosts, Machine, Unit

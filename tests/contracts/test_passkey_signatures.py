@@ -6,7 +6,7 @@ from itertools import count
 
 import pytest
 
-from activities.adapters.signature_check import SshSignatures
+from activities.adapters.crypto.signature_check import SshSignatures
 from quorate.engine.approval import APPROVAL_NAMESPACE, build_signed_approval, check_passkey_origin
 from quorate.errors import BadInput, NotApproved
 from quorate.passkeys import build_challenge, convert_der_signature, find_passkey_signer

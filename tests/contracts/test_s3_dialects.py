@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.s3_store import S3Store, S3Stores
+from activities.adapters.stores.s3_store import S3Store, S3Stores
 from activities.backup.upload_cleanup import abandon_upload, list_open_uploads
 from deploy.lab import s3 as lab_s3
 from deploy.lab.binaries import VERSITYGW, make_recipe

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 from hypothesis import given
 from hypothesis import strategies as st
 
-from activities.adapters.signature_check import SshSignatures
+from activities.adapters.crypto.signature_check import SshSignatures
 from quorate.errors import NotApproved
 from quorate.ports import SignatureVerifier
 from quorate.ssh_signatures import (

@@ -15,8 +15,8 @@ from pathlib import Path
 import paramiko
 import pytest
 
-from activities.adapters.local_secrets import LocalSecrets
-from activities.adapters.ssh import SshHosts, ignore_tick
+from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.ssh.commands import SshHosts, ignore_tick
 from deploy.lab.lab import Lab, LabSpec, down, node_exec, up
 from quorate.errors import Denied, HostKeyChanged, HostKeyUnknown, Unreachable
 from quorate.inventory.machines import Jump

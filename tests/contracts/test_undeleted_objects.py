@@ -9,9 +9,9 @@ from typing import cast
 
 import pytest
 
-from activities.adapters.audit_files import FileJournals
 from activities.adapters.kube_api import KubeApis
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.local.audit_files import FileJournals
+from activities.adapters.local.local_secrets import LocalSecrets
 from activities.drill.sandbox_session import ServedBackup
 from activities.engine.audited import AuditWriter
 from activities.undelete.creation import ObjectCreation

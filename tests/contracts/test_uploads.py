@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.upload_files import FileUploads
+from activities.adapters.local.upload_files import FileUploads
 from quorate.errors import Failed
 from quorate.ports import UploadRegistry
 from tests.fakes.uploads import MemoryUploads

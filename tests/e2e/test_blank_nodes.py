@@ -11,9 +11,9 @@ import pytest
 import yaml
 import zstandard
 
-from activities.adapters.local_secrets import LocalSecrets
-from activities.adapters.signing_key import load_signing_key
-from activities.adapters.ssh import SshHosts, ignore_tick
+from activities.adapters.crypto.signing_key import load_signing_key
+from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.ssh.commands import SshHosts, ignore_tick
 from deploy.lab.age import OURS
 from deploy.lab.binaries import AGE, make_recipe
 from deploy.lab.digest import digest

@@ -19,7 +19,7 @@ from worker.cli.common.local_progress import LocalProgress
 from worker.inventory_file import load_settings
 from worker.runtime.daemon_status import read_status_file
 from worker.runtime.wiring import Wiring
-from worker.service.undelete_sources import SourceSearch
+from worker.service.mistakes.undelete_sources import SourceSearch
 from worker.state.follower_states import read_follower_states
 
 pytestmark = [pytest.mark.server, pytest.mark.long]

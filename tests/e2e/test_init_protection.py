@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.signing_key import load_signing_key
+from activities.adapters.crypto.signing_key import load_signing_key
 from deploy.lab.lab import Lab, digest, load, wreck
 from quorate.backup.catalogue import load_manifests
 from tests.support.e2e.labs import run_lab

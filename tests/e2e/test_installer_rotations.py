@@ -5,10 +5,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from activities.adapters.x509 import X509Reader
+from activities.adapters.crypto.x509 import X509Reader
 from deploy.lab import cfssl, kubespray
 from deploy.lab.lab import Node
-from quorate.node.certificates import YEAR_S
+from quorate.node.facts.certificates import YEAR_S
 from tests.support.e2e import rolling_work as work
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.e2e.rolling_work import assert_whole, begin_runbook, on_node, run_runbook

@@ -12,7 +12,7 @@ from tests.support.e2e.labs import run_lab
 from tests.support.e2e.new_machine import set_up_machine
 from tests.support.e2e.quorate_cli import run_on_node
 from tests.support.etcd_mirror import serve_etcd_release
-from worker.daemon import credential_renewal
+from worker.daemon.monitoring import credential_renewal
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
 

@@ -12,7 +12,7 @@ import pytest
 from deploy.lab.lab import Lab, digest, load, wreck
 from deploy.lab.pki import create_authority
 from deploy.lab.ready import await_ready
-from quorate.node.supervised_processes import get_etcd_process
+from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.remote.command import format_root_shell
 from tests.support.e2e.next_commands import type_command
 from tests.support.e2e.pods import MANIFEST_DIR, list_containers, run_on_all_nodes, start_pod

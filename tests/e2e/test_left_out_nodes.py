@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from deploy.lab.lab import node_exec, wreck
-from quorate.node.block_removed import BLOCK_RULES_FILE
+from quorate.node.firewall.block_removed import BLOCK_RULES_FILE
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.waiting import wait_until
 

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from activities.adapters import etcd_rpc_pb2 as rpc
-from activities.adapters.etcd_client import GrpcEtcd, GrpcEtcds
-from activities.adapters.etcd_connection import call_etcd
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.etcd import etcd_rpc_pb2 as rpc
+from activities.adapters.etcd.client import GrpcEtcd, GrpcEtcds
+from activities.adapters.etcd.connection import call_etcd
+from activities.adapters.local.local_secrets import LocalSecrets
 from deploy.lab.lab import Lab, Node, wreck
 from quorate.errors import QuorateError
 from quorate.ports import EtcdClient

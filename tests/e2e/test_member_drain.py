@@ -10,7 +10,7 @@ from deploy.bench.prober import write_config_map
 from deploy.lab.https import Caller
 from deploy.lab.lab import Node, load
 from deploy.lab.ready import api_identity
-from quorate.node.api_drain import (
+from quorate.node.firewall.api_drain import (
     END_DRAIN,
     ApiConnection,
     build_connection_listing,

@@ -7,7 +7,7 @@ import pytest
 
 from deploy.lab.binaries import ETCD
 from deploy.lab.lab import wreck
-from quorate.node.client_firewall import NFT_PATH
+from quorate.node.firewall.client_firewall import NFT_PATH
 from tests.support.e2e.inventory_edits import write_fields
 from tests.support.e2e.journey import move_console
 from tests.support.e2e.new_machine import set_up_machine

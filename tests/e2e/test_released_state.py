@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from activities.adapters.etcd_client import GrpcEtcd
+from activities.adapters.etcd.client import GrpcEtcd
 from deploy.lab.spec import S3, Etcd, Lab
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.etcd_processes import run_restored_etcd

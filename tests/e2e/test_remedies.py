@@ -5,8 +5,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from activities.adapters.etcd_client import GrpcEtcds
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.etcd.client import GrpcEtcds
+from activities.adapters.local.local_secrets import LocalSecrets
 from activities.cluster.queries import try_asking
 from deploy.lab.leaf_certificates import sign_again
 from quorate.diagnosis.cluster_size import FRAGMENTED_BYTES_MIN, is_fragmented

@@ -14,10 +14,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from activities.adapters import etcd_rpc_pb2 as rpc
-from activities.adapters.etcd_client import GrpcEtcds
-from activities.adapters.etcd_connection import call_etcd
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.etcd import etcd_rpc_pb2 as rpc
+from activities.adapters.etcd.client import GrpcEtcds
+from activities.adapters.etcd.connection import call_etcd
+from activities.adapters.local.local_secrets import LocalSecrets
 from deploy.lab.lab import Lab, Node, digest, load, node_exec, wreck
 from deploy.lab.pki import Authority, Pair
 from deploy.lab.units import etcd_unit

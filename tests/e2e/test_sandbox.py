@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import yaml
 
-from activities.adapters.signing_key import load_signing_key
+from activities.adapters.crypto.signing_key import load_signing_key
 from deploy.lab.age import OURS
 from deploy.lab.lab import Lab, load, node_exec
 from quorate.backup.catalogue import parse_manifest

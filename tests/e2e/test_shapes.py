@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from deploy.lab.lab import Lab, digest, load
-from quorate.node.effective_flags import parse_arguments
+from quorate.node.facts.effective_flags import parse_arguments
 from tests.support.e2e.drafted_inventory import draft_inventory, existing_credentials, load_inventory
 from tests.support.e2e.labs import run_daemon
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from activities.adapters import etcd_rpc_pb2 as rpc
-from activities.adapters.etcd_client import GrpcEtcd
-from activities.adapters.etcd_connection import CALL_S, call_etcd
+from activities.adapters.etcd import etcd_rpc_pb2 as rpc
+from activities.adapters.etcd.client import GrpcEtcd
+from activities.adapters.etcd.connection import CALL_S, call_etcd
 from tests.support.e2e.labs import run_daemon_with_backup, run_lab
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.replaced_member import etcd_target

@@ -13,8 +13,8 @@ from zlib import crc32
 
 from quorate.converge import ActRun, ActsDone, Heartbeat
 from quorate.errors import Busy, CommandFailed, Superseded, Unreachable
-from quorate.node.probe import NodeState, PathState, Probe, UnitState
-from quorate.node.systemd import FENCE_DIRECTORY
+from quorate.node.facts.probe import NodeState, PathState, Probe, UnitState
+from quorate.node.supervision.systemd import FENCE_DIRECTORY
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Node, Ticket
 

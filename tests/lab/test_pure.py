@@ -36,7 +36,7 @@ from deploy.lab.ssh import ssh_key, write_known_hosts
 from deploy.lab.trust import Trust
 from deploy.lab.units import apiserver_unit, etcd_unit
 from quorate.inventory.parser import parse_inventory
-from quorate.node import static_pod_state
+from quorate.node.facts import static_pod_state
 
 SHAPE = LabSpec("demo")
 POD_SHAPE = replace(SHAPE, control_plane="static-pods")

@@ -24,7 +24,7 @@ from tests.support.edited_inventory import KIM, OTHER_RECIPIENT, build_inventory
 from tests.support.request_changes import change_request
 from tests.support.rolling_states import entry, observe, url
 from worker.scenarios import find_scenario
-from worker.service.requests import parse_authority
+from worker.service.operations.requests import parse_authority
 
 OWN = build_inventory()
 OTHER_REFERENCES: dict[str, Any] = {

@@ -17,8 +17,8 @@ from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.rules import ADVICE_RULES, collect_advice, collect_findings
 from quorate.etcd.latencies import ClusterVitals, MemberLatencies
 from quorate.etcd.members import ListedMember
-from quorate.node.certificates import Certificate
-from quorate.node.probe import NodeState
+from quorate.node.facts.certificates import Certificate
+from quorate.node.facts.probe import NodeState
 from tests.support.cluster_states import HEALTHY, NO_ANSWER, node_with_etcd
 from tests.support.command_lines import API_SERVER_UNIT, cluster_with_api_servers, node_with_flags
 from tests.support.demo_cluster import LIVE, etcd_status

@@ -4,7 +4,13 @@ import pytest
 
 from quorate.engine.operation_records import encode_plan, get_type_adapter
 from quorate.engine.plan import Plan
-from quorate.node.api_drain import ApiConnection, ApiDrain, build_drain, has_other_connections, parse_api_connections
+from quorate.node.firewall.api_drain import (
+    ApiConnection,
+    ApiDrain,
+    build_drain,
+    has_other_connections,
+    parse_api_connections,
+)
 from quorate.runbooks.maintain import plan_maintain
 from tests.support.rolling_states import OUTSIDE, api_node, observe, request, settings, url
 

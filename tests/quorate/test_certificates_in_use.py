@@ -7,7 +7,7 @@ import pytest
 from quorate.diagnosis.certificate_expiry import diagnose_certificate_expiry
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.remedies import find_remedies
-from quorate.node.certificates import DAY_S, Certificate, list_in_use
+from quorate.node.facts.certificates import DAY_S, Certificate, list_in_use
 from tests.support.manifests import BACKUP_TIME
 from tests.support.rolling_states import observe, settings
 

@@ -3,9 +3,9 @@ from dataclasses import replace
 import pytest
 
 from quorate.errors import Failed
-from quorate.node.client_firewall import CLIENT_TABLE, PEER_TABLE, ClientFirewall
-from quorate.node.peer_firewall import PeerFirewall
-from quorate.node.probe import NodeState, PathState, UnitState
+from quorate.node.facts.probe import NodeState, PathState, UnitState
+from quorate.node.firewall.client_firewall import CLIENT_TABLE, PEER_TABLE, ClientFirewall
+from quorate.node.firewall.peer_firewall import PeerFirewall
 
 ETCD = ClientFirewall("etcd.service", (2379,))
 FILE = PathState("regular file", "root:root", "644", "1", 0)

@@ -6,8 +6,8 @@ import subprocess
 import pytest
 
 from quorate.errors import CommandFailed
-from quorate.node import diagnostics
-from quorate.node.probe import Probe
+from quorate.node.facts import diagnostics
+from quorate.node.facts.probe import Probe
 from quorate.node.probe_script import build_probe_script
 from quorate.remote.output_markers import OutputMarkers
 

@@ -33,9 +33,9 @@ from quorate.engine.approved_plan import Step
 from quorate.engine.before_and_after import list_announcements
 from quorate.inventory.machines import Component, Kubernetes
 from quorate.kubernetes.kubeadm_fields import RunningImages
-from quorate.node.certificates import DAY_S, YEAR_S, Certificate
-from quorate.node.file_users import FileUse, FileUser
-from quorate.node.running_services import UsedFile, build_service_listing, parse_service_listing
+from quorate.node.facts.certificates import DAY_S, YEAR_S, Certificate
+from quorate.node.facts.file_users import FileUse, FileUser
+from quorate.node.facts.running_services import UsedFile, build_service_listing, parse_service_listing
 from quorate.ports import KubeNode
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import plan

@@ -18,12 +18,12 @@ from quorate.errors import NoAnswer, Refusal
 from quorate.inventory.machines import Component, EtcdSettings, Kubernetes
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
-from quorate.node import static_pod_state
-from quorate.node.certificates import Certificate
-from quorate.node.diagnostics import NodeDiagnostics
-from quorate.node.probe import NodeState, Probe, UnitState, parse_probe_output
+from quorate.node.facts import static_pod_state
+from quorate.node.facts.certificates import Certificate
+from quorate.node.facts.diagnostics import NodeDiagnostics
+from quorate.node.facts.probe import NodeState, Probe, UnitState, parse_probe_output
+from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.node.probe_script import build_probe_script
-from quorate.node.processes import KUBELET_UNIT
 from quorate.restore.gates import list_restore_gates
 from quorate.runbooks import freeze
 from tests.support.demo_cluster import etcd_status, inventory

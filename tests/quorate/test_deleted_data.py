@@ -9,8 +9,8 @@ from quorate.cluster.deleted_data import is_data_deleted
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.member_data import diagnose_deleted_data
 from quorate.errors import NoAnswer
-from quorate.node.probe import NodeState, UnitState
-from quorate.node.processes import PodManifest
+from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.facts.processes import PodManifest
 from quorate.restore.gates import check_quorum_lost
 from tests.support.cluster_states import HEALTHY, node_with_etcd
 from tests.support.demo_cluster import LIVE, inventory

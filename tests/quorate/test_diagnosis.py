@@ -15,9 +15,9 @@ from quorate.etcd.members import ListedMember
 from quorate.inventory.backup_policy import Schedule
 from quorate.inventory.machines import Sandbox
 from quorate.inventory.people import Objectives
-from quorate.node.client_firewall import CLIENT_TABLE
-from quorate.node.diagnostics import NodeDiagnostics
-from quorate.node.supervised_processes import get_process
+from quorate.node.facts.diagnostics import NodeDiagnostics
+from quorate.node.firewall.client_firewall import CLIENT_TABLE
+from quorate.node.supervision.supervised_processes import get_process
 from tests.support.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST, WIPED_NODE, node_with_etcd
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest

@@ -8,9 +8,9 @@ import pytest
 
 from quorate.converge import Wait, converge
 from quorate.errors import DidNotConverge, QuorateError, Refusal
-from quorate.node.data_directory import CACHE_WARM_UP_S, DataDir, NodeClaim
-from quorate.node.directory_swap import SELINUX_FILE, DirectoryOwnership
-from quorate.node.probe import NodeState, PathState
+from quorate.node.data.data_directory import CACHE_WARM_UP_S, DataDir, NodeClaim
+from quorate.node.data.directory_swap import SELINUX_FILE, DirectoryOwnership
+from quorate.node.facts.probe import NodeState, PathState
 from quorate.remote.command import Ticket
 from tests.fakes.machine import FakeHosts, Machine
 from tests.support.clock import ManualClock

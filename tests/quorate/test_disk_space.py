@@ -8,8 +8,8 @@ import pytest
 
 from quorate.converge import RemainingActs, Wait
 from quorate.errors import CommandFailed, NoSpace
-from quorate.node.data_directory import DataDir
-from quorate.node.free_space import (
+from quorate.node.data.data_directory import DataDir
+from quorate.node.data.free_space import (
     MIB,
     RESERVE_BYTES,
     build_copy_space_check,
@@ -17,7 +17,7 @@ from quorate.node.free_space import (
     build_space_check,
     compute_staging_bytes,
 )
-from quorate.node.probe import NodeState
+from quorate.node.facts.probe import NodeState
 from quorate.remote.command import Command
 from tests.fakes.machine import Machine
 from tests.support.data_directories import (

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorate.converge import ActRun
-from quorate.node.static_pod import StaticPod
+from quorate.node.supervision.static_pod import StaticPod
 from quorate.remote.disk_sync import add_early_sync, build_file_sync, list_missing_syncs
 from quorate.runbooks.restore import RESTORE_STEPS
 from tests.fakes.machine import Unit

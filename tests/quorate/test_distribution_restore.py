@@ -17,11 +17,11 @@ from quorate.errors import BadInput, DidNotConverge, Refusal
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
 from quorate.inventory.stores import Store
-from quorate.node.distribution_unit import K3sUnit
-from quorate.node.probe import NodeState, parse_probe_output
-from quorate.node.supervised_processes import SupervisedProcess, get_process
-from quorate.node.systemd import SystemdUnit
-from quorate.node.temporary_etcd import build_temporary_etcd
+from quorate.node.facts.probe import NodeState, parse_probe_output
+from quorate.node.programs.temporary_etcd import build_temporary_etcd
+from quorate.node.supervision.distribution_unit import K3sUnit
+from quorate.node.supervision.supervised_processes import SupervisedProcess, get_process
+from quorate.node.supervision.systemd import SystemdUnit
 from quorate.remote.command import Command
 from quorate.restore.node_plans import build_etcd_process
 from quorate.restore.outage import measure_restore

@@ -16,8 +16,8 @@ from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
 from quorate.inventory.writer import format_inventory
-from quorate.node.probe import NodeState, PathState
-from quorate.node.processes import NodeProcess, NodePrograms
+from quorate.node.facts.probe import NodeState, PathState
+from quorate.node.facts.processes import NodeProcess, NodePrograms
 from tests.support.demo_cluster import LIVE, SSH, etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.visited_nodes import listed_status, node_address

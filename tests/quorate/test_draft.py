@@ -12,7 +12,7 @@ from quorate.inventory.machines import Ssh
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
 from quorate.inventory.writer import format_inventory, list_decisions
-from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from tests.support.demo_cluster import SSH
 from tests.support.visited_nodes import (
     MANIFEST_DIR,

@@ -8,14 +8,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.node.effective_flags import (
+from quorate.node.facts.effective_flags import (
     build_flags_script,
     merge_flags,
     parse_arguments,
     parse_config_file,
     parse_unit_files,
 )
-from quorate.node.probe import parse_probe_output
+from quorate.node.facts.probe import parse_probe_output
 
 pytestmark = pytest.mark.slow
 

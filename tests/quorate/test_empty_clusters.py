@@ -17,8 +17,8 @@ from quorate.errors import CredentialUnreadable, LoginRefused, NoAnswer, TlsRefu
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.machines import Component
 from quorate.inventory.models import Cluster
-from quorate.node.probe import NodeState, PathState, UnitState
-from quorate.node.systemd import SystemdUnit
+from quorate.node.facts.probe import NodeState, PathState, UnitState
+from quorate.node.supervision.systemd import SystemdUnit
 from quorate.restore.gates import list_restore_gates
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest

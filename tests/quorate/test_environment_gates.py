@@ -15,9 +15,9 @@ from quorate.errors import NoAnswer
 from quorate.etcd.members import ListedMember
 from quorate.inventory.machines import Kubernetes
 from quorate.inventory.models import Cluster
-from quorate.node.certificates import Certificate
-from quorate.node.diagnostics import NodeDiagnostics, SecretFile
-from quorate.node.probe import NodeState, UnitState
+from quorate.node.facts.certificates import Certificate
+from quorate.node.facts.diagnostics import NodeDiagnostics, SecretFile
+from quorate.node.facts.probe import NodeState, UnitState
 from quorate.restore.gates import list_restore_gates
 from quorate.runbooks.restore import plan_restore
 from tests.support.demo_cluster import LIVE, etcd_status, inventory

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.node.log_errors import MESSAGE_LENGTH_MAX, find_exit_reason
+from quorate.node.supervision.log_errors import MESSAGE_LENGTH_MAX, find_exit_reason
 
 TWICE = (
     '{"level":"fatal","ts":"2026-12-18T18:28:48.511067Z","caller":"flags/flag.go:86","msg":"conflicting environment '

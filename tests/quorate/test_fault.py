@@ -9,10 +9,10 @@ import pytest
 
 from quorate.converge import RemainingActs, Wait
 from quorate.errors import Refusal
-from quorate.node.client_firewall import NFT_PATH
-from quorate.node.probe import NodeState, PathState, UnitState
-from quorate.node.static_pod import StaticPod
-from quorate.node.systemd import SystemdUnit
+from quorate.node.facts.probe import NodeState, PathState, UnitState
+from quorate.node.firewall.client_firewall import NFT_PATH
+from quorate.node.supervision.static_pod import StaticPod
+from quorate.node.supervision.systemd import SystemdUnit
 from quorate.remote.command import Command, Node, format_root_ssh
 from quorate.scenario.fault import (
     DRILL_TABLE,

@@ -10,10 +10,10 @@ import yaml
 from quorate.errors import BadInput
 from quorate.inventory.member_removal import remove_members
 from quorate.inventory.parser import parse_inventory
-from quorate.node.file_listing import build_file_listing, parse_file_listing
-from quorate.node.flag_edit import SettingsEdit, plan_edit, set_flag
-from quorate.node.process_restart import ProcessRestart
-from quorate.node.systemd import SystemdUnit
+from quorate.node.facts.file_listing import build_file_listing, parse_file_listing
+from quorate.node.flags.flag_edit import SettingsEdit, plan_edit, set_flag
+from quorate.node.supervision.process_restart import ProcessRestart
+from quorate.node.supervision.systemd import SystemdUnit
 from quorate.remote.command import Command
 from tests.support.demo_cluster import INVENTORY
 

@@ -7,10 +7,10 @@ from quorate.cluster.state import ClusterState, Lineage
 from quorate.errors import NoAnswer
 from quorate.inventory.machines import Kubernetes
 from quorate.inventory.models import Cluster
-from quorate.node import effective_flags
-from quorate.node.diagnostics import NodeDiagnostics
-from quorate.node.probe import DirectoryState, PathState, UnitState
-from quorate.node.processes import PodManifest
+from quorate.node.facts import effective_flags
+from quorate.node.facts.diagnostics import NodeDiagnostics
+from quorate.node.facts.probe import DirectoryState, PathState, UnitState
+from quorate.node.facts.processes import PodManifest
 from quorate.restore.gates import RESTORE_GATE_IDS, RESTORE_GATES, list_configuration_differences, list_restore_gates
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.manifests import manifest

@@ -6,17 +6,17 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import Refusal
-from quorate.node.probe import NodeState, PathState
-from quorate.node.processes import PodManifest
-from quorate.node.restore_tool import (
+from quorate.node.facts.probe import NodeState, PathState
+from quorate.node.facts.processes import PodManifest
+from quorate.node.facts.stored_tool import StoredTool
+from quorate.node.programs.restore_tool import (
     ImagePrograms,
     RestoreTool,
     describe_missing_tool,
     find_restore_tool,
     parse_image_version,
 )
-from quorate.node.stored_tool import StoredTool
-from quorate.node.temporary_etcd import TemporaryEtcd
+from quorate.node.programs.temporary_etcd import TemporaryEtcd
 from quorate.remote.command import Command
 from quorate.restore.node_plans import list_image_programs
 from quorate.runbooks.restore import add_node_steps, select_restore_steps

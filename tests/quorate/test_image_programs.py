@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.signature_check import SshSignatures
+from activities.adapters.crypto.signature_check import SshSignatures
 from quorate.backup.image_programs import (
     API_SERVER,
     ETCD,
@@ -23,8 +23,8 @@ from quorate.backup.signers import TrustedSigners
 from quorate.errors import BadInput
 from quorate.inventory.models import Inventory
 from quorate.inventory.parser import parse_inventory
-from quorate.node.probe import NodeState, UnitState
-from quorate.node.processes import PodManifest
+from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.facts.processes import PodManifest
 from quorate.node.tar_archive import PackedFile
 from quorate.runbooks.prove import build_prove_request, build_reading_request
 from tests.fakes.store import MemoryStore

@@ -11,13 +11,13 @@ from quorate.backup.bundle import collect_program_flags, list_flag_paths
 from quorate.cluster.supervision import explain_unsupervised
 from quorate.discovery.node_survey import VisitedNode, find_supervisor, list_client_credentials
 from quorate.errors import Refusal
-from quorate.node.containers import build_runtime_script
-from quorate.node.effective_flags import build_flags_script
-from quorate.node.member_join import build_joining_etcd
-from quorate.node.probe import NodeState, parse_probe_output
-from quorate.node.processes import NodeProcess, NodePrograms
-from quorate.node.temporary_etcd import build_temporary_etcd
-from quorate.node.tls_files import list_certificate_files
+from quorate.node.facts.containers import build_runtime_script
+from quorate.node.facts.effective_flags import build_flags_script
+from quorate.node.facts.probe import NodeState, parse_probe_output
+from quorate.node.facts.processes import NodeProcess, NodePrograms
+from quorate.node.facts.tls_files import list_certificate_files
+from quorate.node.join.member_join import build_joining_etcd
+from quorate.node.programs.temporary_etcd import build_temporary_etcd
 from quorate.restore.node_plans import build_node_plan
 from tests.support.rolling_states import ETCD_UNIT, etcd_node, observe, request, settings
 

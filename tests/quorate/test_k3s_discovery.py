@@ -23,7 +23,7 @@ from quorate.inventory.distributions import DISTRIBUTION_BY_ID
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
 from quorate.inventory.writer import format_inventory
-from quorate.node.probe import NodeState, PathState, UnitState, parse_probe_output
+from quorate.node.facts.probe import NodeState, PathState, UnitState, parse_probe_output
 from tests.support.demo_cluster import SSH
 from tests.support.distribution_clusters import build_inventory
 from tests.support.manifests import BACKUP_TIME, manifest

@@ -10,8 +10,8 @@ from quorate.database.wal import LogPosition
 from quorate.engine.plan import Plan
 from quorate.errors import BadInput, NoAnswer
 from quorate.inventory.models import Cluster
-from quorate.node.probe import DirectoryState, NodeState, UnitState
-from quorate.node.temporary_etcd import DataReplay
+from quorate.node.facts.probe import DirectoryState, NodeState, UnitState
+from quorate.node.programs.temporary_etcd import DataReplay
 from quorate.restore.gates import list_restore_gates
 from quorate.restore.kept_data import KeptData, choose_kept_data, describe_kept_data_losses, find_kept_data
 from quorate.runbooks.restore import plan_restore

@@ -15,8 +15,8 @@ from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.diagnosis.rules import Finding, collect_findings
 from quorate.engine.plan import Plan
 from quorate.errors import NoAnswer, Refusal
-from quorate.node.block_removed import BLOCK_RULES_FILE, BlockedAddresses
-from quorate.node.probe import NodeState, PathState
+from quorate.node.facts.probe import NodeState, PathState
+from quorate.node.firewall.block_removed import BLOCK_RULES_FILE, BlockedAddresses
 from quorate.runbooks import restore, thaw
 from quorate.runbooks.replace_member import plan_replace_member
 from tests.support.demo_cluster import etcd_status

@@ -11,9 +11,9 @@ from quorate.engine.step_input import NodeStepInput
 from quorate.errors import LoginRefused, NoAnswer
 from quorate.inventory.machines import Auth
 from quorate.inventory.models import Cluster
-from quorate.node.data_directory import DataDir
-from quorate.node.probe import NodeState
-from quorate.node.temporary_etcd import TemporaryEtcd
+from quorate.node.data.data_directory import DataDir
+from quorate.node.facts.probe import NodeState
+from quorate.node.programs.temporary_etcd import TemporaryEtcd
 from quorate.restore.gates import list_restore_gates
 from quorate.restore.login_rehearsal import choose_rehearsal_source
 from quorate.runbooks.restore import REHEARSAL_STEPS, RESTORE_STEPS, plan_restore, select_restore_steps

@@ -7,8 +7,8 @@ from quorate.errors import BadInput
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.inventory.warnings import K0S_LOOPBACK, list_member_warnings
-from quorate.node.block_removed import list_member_addresses
-from quorate.node.etcd_servers_flag import list_removed_urls
+from quorate.node.firewall.block_removed import list_member_addresses
+from quorate.node.flags.etcd_servers_flag import list_removed_urls
 from quorate.rolling.api_servers import ApiProcess, choose_servers
 from tests.support.edited_inventory import build_inventory
 from tests.support.rolling_states import entry, url

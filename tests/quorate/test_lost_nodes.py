@@ -11,7 +11,8 @@ from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
 from quorate.errors import BadInput
-from quorate.node.block_removed import (
+from quorate.node.facts.probe import NodeState, PathState, UnitState
+from quorate.node.firewall.block_removed import (
     BLOCK_RULES_FILE,
     BLOCK_TABLE,
     BlockedAddresses,
@@ -22,8 +23,7 @@ from quorate.node.block_removed import (
     list_removed_node_followups,
     list_return_risks,
 )
-from quorate.node.client_firewall import NFT_PATH
-from quorate.node.probe import NodeState, PathState, UnitState
+from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.runbooks.restore import plan_restore
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import plan_without_c

@@ -9,8 +9,8 @@ import pytest
 import yaml
 from pydantic import TypeAdapter
 
-from activities.adapters.x509 import X509Reader
-from activities.adapters.x509_issue import X509Issuer
+from activities.adapters.crypto.x509 import X509Reader
+from activities.adapters.crypto.x509_issue import X509Issuer
 from deploy.lab.kubeconfig import format_kubeconfig
 from quorate.backup.bundle import write_bundle_tar
 from quorate.backup.catalogue import ManifestBundle
@@ -26,9 +26,9 @@ from quorate.errors import BadInput, Corrupt, NoAnswer, Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
-from quorate.node.certificates import Certificate
-from quorate.node.diagnostics import NodeDiagnostics
-from quorate.node.probe import NodeState, PathState, UnitState
+from quorate.node.facts.certificates import Certificate
+from quorate.node.facts.diagnostics import NodeDiagnostics
+from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.tar_archive import PackedFile
 from quorate.ports import CRI_SOCKET_ANNOTATION, KubeNode
 from quorate.restore.former_members import find_control_plane_role
@@ -52,7 +52,7 @@ from tests.support.lost_site import (
     pack_node,
 )
 from tests.support.manifests import manifest
-from worker.service.requests import check_restore_options
+from worker.service.operations.requests import check_restore_options
 from worker.service.setup.lost_site import describe_old_endpoint
 
 FILE = PathState("regular file", "root:root", "644", "1", 1)

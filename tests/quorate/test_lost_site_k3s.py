@@ -17,10 +17,10 @@ from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
-from quorate.node.controller_hold import ControllerHold
-from quorate.node.diagnostics import NodeDiagnostics
-from quorate.node.distribution_unit import K3sUnit
-from quorate.node.probe import NodeState, PathState
+from quorate.node.controllers.controller_hold import ControllerHold
+from quorate.node.facts.diagnostics import NodeDiagnostics
+from quorate.node.facts.probe import NodeState, PathState
+from quorate.node.supervision.distribution_unit import K3sUnit
 from quorate.node.tar_archive import PackedFile
 from quorate.ports import KubeNode
 from quorate.runbooks.thaw import plan_thaw

@@ -28,10 +28,10 @@ from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import ListedMember
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID
 from quorate.inventory.machines import Member
-from quorate.node.data_directory import DataDir
-from quorate.node.directory_swap import DirectoryOwnership
-from quorate.node.member_rejoin import MemberRejoin
-from quorate.node.probe import NodeState
+from quorate.node.data.data_directory import DataDir
+from quorate.node.data.directory_swap import DirectoryOwnership
+from quorate.node.facts.probe import NodeState
+from quorate.node.join.member_rejoin import MemberRejoin
 from quorate.remote.command import Command
 from quorate.runbooks.replace_member import plan_replace_member, select_rejoin_steps
 from tests.support.demo_cluster import LIVE, etcd_status

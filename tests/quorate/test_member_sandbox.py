@@ -11,8 +11,8 @@ from quorate.admission.requests import admit_request
 from quorate.errors import BadInput, NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.inventory.models import Cluster
-from quorate.node.probe import NodeState
-from quorate.node.processes import NodeProcess, NodePrograms, PodManifest
+from quorate.node.facts.probe import NodeState
+from quorate.node.facts.processes import NodeProcess, NodePrograms, PodManifest
 from quorate.runbooks.prove import build_prove_request, build_reading_request
 from quorate.sandbox.api_server import ENCRYPTION_FLAG, SandboxApiServer
 from quorate.sandbox.member_choice import (

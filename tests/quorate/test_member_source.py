@@ -24,8 +24,8 @@ from quorate.engine.options import RestoreOptions
 from quorate.errors import BadInput, CommandFailed, NoAnswer, Refusal
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
-from quorate.node.probe import DirectoryState, NodeState, PathState, UnitState
-from quorate.node.temporary_etcd import DataReplay, list_client_tls_flags
+from quorate.node.facts.probe import DirectoryState, NodeState, PathState, UnitState
+from quorate.node.programs.temporary_etcd import DataReplay, list_client_tls_flags
 from quorate.restore.gates import list_restore_gates
 from quorate.runbooks import restore
 from quorate.runbooks.restore import MEMBER_SNAPSHOT_STEPS, RESTORE_STEPS, order_restore_steps

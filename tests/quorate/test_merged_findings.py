@@ -10,8 +10,8 @@ from quorate.diagnosis.merge import merge_findings, merge_options
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.errors import NoAnswer
-from quorate.node.certificates import Certificate
-from quorate.node.probe import NodeState, UnitState
+from quorate.node.facts.certificates import Certificate
+from quorate.node.facts.probe import NodeState, UnitState
 from tests.support.demo_cluster import inventory
 from tests.support.manifests import BACKUP_TIME, manifest
 

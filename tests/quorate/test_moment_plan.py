@@ -26,8 +26,8 @@ from tests.support.kubernetes_changes import WrittenLog
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.restore_request import restore_request
 from tests.support.stopped_clusters import CLUSTER_DOWN
-from worker.service.plans import choose_next_command, choose_source_options
-from worker.service.requests import approve_shown_plan
+from worker.service.operations.plans import choose_next_command, choose_source_options
+from worker.service.operations.requests import approve_shown_plan
 
 REQUEST = restore_request(Path("/srv"))
 BACKUP = manifest()  # revision 41, with 20 keys

@@ -19,9 +19,9 @@ from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.inventory.machines import Component, EtcdSettings, Kubernetes
 from quorate.inventory.models import Cluster
-from quorate.node.diagnostics import NodeDiagnostics, SecretFile
-from quorate.node.probe import NodeState, PathState, UnitState
-from quorate.node.processes import KUBELET_UNIT
+from quorate.node.facts.diagnostics import NodeDiagnostics, SecretFile
+from quorate.node.facts.probe import NodeState, PathState, UnitState
+from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.runbooks import lay, replace_member, thaw
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest

@@ -16,7 +16,7 @@ from quorate.discovery.node_survey import (
     list_unvisited_members,
 )
 from quorate.errors import Refusal
-from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from tests.support.visited_nodes import (
     MANIFEST_DIR,
     KeptProgram,

@@ -5,8 +5,8 @@ import base64
 import pytest
 
 from quorate.kubernetes.kubeadm_config import parse_config
-from quorate.node.effective_flags import parse_config_file
-from quorate.node.processes import parse_pod_manifest
+from quorate.node.facts.effective_flags import parse_config_file
+from quorate.node.facts.processes import parse_pod_manifest
 
 
 @pytest.mark.parametrize("text", ["a: " + "[" * 600 + "]" * 600, "a: &a {b: *a}"], ids=["deep", "endless"])

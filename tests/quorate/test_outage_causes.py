@@ -11,10 +11,10 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_findings
 from quorate.diagnosis.startup import is_member_starting
 from quorate.errors import NoAnswer
-from quorate.node.certificates import Certificate
-from quorate.node.diagnostics import NodeDiagnostics
-from quorate.node.log_errors import format_log_line
-from quorate.node.probe import NodeState, PathState, UnitState
+from quorate.node.facts.certificates import Certificate
+from quorate.node.facts.diagnostics import NodeDiagnostics
+from quorate.node.facts.probe import NodeState, PathState, UnitState
+from quorate.node.supervision.log_errors import format_log_line
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
 

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from quorate.inventory.machines import EtcdSettings
-from quorate.node.peer_firewall import PeerFirewall
-from quorate.node.probe import UnitState
+from quorate.node.facts.probe import UnitState
+from quorate.node.firewall.peer_firewall import PeerFirewall
 from quorate.restore.node_plans import build_peer_firewall
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import plan

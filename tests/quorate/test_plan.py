@@ -16,7 +16,7 @@ from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import NoAnswer
 from quorate.etcd.consistency_checks import find_wrong_revision
 from quorate.etcd.members import can_bump_revision, compute_cluster_id, compute_member_id, compute_revision_bump
-from quorate.node.probe import DirectoryState, NodeState, PathState, UnitState, parse_probe_output
+from quorate.node.facts.probe import DirectoryState, NodeState, PathState, UnitState, parse_probe_output
 from quorate.restore.canary_writes import (
     PUTS_MAX,
     PUTS_PER_S,

@@ -13,7 +13,7 @@ from quorate.engine.plan_differences import compare_plans, find_void_reason
 from quorate.engine.reversion import Reversion
 from quorate.engine.undeletion import Undeletion
 from quorate.inventory.stores import Store
-from quorate.node.block_removed import BlockedAddresses
+from quorate.node.firewall.block_removed import BlockedAddresses
 from quorate.ssh_signatures import Signer
 from tests.support.demo_plans import JOINING_ETCD, node_plan, plan
 

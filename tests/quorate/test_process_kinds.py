@@ -8,18 +8,18 @@ from pydantic import TypeAdapter
 
 from quorate.discovery.etcd_settings import build_process_entry
 from quorate.inventory.machines import Component, EtcdSettings
-from quorate.node import supervised_processes
-from quorate.node.diagnostics import DiagnosticsRequest
-from quorate.node.distribution_unit import K3sUnit
-from quorate.node.k0s_unit import K0sUnit
-from quorate.node.log_errors import build_error_query
-from quorate.node.probe import NodeState, Probe, UnitState
+from quorate.node.facts.diagnostics import DiagnosticsRequest
+from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.probe_script import build_probe_script
-from quorate.node.process_kind import ProcessKind
-from quorate.node.process_restart import ProcessRestart
-from quorate.node.rke2_unit import Rke2Unit
-from quorate.node.static_pod import StaticPod
-from quorate.node.supervised_processes import (
+from quorate.node.supervision import supervised_processes
+from quorate.node.supervision.distribution_unit import K3sUnit
+from quorate.node.supervision.k0s_unit import K0sUnit
+from quorate.node.supervision.log_errors import build_error_query
+from quorate.node.supervision.process_kind import ProcessKind
+from quorate.node.supervision.process_restart import ProcessRestart
+from quorate.node.supervision.rke2_unit import Rke2Unit
+from quorate.node.supervision.static_pod import StaticPod
+from quorate.node.supervision.supervised_processes import (
     PROCESS_KINDS,
     NodeServices,
     SupervisedProcess,
@@ -27,7 +27,7 @@ from quorate.node.supervised_processes import (
     get_process,
     get_process_kind,
 )
-from quorate.node.systemd import SystemdUnit
+from quorate.node.supervision.systemd import SystemdUnit
 from quorate.remote.command import Command
 
 UNIT, MANIFEST = "etcd.service", "/etc/kubernetes/manifests/etcd.yaml"

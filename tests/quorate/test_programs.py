@@ -7,10 +7,16 @@ from pathlib import Path
 import pytest
 import yaml
 
-from quorate.node.probe import UNIT_PROPERTIES, Probe
-from quorate.node.probe import parse_probe_output as parse_node
+from quorate.node.facts.probe import UNIT_PROPERTIES, Probe
+from quorate.node.facts.probe import parse_probe_output as parse_node
+from quorate.node.facts.processes import (
+    NodeProcess,
+    PodManifest,
+    build_program_script,
+    parse_pod_manifest,
+    parse_programs,
+)
 from quorate.node.probe_script import build_probe_script as whole_script
-from quorate.node.processes import NodeProcess, PodManifest, build_program_script, parse_pod_manifest, parse_programs
 
 V1 = "12:pids:/system.slice/kv.service 1:name=systemd:/system.slice/kv.service 0::/system.slice/kv.service"
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from activities.adapters.signature_check import SshSignatures
+from activities.adapters.crypto.signature_check import SshSignatures
 from quorate.backup.manifest_signature import sign_manifest
 from quorate.discovery.backup_settings import Protection
 from quorate.discovery.credential_files import DraftValue, build_tls_values

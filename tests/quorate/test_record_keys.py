@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from nacl.secret import SecretBox
 
-from activities.adapters.record_cipher import decrypt_record
+from activities.adapters.crypto.record_cipher import decrypt_record
 from quorate.continuous.object_keys import parse_object_key
 from quorate.kubernetes.encryption import parse_encryption_config
 from quorate.undelete.record_keys import RecordKeys

@@ -13,7 +13,7 @@ from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.diagnosis.rules import collect_findings
 from quorate.errors import CommandFailed, NoAnswer
 from quorate.etcd.members import EtcdStatus
-from quorate.node.diagnostics import NodeDiagnostics
+from quorate.node.facts.diagnostics import NodeDiagnostics
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
 from quorate.text.age import format_age
 from tests.support.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST, node_with_etcd

@@ -9,7 +9,7 @@ from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.errors import NoAnswer
-from quorate.node.diagnostics import NodeDiagnostics
+from quorate.node.facts.diagnostics import NodeDiagnostics
 from tests.support.demo_cluster import inventory
 from tests.support.manifests import BACKUP_TIME
 from tests.support.member_states import STOPPED_NODE, serving_cluster_of

@@ -13,7 +13,7 @@ from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.engine.options import MemberOptions
 from quorate.errors import NoAnswer
 from quorate.inventory.remedy_policy import FaultKind, Remedies
-from quorate.node.certificates import DAY_S, Certificate
+from quorate.node.facts.certificates import DAY_S, Certificate
 from quorate.rolling.rolling_gates import list_gates
 from quorate.runbooks.start_member import plan_start
 from tests.support.cluster_states import NO_ANSWER

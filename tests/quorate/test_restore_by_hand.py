@@ -16,9 +16,9 @@ from quorate.etcd.members import ListedMember
 from tests.support.cluster_states import HEALTHY
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
-from worker.service.cluster_health import ClusterHealth, summarize_health
+from worker.service.health.cluster_health import ClusterHealth, summarize_health
+from worker.service.health.overview import Overview, ServerState
 from worker.service.json.overview import cluster_json
-from worker.service.overview import Overview, ServerState
 
 BACKUP = manifest()
 

@@ -10,15 +10,15 @@ from quorate.cluster.state import ClusterState
 from quorate.converge import RemainingActs, Wait
 from quorate.engine.plan import Plan
 from quorate.inventory.models import explain_unknown_layout
-from quorate.node.distribution_unit import DistributionUnit
-from quorate.node.k0s_unit import K0sUnit
-from quorate.node.probe import NodeState, PathState, UnitState, parse_probe_output
-from quorate.node.process_kind import FROZEN_STATE
-from quorate.node.processes import NodeProcess, NodePrograms
-from quorate.node.rke2_unit import Rke2Unit
-from quorate.node.static_pod_state import get_parked_path
-from quorate.node.supervised_processes import SupervisedProcess
-from quorate.node.temporary_etcd import build_temporary_etcd
+from quorate.node.facts.probe import NodeState, PathState, UnitState, parse_probe_output
+from quorate.node.facts.processes import NodeProcess, NodePrograms
+from quorate.node.facts.static_pod_state import get_parked_path
+from quorate.node.programs.temporary_etcd import build_temporary_etcd
+from quorate.node.supervision.distribution_unit import DistributionUnit
+from quorate.node.supervision.k0s_unit import K0sUnit
+from quorate.node.supervision.process_kind import FROZEN_STATE
+from quorate.node.supervision.rke2_unit import Rke2Unit
+from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.remote.command import Command
 from quorate.restore.leaving_members import MEMBER_OBJECT_PREFIX, list_leave_gates
 from quorate.restore.node_plans import build_supervised_process

@@ -5,17 +5,17 @@ from dataclasses import replace
 
 import pytest
 
-from activities.adapters.x509 import X509Reader
-from activities.adapters.x509_renewal import X509Composer
+from activities.adapters.crypto.x509 import X509Reader
+from activities.adapters.crypto.x509_renewal import X509Composer
 from deploy.lab.pki import create_authority
 from quorate.backup.bundle import QUORATE_FILES
 from quorate.engine.plan import Plan
-from quorate.node.authority_files import add_authority, drop_authority, format_staged_key
-from quorate.node.certificates import Certificate
-from quorate.node.file_users import FileUse, FileUser
-from quorate.node.leaf_files import LeafCertificate, LeafPlace, NodeLeaves
-from quorate.node.leaf_renewal import AuthorityKey
-from quorate.node.other_etcd import OtherEtcd
+from quorate.node.facts.certificates import Certificate
+from quorate.node.facts.file_users import FileUse, FileUser
+from quorate.node.tls.authority_files import add_authority, drop_authority, format_staged_key
+from quorate.node.tls.leaf_files import LeafCertificate, LeafPlace, NodeLeaves
+from quorate.node.tls.leaf_renewal import AuthorityKey
+from quorate.node.tls.other_etcd import OtherEtcd
 from quorate.rolling.authority_gates import AuthorityContext
 from quorate.rolling.certificate_gates import RotationContext
 from quorate.runbooks.rotate_authority import plan_authority

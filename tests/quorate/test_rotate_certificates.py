@@ -8,11 +8,18 @@ import pytest
 from quorate.cluster.state import ClusterState
 from quorate.engine.plan import Plan
 from quorate.errors import NoAnswer, Refusal
-from quorate.node.certificates import DAY_S, YEAR_S, Certificate, Validity, choose_successor_validity, choose_validity
-from quorate.node.diagnostics import NodeDiagnostics
-from quorate.node.leaf_files import LeafCertificate, LeafPlace, NodeLeaves, list_leaf_places
-from quorate.node.leaf_renewal import AuthorityKey, list_key_options
-from quorate.node.probe import NodeState, UnitState
+from quorate.node.facts.certificates import (
+    DAY_S,
+    YEAR_S,
+    Certificate,
+    Validity,
+    choose_successor_validity,
+    choose_validity,
+)
+from quorate.node.facts.diagnostics import NodeDiagnostics
+from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.tls.leaf_files import LeafCertificate, LeafPlace, NodeLeaves, list_leaf_places
+from quorate.node.tls.leaf_renewal import AuthorityKey, list_key_options
 from quorate.rolling.certificate_gates import RotationContext
 from quorate.runbooks.rotate_certificates import plan_rotation
 from tests.support.operations_on_fakes import OperationsOnFakes

@@ -11,7 +11,7 @@ from quorate.converge import Wait
 from quorate.errors import BadInput, CommandFailed, Refusal
 from quorate.etcd.members import HashKV
 from quorate.inventory.parser import parse_inventory
-from quorate.node.probe import NodeState, PathState, UnitState
+from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.remote.command import format_root_ssh
 from quorate.sandbox.etcd_server import (
     build_sandbox_node,

@@ -11,9 +11,9 @@ from quorate.engine.plan import Plan
 from quorate.engine.step_detail import StepDetail
 from quorate.errors import BadInput, Refusal
 from quorate.inventory.machines import Member
-from quorate.node.diagnostics import NodeDiagnostics
-from quorate.node.leaf_files import NodeLeaves
+from quorate.node.facts.diagnostics import NodeDiagnostics
 from quorate.node.speed_test import RoundTrips
+from quorate.node.tls.leaf_files import NodeLeaves
 from quorate.ports import KubeNode
 from quorate.rolling.address_gates import AddressContext, merge_listeners
 from quorate.rolling.api_servers import ApiProcess, choose_servers

@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from activities.adapters.x509 import X509Reader
-from activities.adapters.x509_issue import X509Issuer
+from activities.adapters.crypto.x509 import X509Reader
+from activities.adapters.crypto.x509_issue import X509Issuer
 from quorate.drill.site_listeners import SiteListeners, require_known_certificate, select_tls_files
 from quorate.engine.site_move import SiteMachine
 from quorate.errors import Refusal

@@ -12,9 +12,9 @@ from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.diagnosis.rules import collect_findings
 from quorate.diagnosis.startup import describe_awaited, may_soon_serve
 from quorate.errors import NoAnswer, TlsRefused
-from quorate.node.diagnostics import NodeDiagnostics
-from quorate.node.probe import NodeState, PathState, UnitState
-from quorate.node.systemd import SystemdUnit
+from quorate.node.facts.diagnostics import NodeDiagnostics
+from quorate.node.facts.probe import NodeState, PathState, UnitState
+from quorate.node.supervision.systemd import SystemdUnit
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.member_states import serving_cluster_of

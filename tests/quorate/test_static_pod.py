@@ -9,13 +9,13 @@ import pytest
 
 from quorate.converge import Wait
 from quorate.errors import Refusal
-from quorate.node import static_pod_state
-from quorate.node.port_waits import build_accept_wait
-from quorate.node.probe import NodeState, PathState, Probe, UnitState, parse_probe_output
+from quorate.node.facts import static_pod_state
+from quorate.node.facts.probe import NodeState, PathState, Probe, UnitState, parse_probe_output
 from quorate.node.probe_script import build_probe_script
-from quorate.node.static_pod import PORT_WAIT_S, StaticPod
-from quorate.node.supervised_processes import NodeServices
-from quorate.node.systemd import SystemdUnit
+from quorate.node.supervision.port_waits import build_accept_wait
+from quorate.node.supervision.static_pod import PORT_WAIT_S, StaticPod
+from quorate.node.supervision.supervised_processes import NodeServices
+from quorate.node.supervision.systemd import SystemdUnit
 
 ETCD = StaticPod("etcd", "/etc/kubernetes/manifests/etcd.yaml", (2379,))
 FILE = PathState("regular file", "root:root", "600", "1", 2732)

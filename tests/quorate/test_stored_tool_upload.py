@@ -10,8 +10,8 @@ from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
 from quorate.errors import Corrupt, Refusal
-from quorate.node.probe import NodeState, PathState
-from quorate.node.restore_tool import UploadedTool
+from quorate.node.facts.probe import NodeState, PathState
+from quorate.node.programs.restore_tool import UploadedTool
 from quorate.runbooks.restore import EQUIP_STEP, RESTORE_STEPS, UNEQUIP_STEP
 from tests.support.backup_with_tool import TOOL_PATH, BackupWithTool, find_tool_manifest
 from tests.support.demo_cluster import inventory

@@ -3,9 +3,9 @@ from dataclasses import replace
 import pytest
 
 from quorate.converge import Wait
-from quorate.node.probe import NodeState, PathState, UnitState
-from quorate.node.supervised_processes import NodeServices
-from quorate.node.systemd import SystemdUnit, build_stop_command
+from quorate.node.facts.probe import NodeState, PathState, UnitState
+from quorate.node.supervision.supervised_processes import NodeServices
+from quorate.node.supervision.systemd import SystemdUnit, build_stop_command
 
 ETCD = SystemdUnit("etcd", "etcd.service", (2379,), grace_s=0.5)
 ALONE = NodeServices((ETCD,))

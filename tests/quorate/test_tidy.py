@@ -9,6 +9,7 @@ import pytest
 from temporalio.testing import WorkflowEnvironment
 
 from quorate.errors import Busy, Refusal
+from quorate.node.facts.probe import NodeState, PathState
 from quorate.node.leftovers import (
     Leftover,
     LeftoverRemoval,
@@ -19,7 +20,6 @@ from quorate.node.leftovers import (
     parse_leftover_name,
     parse_leftovers,
 )
-from quorate.node.probe import NodeState, PathState
 from quorate.runbooks import get_exit_code, tidy
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.manifests import manifest

@@ -1,7 +1,7 @@
 from quorate.converge import ActRun, Receipt
-from quorate.node.probe import NodeState
-from quorate.node.static_pod_state import stop_container
-from quorate.node.systemd import SystemdUnit, build_stop_command
+from quorate.node.facts.probe import NodeState
+from quorate.node.facts.static_pod_state import stop_container
+from quorate.node.supervision.systemd import SystemdUnit, build_stop_command
 from quorate.restore.outage import measure_restore
 
 ETCD = SystemdUnit("etcd", "etcd.service", (2379,), grace_s=0.2)

@@ -7,9 +7,9 @@ import pytest
 
 from quorate.cluster.data_source import MemberHoldings
 from quorate.errors import NoAnswer
-from quorate.node.free_space import MIB, RESERVE_BYTES
-from quorate.node.probe import NodeState
-from quorate.node.restore_tool import PROGRAM_BYTES
+from quorate.node.data.free_space import MIB, RESERVE_BYTES
+from quorate.node.facts.probe import NodeState
+from quorate.node.programs.restore_tool import PROGRAM_BYTES
 from quorate.restore.disk_space import list_extra_space, list_tool_space
 from quorate.restore.gates import list_restore_gates
 from quorate.runbooks.restore import build_survey_probe

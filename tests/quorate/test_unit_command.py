@@ -2,7 +2,12 @@
 
 import pytest
 
-from quorate.node.unit_command import UnitScript, parse_environment, parse_environment_file, resolve_unit_command
+from quorate.node.facts.unit_command import (
+    UnitScript,
+    parse_environment,
+    parse_environment_file,
+    resolve_unit_command,
+)
 
 ETCD = ("etcd",)
 SCRIPT = """#!/bin/sh

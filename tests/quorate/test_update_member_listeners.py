@@ -6,11 +6,11 @@ import pytest
 
 from quorate.engine.options import MemberOptions
 from quorate.etcd.members import ListedMember
-from quorate.node.certificates import Certificate
-from quorate.node.diagnostics import NodeDiagnostics
-from quorate.node.leaf_files import PEER_CLIENT, LeafCertificate, LeafPlace, NodeLeaves
-from quorate.node.leaf_renewal import AuthorityKey
-from quorate.node.other_etcd import OtherEtcd
+from quorate.node.facts.certificates import Certificate
+from quorate.node.facts.diagnostics import NodeDiagnostics
+from quorate.node.tls.leaf_files import PEER_CLIENT, LeafCertificate, LeafPlace, NodeLeaves
+from quorate.node.tls.leaf_renewal import AuthorityKey
+from quorate.node.tls.other_etcd import OtherEtcd
 from quorate.rolling.address_gates import AddressContext, check_addresses, check_probes
 from quorate.rolling.certificate_gates import RotationContext
 from quorate.runbooks.update_member import plan_update

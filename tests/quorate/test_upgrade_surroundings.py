@@ -10,10 +10,10 @@ from quorate.comparison.observations import Kind
 from quorate.engine.options import UpgradeOptions, UpgradeTarget
 from quorate.engine.plan import Plan
 from quorate.errors import NoAnswer, Refusal
-from quorate.node.etcd_release import ReleaseProgram
-from quorate.node.other_etcd import OtherEtcd
-from quorate.node.probe import UnitState
-from quorate.node.processes import PodManifest
+from quorate.node.facts.probe import UnitState
+from quorate.node.facts.processes import PodManifest
+from quorate.node.programs.etcd_release import ReleaseProgram
+from quorate.node.tls.other_etcd import OtherEtcd
 from quorate.rolling.shared_program import ProgramUser, SharedProgram
 from quorate.rolling.upgrade_context import UpgradeContext
 from quorate.rolling.upgrade_gates import check_image_name, check_kubeadm_flags, check_programs

@@ -43,9 +43,9 @@ from tests.support.released import (
 from tests.support.released_cli import ReleasedCli
 from tests.support.released_log import serve_snapshot
 from tests.support.temporal_worker import build_worker
-from worker.daemon.registry import WORKFLOWS
+from worker.daemon.temporal.registry import WORKFLOWS
 from worker.runtime.temporal_connection import DATA_CONVERTER
-from worker.service.signed_approvals import RecordedApproval
+from worker.service.records.signed_approvals import RecordedApproval
 from workflows.admission import AdmissionInterceptor
 
 pytestmark = pytest.mark.slow

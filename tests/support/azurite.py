@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.local.local_secrets import LocalSecrets
 from deploy.lab.pki import create_authority
 from deploy.lab.process import last_line, poll_until
 from quorate.inventory.stores import Azure
@@ -23,7 +23,7 @@ from worker.runtime.azure_extra import load_azure_stores
 from worker.runtime.temporal_server import find_free_port
 
 if TYPE_CHECKING:
-    from activities.adapters.azure_store import AzureStore
+    from activities.adapters.stores.azure_store import AzureStore
 
 VERSION = "3.35.0"
 PACKAGE = Path(__file__).with_name("azurite_package")  # pins every package of npm, with its hash

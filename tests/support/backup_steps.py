@@ -6,8 +6,8 @@ from dataclasses import dataclass, field, replace
 from temporalio import activity
 from temporalio.testing import ActivityEnvironment
 
-from activities.adapters.age import PyrageCipher
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.crypto.age import PyrageCipher
+from activities.adapters.local.local_secrets import LocalSecrets
 from activities.backup.snapshot_upload import SnapshotActivities
 from activities.engine.services import Services
 from quorate.backup.catalogue import Manifest, load_manifests
@@ -16,7 +16,7 @@ from quorate.engine.operation_records import RecordFile
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.backup_policy import Lock
 from quorate.inventory.stores import Store
-from quorate.node.probe import Probe
+from quorate.node.facts.probe import Probe
 from quorate.ports import DiskStatsReader, EtcdClients
 from quorate.ports import ObjectStore as StorePort
 from quorate.runbooks.backup import BackupResult, BackupStepInput

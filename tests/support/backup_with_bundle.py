@@ -20,7 +20,7 @@ from deploy.lab.pki import create_authority
 from quorate.backup.catalogue import Manifest
 from quorate.backup.request import BundleRequest
 from quorate.converge import ActRun
-from quorate.node.probe import Probe
+from quorate.node.facts.probe import Probe
 from quorate.runbooks.backup import BackupResult, BackupStepInput
 from tests.fakes.machine import Machine, Unit
 from tests.fakes.store import MemoryStore

@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 
 from quorate.backup.request import BackupRequest
 from quorate.backup.restore_tools import ToolManifest, find_stored_tool
-from quorate.node.probe import Probe
+from quorate.node.facts.probe import Probe
 from tests.support.backup_steps import BackupRun
 
 TOOL_PATH, TOOL_PROGRAM = "/usr/local/bin/etcdutl", "\x7fELF and so on"

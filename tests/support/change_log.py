@@ -4,8 +4,8 @@ import os
 from collections.abc import Iterable
 from itertools import islice
 
-from activities.adapters.age import PyrageCipher
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.crypto.age import PyrageCipher
+from activities.adapters.local.local_secrets import LocalSecrets
 from activities.continuous.change_log import ChangeLog
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.changes import Change, Transaction

@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from quorate.engine.plan import Plan
-from quorate.node.data_directory import DataDir
+from quorate.node.data.data_directory import DataDir
 from quorate.remote.command import Command, Ticket
 from quorate.remote.guard import build_guarded_command
 from quorate.runbooks.adopt import format_undo_verb, list_step_files

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from quorate.cluster.state import ClusterState
 from quorate.errors import NoAnswer
-from quorate.node.probe import NodeState, PathState, UnitState
+from quorate.node.facts.probe import NodeState, PathState, UnitState
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.manifests import manifest
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from quorate.inventory.machines import Component
 from quorate.inventory.models import Cluster
-from quorate.node.probe import NodeState, UnitState
+from quorate.node.facts.probe import NodeState, UnitState
 from tests.support.cluster_states import node_with_etcd
 from tests.support.demo_cluster import inventory
 

@@ -23,7 +23,7 @@ from worker.console.sessions import format_cookie_name
 from worker.inventory_file import Settings
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import Wiring
-from worker.service.fleet import Fleet
+from worker.service.health.fleet import Fleet
 from worker.state.console_logins import LoginGrant
 
 

@@ -11,7 +11,7 @@ from prometheus_client import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 from pyrage import x25519
 
-from activities.adapters.directory_store import DirectoryStore
+from activities.adapters.stores.directory_store import DirectoryStore
 from activities.cluster.queries import try_asking
 from deploy.lab.pki import create_authority
 from deploy.lab.process import poll_until
@@ -26,14 +26,14 @@ from quorate.ports import ObjectStore, ObjectStores
 from tests.fakes.etcd import FakeCluster
 from tests.support.demo_cluster import INVENTORY
 from tests.support.manifests import BACKUP_TIME, manifest
-from worker.daemon.cluster_monitor import ClusterMonitor
-from worker.daemon.metrics_server import build_registry
-from worker.daemon.monitor import DaemonMonitor, measure_schedules
+from worker.daemon.monitoring.cluster_monitor import ClusterMonitor
+from worker.daemon.monitoring.metrics_server import build_registry
+from worker.daemon.monitoring.monitor import DaemonMonitor, measure_schedules
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import Wiring
-from worker.service.schedule_status import ScheduleStatus
-from worker.service.wanted_schedules import WantedSchedule, list_wanted_schedules
+from worker.service.schedules.schedule_status import ScheduleStatus
+from worker.service.schedules.wanted_schedules import WantedSchedule, list_wanted_schedules
 
 Scrape = dict[tuple[str, tuple[tuple[str, str], ...]], float]
 METRIC_PREFIX = "quorate_"

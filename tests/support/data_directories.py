@@ -4,9 +4,9 @@ import hashlib
 from dataclasses import replace
 
 from quorate.converge import Decide, converge
-from quorate.node.data_directory import DataDir, RestoreCommand
-from quorate.node.directory_swap import DirectoryOwnership
-from quorate.node.probe import NodeState, PathState
+from quorate.node.data.data_directory import DataDir, RestoreCommand
+from quorate.node.data.directory_swap import DirectoryOwnership
+from quorate.node.facts.probe import NodeState, PathState
 from quorate.remote.command import Command, Ticket
 from quorate.remote.disk_sync import get_parent
 from tests.fakes.machine import FakeHosts, Machine

@@ -10,13 +10,13 @@ from quorate.engine.approved_plan import NO_SNAPSHOT, ApprovedPlan, MemberReplac
 from quorate.engine.plan import Plan
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.stores import Store
-from quorate.node.block_removed import BlockedAddresses
-from quorate.node.client_firewall import ClientFirewall
-from quorate.node.member_join import JoiningEtcd
-from quorate.node.stored_tool import StoredTool
-from quorate.node.systemd import SystemdUnit
-from quorate.node.temporary_etcd import TemporaryEtcd
-from quorate.node.text_search import TextSearch
+from quorate.node.facts.stored_tool import StoredTool
+from quorate.node.facts.text_search import TextSearch
+from quorate.node.firewall.block_removed import BlockedAddresses
+from quorate.node.firewall.client_firewall import ClientFirewall
+from quorate.node.join.member_join import JoiningEtcd
+from quorate.node.programs.temporary_etcd import TemporaryEtcd
+from quorate.node.supervision.systemd import SystemdUnit
 from quorate.runbooks import replace_member
 from quorate.runbooks.restore import REHEARSAL_STEPS, RESTORE_STEPS, add_node_steps, order_restore_steps
 from tests.support.demo_cluster import COMPRESSED_SNAPSHOT, DATABASE_BYTES, LIVE, SNAPSHOT_BYTES, node

@@ -21,7 +21,7 @@ from quorate.engine.operation_records import RecordFile
 from quorate.engine.recovery_times import Check, OutageGap, ProbeResult, ProbeTries, ProbeVerb
 from quorate.engine.runbook import Outcome
 from quorate.inventory.parser import parse_inventory
-from quorate.node.systemd import SystemdUnit
+from quorate.node.supervision.systemd import SystemdUnit
 from quorate.runbooks.drill import (
     ApiServerFiles,
     DataLoss,

@@ -55,7 +55,7 @@ from tests.support.restore_on_fakes import RestoreOnFakes, resolve_hold, wait_fo
 from tests.support.running_workflow import SLEEPING_QUEUE, SleepingWorkflow
 from tests.support.temporal_worker import build_worker
 from tests.support.two_backups import TwoBackups
-from worker.service.wanted_schedules import list_wanted_schedules
+from worker.service.schedules.wanted_schedules import list_wanted_schedules
 from workflows.backup import Backup
 from workflows.drill import Drill
 from workflows.prove import Prove

@@ -1,8 +1,8 @@
 """A node whose restore tool is only in the image of etcd."""
 
 from quorate.inventory.machines import EtcdSettings
-from quorate.node.probe import NodeState, UnitState
-from quorate.node.processes import PodManifest
+from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.facts.processes import PodManifest
 from tests.support.demo_plans import ETCD_IMAGE
 from tests.support.visited_nodes import MANIFEST_DIR
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.etcd_client import GrpcEtcds
+from activities.adapters.etcd.client import GrpcEtcds
 from deploy.lab import engine, image
 from deploy.lab.binaries import ETCD, make_recipe
 from deploy.lab.etcd_release import debian_etcd_folder

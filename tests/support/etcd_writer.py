@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 import grpc
 
-from activities.adapters import etcd_rpc_pb2 as rpc
+from activities.adapters.etcd import etcd_rpc_pb2 as rpc
 from tests.support.etcd_processes import ETCD_CLIENTS, EtcdProcess
 
 

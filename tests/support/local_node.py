@@ -7,7 +7,7 @@ from pathlib import Path
 
 from quorate.converge import ActRun, ActsDone, Heartbeat
 from quorate.errors import CommandFailed
-from quorate.node.probe import NodeState, Probe, parse_probe_output
+from quorate.node.facts.probe import NodeState, Probe, parse_probe_output
 from quorate.node.probe_script import build_probe_script
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Node, Ticket

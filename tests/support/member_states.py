@@ -6,8 +6,8 @@ from quorate.cluster.state import ClusterState
 from quorate.database.wal import LogPosition
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus
-from quorate.node.diagnostics import NodeDiagnostics
-from quorate.node.probe import NodeState
+from quorate.node.facts.diagnostics import NodeDiagnostics
+from quorate.node.facts.probe import NodeState
 from tests.support.cluster_states import NO_ANSWER, QUORUM_LOST, WIPED_NODE, node_with_etcd
 from tests.support.demo_cluster import etcd_status
 

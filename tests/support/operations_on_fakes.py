@@ -11,7 +11,7 @@ import zstandard
 from temporalio import activity
 from temporalio.client import WorkflowHandle
 
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.local.local_secrets import LocalSecrets
 from activities.cluster.plan_activities import PlanActivities
 from quorate.backup.bundle import NodeBundle, write_bundle_tar
 from quorate.backup.catalogue import ManifestBundle
@@ -24,10 +24,10 @@ from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.inventory.machines import Component, Kubernetes
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store as StoreSettings
-from quorate.node.certificates import YEAR_S, Certificate
-from quorate.node.leaf_files import SERVER, LeafCertificate, LeafPlace, NodeLeaves
-from quorate.node.leaf_renewal import AuthorityKey
+from quorate.node.facts.certificates import YEAR_S, Certificate
 from quorate.node.tar_archive import PackedFile
+from quorate.node.tls.leaf_files import SERVER, LeafCertificate, LeafPlace, NodeLeaves
+from quorate.node.tls.leaf_renewal import AuthorityKey
 from quorate.remote.command import build_node
 from quorate.runbooks import lay, maintain, replace_member, restore, rotate_certificates, tidy
 from quorate.runbooks.tidy import LeftoverDecision

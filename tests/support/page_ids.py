@@ -6,7 +6,7 @@ from functools import cache
 
 from quorate.diagnosis.cluster_size import LATENCY_LIMITS
 from quorate.diagnosis.config_advice import DANGEROUS_FLAGS, FLAG_LIMITS
-from quorate.node.process_kind import FROZEN_STATE
+from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.restore.gates import RESTORE_GATES
 from quorate.restore.leaving_members import LEAVE_GATE
 from quorate.restore.replace_gates import REPLACE_GATES
@@ -24,7 +24,7 @@ from quorate.runbooks.start_member import START_GATES
 from quorate.runbooks.undelete import UNDELETE_GATES
 from quorate.site.gates import SITE_GATES
 from tests.support.repository import ROOT
-from worker.service.kit_wheels import PACKAGES
+from worker.service.kit.wheels import PACKAGES
 
 GATE_TABLES = {
     "restore": (*RESTORE_GATES, *SITE_GATES),

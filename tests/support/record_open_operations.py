@@ -44,7 +44,7 @@ from tests.support.released import BLOG, HOMES, SHOP_LAB
 from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
 from worker.runtime.operations_client import wait_for_client
-from worker.service.passkey_login import LOGIN_NAMESPACE
+from worker.service.console.passkey_login import LOGIN_NAMESPACE
 from worker.state.follower_states import read_follower_states
 
 CLUSTER = "shop"

@@ -29,7 +29,7 @@ from urllib.request import urlopen
 import yaml
 from pyrage import x25519
 
-from activities.adapters.directory_store import DirectoryStore
+from activities.adapters.stores.directory_store import DirectoryStore
 from deploy.lab import age
 from deploy.lab.binaries import TEMPORAL
 from deploy.lab.lab import Lab, LabSpec, down, up

@@ -28,7 +28,7 @@ from tests.support.queues import STEPS_QUEUE
 from tests.support.released import HISTORIES, RELEASED, read_json
 from tests.support.restore_on_fakes import RestoreOnFakes
 from tests.support.temporal_worker import build_worker
-from worker.daemon.registry import WORKFLOWS
+from worker.daemon.temporal.registry import WORKFLOWS
 
 SUCCESSES = {
     "migrate": "migrated",

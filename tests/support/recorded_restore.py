@@ -7,7 +7,7 @@ from secrets import randbits
 
 from temporalio import activity, workflow
 
-from activities.adapters.audit_files import FileJournals
+from activities.adapters.local.audit_files import FileJournals
 from activities.engine.record_writer import RecordWriter
 from quorate.converge import Receipt
 from quorate.engine.operation import OperationProgress, OperationRequest, StepRecord

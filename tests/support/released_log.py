@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from activities.adapters.etcd_client import GrpcEtcd
+from activities.adapters.etcd.client import GrpcEtcd
 from tests.support.etcd_processes import run_restored_etcd
 from tests.support.journaled_writer import Gateway, Record
 from tests.support.released import sample

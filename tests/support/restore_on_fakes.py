@@ -17,7 +17,7 @@ from temporalio import activity
 from temporalio.client import Client, WorkflowHandle
 from temporalio.worker import Worker
 
-from activities.adapters.audit_files import FileJournals
+from activities.adapters.local.audit_files import FileJournals
 from activities.cluster.before_and_after import ComparisonActivities
 from activities.engine.approvals import ApprovalActivities
 from activities.engine.decisions import DecisionActivities

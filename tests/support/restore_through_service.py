@@ -23,12 +23,12 @@ from worker.inventory_file import Settings
 from worker.runtime.temporal_connection import DATA_CONVERTER
 from worker.runtime.wiring import CLI_CHAIN, Wiring
 from worker.service.json.plans import plan_json
-from worker.service.operations import plan_operation, run_planned_operation
+from worker.service.operations.plan_and_run import plan_operation, run_planned_operation
+from worker.service.operations.requests import build_request
+from worker.service.operations.steering import control_operation
+from worker.service.operations.waiting import Waiting, follow_operation
 from worker.service.requester import Requester
-from worker.service.requests import build_request
 from worker.service.server_query import open_operations
-from worker.service.steering import control_operation
-from worker.service.waiting import Waiting, follow_operation
 
 WAITING = Waiting(timeout_s=90, poll_s=0.1)
 

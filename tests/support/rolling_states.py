@@ -10,7 +10,7 @@ from quorate.engine.plan import Plan
 from quorate.etcd.members import ListedMember
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
-from quorate.node.probe import NodeState, UnitState
+from quorate.node.facts.probe import NodeState, UnitState
 from tests.support.cluster_states import DATABASE_PATHS, NO_ANSWER
 from tests.support.demo_cluster import LIVE, SSH, etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest

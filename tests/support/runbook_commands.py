@@ -16,14 +16,14 @@ from pathlib import Path
 import zstandard
 from temporalio.testing import ActivityEnvironment
 
-from activities.adapters.audit_files import FileJournals
+from activities.adapters.local.audit_files import FileJournals
 from activities.restore.node_activities import NodeActivities
 from quorate.converge import ActRun, ActsDone, Heartbeat
 from quorate.engine.approved_plan import Step
 from quorate.engine.plan import Plan
 from quorate.engine.step_input import NodeStepInput
-from quorate.node.client_firewall import NFT_PATH
-from quorate.node.probe import NodeState, Probe
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Node, Ticket
 from quorate.runbooks import freeze, replace_member, thaw, tidy

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from activities.adapters.directory_store import DirectoryStore
-from activities.adapters.etcd_watch import GrpcWatchedMembers
+from activities.adapters.etcd.watch import GrpcWatchedMembers
+from activities.adapters.stores.directory_store import DirectoryStore
 from activities.continuous.change_log import ChangeLog
 from activities.continuous.follower import Follower
 from activities.continuous.outbox import Outbox

@@ -18,9 +18,9 @@ from tests.support.cluster_states import HEALTHY, QUORUM_LOST
 from tests.support.demo_cluster import inventory
 from tests.support.manifests import manifest
 from worker.runtime.operations_client import OperationRun, OperationStatus
-from worker.service.cluster_health import ClusterHealth, summarize_health
-from worker.service.cluster_summary import ClusterSummary
-from worker.service.fleet import Fleet
+from worker.service.health.cluster_health import ClusterHealth, summarize_health
+from worker.service.health.cluster_summary import ClusterSummary
+from worker.service.health.fleet import Fleet
 
 HOSTILE_NAME = "<script>alert(1)</script>"
 HOSTILE_TEXT = '"><img src=x onerror=alert(1)> {{ 7*7 }} \u202egnp.exe'

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from activities.adapters.directory_store import DirectoryStore
+from activities.adapters.stores.directory_store import DirectoryStore
 from quorate.backup.catalogue import SNAPSHOT_FILE, format_snapshot_directory, get_snapshot_id, join_key
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.recovery_times import DrillVerdict

@@ -15,7 +15,7 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pydantic import TypeAdapter
 
-from activities.adapters.signing_key import Ed25519SigningKey
+from activities.adapters.crypto.signing_key import Ed25519SigningKey
 from quorate.audit import canonical_json, chain_record
 from quorate.backup.catalogue import Manifest
 from quorate.engine.operation_records import get_type_adapter
@@ -39,8 +39,8 @@ from quorate.runbooks.drill import DataLoss, DrillResult
 from quorate.ssh_signatures import format_fingerprint
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.service.record_lookup import read_local_record
-from worker.service.report_input import collect_report_input
+from worker.service.records.record_lookup import read_local_record
+from worker.service.records.report_input import collect_report_input
 
 GOLDEN = Path(__file__).parents[1] / "golden"
 CREATED_AT = datetime(2026, 11, 30, 8, 0, tzinfo=UTC).timestamp()

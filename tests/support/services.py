@@ -2,11 +2,11 @@
 
 import time
 
-from activities.adapters.age import PyrageCipher
-from activities.adapters.local_secrets import LocalSecrets
-from activities.adapters.release_files import LocalReleases
-from activities.adapters.signature_check import SshSignatures
-from activities.adapters.x509 import X509Reader
+from activities.adapters.crypto.age import PyrageCipher
+from activities.adapters.crypto.signature_check import SshSignatures
+from activities.adapters.crypto.x509 import X509Reader
+from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.local.release_files import LocalReleases
 from activities.engine.audited import OpenJournal
 from activities.engine.services import Services, build_services
 from quorate.converge import Clock, Heartbeat

@@ -2,8 +2,8 @@
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from activities.adapters.signature_check import SshSignatures
-from activities.adapters.signing_key import Ed25519SigningKey
+from activities.adapters.crypto.signature_check import SshSignatures
+from activities.adapters.crypto.signing_key import Ed25519SigningKey
 from quorate.backup.signers import TrustedSigners
 
 SIGNING_KEY = Ed25519SigningKey(Ed25519PrivateKey.generate())

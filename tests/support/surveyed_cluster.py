@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.signature_check import SshSignatures
-from activities.adapters.x509 import X509Reader
+from activities.adapters.crypto.signature_check import SshSignatures
+from activities.adapters.crypto.x509 import X509Reader
 from activities.cluster.restore_survey import RestoreSurveyor
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions

@@ -23,7 +23,7 @@ from tests.support.recorded_plans import decode_payload
 from tests.support.released import RELEASED, read_json
 from tests.support.restore_on_fakes import RestoreOnFakes
 from tests.support.temporal_worker import build_worker
-from worker.daemon.registry import WORKFLOWS
+from worker.daemon.temporal.registry import WORKFLOWS
 
 FAILING_VERBS = {"refused": "", "incomplete": "", "undone": WAIT_STEP.verb, "aborted": CREATE_STEP.verb}
 

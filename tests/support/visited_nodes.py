@@ -8,7 +8,7 @@ import yaml
 from quorate.discovery.node_survey import NOT_ASKED, ClientCredential, VisitedNode
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, ListedMember
-from quorate.node.probe import PathState, parse_probe_output
+from quorate.node.facts.probe import PathState, parse_probe_output
 from tests.support.demo_cluster import etcd_status
 
 PKI = "/etc/etcd/pki"

@@ -11,7 +11,7 @@ from quorate.backup.catalogue import BackupIndex
 from quorate.etcd.data_loss import LossEstimate
 from tests.support.cluster_states import HEALTHY
 from tests.support.manifests import manifest
-from worker.daemon.fleet_watch import FleetWatch
+from worker.daemon.monitoring.fleet_watch import FleetWatch
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.wiring import Wiring
 

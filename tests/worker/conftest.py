@@ -31,6 +31,6 @@ async def unless_gone(ending: Awaitable[None]) -> None:
 @pytest.fixture
 def patient_queries(monkeypatch):
     """Pages wait longer for Temporal, because the restore of a test shares their process."""
-    for module in ("worker.runtime.operations_client", "worker.service.operation_detail"):
+    for module in ("worker.runtime.operations_client", "worker.service.console.operation_detail"):
         monkeypatch.setattr(f"{module}.STATUS_TIMEOUT", timedelta(seconds=20))
     monkeypatch.setattr("worker.console.operation_cache.TEMPORAL_S", 45)

@@ -16,7 +16,7 @@ from quorate.rolling.membership_context import MembershipContext
 from quorate.runbooks.scale import plan_scale
 from tests.support.rolling_states import observe, request, settings
 from worker.cli.common.context import CliContext
-from worker.service.changed_members import complete_member_change
+from worker.service.operations.changed_members import complete_member_change
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from activities.adapters.directory_store import DirectoryStore
+from activities.adapters.stores.directory_store import DirectoryStore
 from quorate.continuous.changes import Change
 from quorate.engine.undeletion import UndeleteChoice
 from quorate.errors import BadInput
@@ -19,7 +19,7 @@ from tests.support.manifests import manifest
 from worker.cli.common.local_progress import LocalProgress
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.service.undelete_sources import SourceSearch
+from worker.service.mistakes.undelete_sources import SourceSearch
 
 
 @pytest.fixture

@@ -14,8 +14,8 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from activities.adapters.directory_store import DirectoryStore
-from activities.adapters.sqlite_revision_clock import SqliteRevisionSamples
+from activities.adapters.local.sqlite_revision_clock import SqliteRevisionSamples
+from activities.adapters.stores.directory_store import DirectoryStore
 from quorate.backup.catalogue import MANIFEST_FILE, LiveKeyCounts, ManifestContent, PageCounts
 from quorate.backup.marks import Mark, MarkKind, write_mark
 from quorate.engine.approved_plan import NO_SNAPSHOT
@@ -31,10 +31,10 @@ from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.signing import SIGNING_KEY
 from worker.__main__ import run_command_line
 from worker.runtime.operations_client import OperationRun
+from worker.service.health.overview import choose_shown_operations
 from worker.service.inputs import make_operation_id
 from worker.service.json.plans import REPLACEMENT_FIELDS, RESTORE_FIELDS
 from worker.service.json.schedules import HISTORY_FIELDS, RUN_FIELDS, SWITCH_FIELDS
-from worker.service.overview import choose_shown_operations
 
 pytestmark = pytest.mark.slow
 

@@ -11,10 +11,10 @@ from quorate.runbooks.prune import build_prune_request
 from quorate.schedule.temporal_names import get_run_workflow_id
 from tests.fakes.machine import FakeHosts
 from tests.support.edited_inventory import OTHER_RECIPIENT, format_inventory
-from worker.daemon.admission import AdmissionActivity, find_due_run
 from worker.daemon.inventory_reload import InventoryInForce
+from worker.daemon.temporal.admission import AdmissionActivity, find_due_run
 from worker.inventory_file import Settings, load_settings
-from worker.service.wanted_schedules import list_wanted_schedules
+from worker.service.schedules.wanted_schedules import list_wanted_schedules
 
 
 def write_settings(root: Path, **backup: object) -> Settings:

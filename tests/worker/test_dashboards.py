@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from activities.adapters.directory_store import DirectoryStore
+from activities.adapters.stores.directory_store import DirectoryStore
 from deploy.lab.process import poll_until
 from quorate.backup.marks import Mark, MarkKind, write_mark
 from tests.support.daemon_metrics import (
@@ -26,8 +26,8 @@ from tests.support.prometheus_rules import run_promtool
 from tests.support.prometheus_server import run_prometheus
 from tests.support.repository import ROOT
 from tests.support.signing import SIGNING_KEY
-from worker.daemon.health import DaemonReadiness
-from worker.daemon.metrics_server import serve_metrics
+from worker.daemon.monitoring.metrics_server import serve_metrics
+from worker.daemon.process.health import DaemonReadiness
 from worker.service.inputs import make_operation_id
 
 NAMES = sorted(DASHBOARDS)

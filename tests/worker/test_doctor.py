@@ -12,9 +12,9 @@ import pytest
 from quorate.advice import NO_ADVICE, Advice
 from quorate.cluster.state import ClusterState
 from quorate.errors import NoAnswer
-from quorate.node.probe import NodeState, UnitState
-from quorate.node.processes import PodManifest
-from quorate.node.static_pod_state import PodState
+from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.facts.processes import PodManifest
+from quorate.node.facts.static_pod_state import PodState
 from quorate.remote.command import Command, Node
 from tests.support.demo_cluster import LIVE, etcd_status, inventory, node
 from worker.inventory_file import Settings

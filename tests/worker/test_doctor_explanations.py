@@ -14,7 +14,7 @@ from quorate.kubernetes.readiness import describe_failed_checks
 from tests.support.demo_cluster import INVENTORY, inventory
 from tests.support.repository import ROOT
 from worker.service.doctor.keys import check_key_files
-from worker.service.kit_wheels import list_pages
+from worker.service.kit.wheels import list_pages
 from worker.service.page_index import read_page_index
 
 CHECK_ID = re.compile(r'(?:DoctorCheck|run_check|build_warning|build_failure)\(\s*"([\w-]+)"')

@@ -9,8 +9,8 @@ import yaml
 from quorate.backup.catalogue import Manifest, ManifestBundle
 from quorate.cluster.state import ClusterState
 from quorate.inventory.models import Cluster
-from quorate.node.probe import NodeState
-from quorate.node.stored_tool import StoredTool
+from quorate.node.facts.probe import NodeState
+from quorate.node.facts.stored_tool import StoredTool
 from tests.support.cluster_states import HEALTHY
 from tests.support.distribution_clusters import RECIPIENT, build_inventory
 from tests.support.manifests import manifest

@@ -22,7 +22,7 @@ from worker.cli import (
 )
 from worker.service.exit_codes import FINDINGS
 from worker.service.json import backups, defrag, drills, keys, plans, reports, schedules
-from worker.service.kit_wheels import list_pages
+from worker.service.kit.wheels import list_pages
 from worker.service.page_index import read_page_index
 
 DOCS = sorted((ROOT / "docs").rglob("*.md"))

@@ -42,7 +42,7 @@ def settings(tmp_path: Path) -> Settings:
 @pytest.fixture(autouse=True)
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("SILENT_S", "STOP_S", "STOP_WITHOUT_SERVER_S", "KILL_S"):
-        monkeypatch.setattr(f"worker.service.daemon_stop.{name}", 0.5)
+        monkeypatch.setattr(f"worker.service.daemon.stop.{name}", 0.5)
     monkeypatch.setattr("worker.service.server_query.ANSWER_S", 0.5)
 
 

@@ -30,7 +30,7 @@ from quorate.errors import BadInput, NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, HashKV
 from quorate.inventory.models import Inventory
 from quorate.inventory.parser import parse_inventory
-from quorate.node.systemd import SystemdUnit
+from quorate.node.supervision.systemd import SystemdUnit
 from quorate.runbooks.drill import (
     ApiServerFiles,
     DataLoss,
@@ -444,7 +444,7 @@ class TestDue:
 
 
 def test_drill_records_are_read_and_others_skipped(tmp_path: Path) -> None:
-    from worker.service.operation_history import list_recorded_drills
+    from worker.service.records.operation_history import list_recorded_drills
 
     good = tmp_path / "drill-01M8MSVM5FQJEXAK1SFXAHZPVG"
     good.mkdir()

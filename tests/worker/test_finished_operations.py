@@ -13,7 +13,7 @@ from quorate.runbooks.drill import DrillResult
 from tests.support.demo_cluster import INVENTORY
 from worker.__main__ import run_command_line
 from worker.cli.common.context import CliContext
-from worker.service.record_lookup import record_outcome
+from worker.service.records.record_lookup import record_outcome
 
 pytestmark = pytest.mark.slow
 DRILL, BACKUP = "drill-01M8K0T0000000000000000001", "backup-01M8K0T0000000000000000002"

@@ -17,8 +17,19 @@ from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import prod_manifest
 from tests.support.sample_fleet import LATE_BACKUP_S, build_health, get_demo_settings
 from tests.support.watched_fleet import build_backup_index
-from worker.daemon.fleet_observations import AgeLimits, ClusterObservations, reduce_catalogue, reduce_survey
-from worker.daemon.fleet_surveys import BURST_S, MEMBER_PACE_S, SurveyQueue, SurveyReason, compute_survey_interval_s
+from worker.daemon.monitoring.fleet_observations import (
+    AgeLimits,
+    ClusterObservations,
+    reduce_catalogue,
+    reduce_survey,
+)
+from worker.daemon.monitoring.fleet_surveys import (
+    BURST_S,
+    MEMBER_PACE_S,
+    SurveyQueue,
+    SurveyReason,
+    compute_survey_interval_s,
+)
 
 LIMITS = AgeLimits(catalogue_s=180, survey_s=900)
 LATE = NoAnswer("no answer within 3 s", late=True)

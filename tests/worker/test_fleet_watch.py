@@ -30,26 +30,26 @@ from tests.support.waiting import wait_until
 from tests.support.watched_fleet import build_backup_index, build_healthy_watch, open_port, write_fleet_inventory
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.status import render_overview
-from worker.daemon.fleet_publisher import FleetPublisher
-from worker.daemon.fleet_schedules import UNCHANGED_S, ScheduleFindings
 from worker.daemon.inventory_reload import InventoryInForce
+from worker.daemon.monitoring.fleet_publisher import FleetPublisher
+from worker.daemon.monitoring.fleet_schedules import UNCHANGED_S, ScheduleFindings
 from worker.inventory_file import load_settings
 from worker.runtime.daemon_status import RESTART_ADVICE, lock_state_directory, write_status
 from worker.runtime.inventory_status import InventoryStatus, write_inventory_status
-from worker.service.cluster_summary import ClusterSummary
-from worker.service.fleet import NO_FILTER
-from worker.service.fleet_file import (
+from worker.service.health.cluster_summary import ClusterSummary
+from worker.service.health.fleet import NO_FILTER
+from worker.service.health.fleet_file import (
     FLEET_FILE,
     read_overview_without_parsing,
     read_published_overview,
     write_fleet_file,
 )
-from worker.service.fresh_overview import build_overview
+from worker.service.health.fresh_overview import build_overview
+from worker.service.health.overview import ServerState, build_fleet_overview
 from worker.service.json.health import read_cluster_json
 from worker.service.json.overview import overview_json
-from worker.service.operation_history import FinishedOperation
-from worker.service.overview import ServerState, build_fleet_overview
-from worker.service.schedule_status import ScheduleStatus
+from worker.service.records.operation_history import FinishedOperation
+from worker.service.schedules.schedule_status import ScheduleStatus
 
 NAMES = [f"c{number:02}" for number in range(12)]
 

@@ -15,7 +15,7 @@ from tests.support.edited_inventory import format_inventory
 from tests.support.etcd_processes import run_etcd
 from tests.support.etcd_writer import EtcdWriter
 from tests.support.waiting import wait_until
-from worker.daemon.followers import run_followers
+from worker.daemon.continuous.followers import run_followers
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
 

@@ -5,7 +5,7 @@ from quorate.text.quantities import format_seconds, format_size
 from worker.cli.views.format import TextColours, format_table
 from worker.cli.views.step_tree import OperationView, render_step_tree
 from worker.cli.views.terminal import prepare_for_terminal
-from worker.service.open_operation import parse_byte_count
+from worker.service.operations.open_operation import parse_byte_count
 from worker.service.text.steps import PlaceActivity
 
 TITLES = {"claim": "Claim every node", "stage": "Stage", "start": "Start etcd"}

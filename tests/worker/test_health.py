@@ -9,8 +9,8 @@ from http.client import HTTPConnection
 import pytest
 
 from quorate.errors import Unreachable
-from worker.daemon.health import DaemonReadiness, poll_temporal
-from worker.daemon.metrics_server import MetricBoard, serve_metrics
+from worker.daemon.monitoring.metrics_server import MetricBoard, serve_metrics
+from worker.daemon.process.health import DaemonReadiness, poll_temporal
 
 pytestmark = pytest.mark.slow  # each server takes half a second to stop
 

@@ -15,7 +15,7 @@ from quorate.engine.recovery_option import RecoveryOption
 from quorate.engine.runbook import Outcome
 from quorate.etcd.hash_comparison import describe_hashes
 from quorate.etcd.members import HashKV
-from quorate.node.probe import NodeState, UnitState
+from quorate.node.facts.probe import NodeState, UnitState
 from quorate.runbooks.restore import describe_backup_losses
 from tests.support.command_lines import cluster_with_api_servers
 from tests.support.demo_cluster import etcd_status
@@ -28,8 +28,8 @@ from worker.cli.views.findings import render_recovery_options
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.results import render_operation_result
 from worker.cli.views.status import render_overview
-from worker.service.cluster_health import ClusterHealth, mark_running_claim, summarize_health
-from worker.service.overview import Overview, ServerState
+from worker.service.health.cluster_health import ClusterHealth, mark_running_claim, summarize_health
+from worker.service.health.overview import Overview, ServerState
 from worker.service.page_index import BACKUP_OUTCOMES
 
 HERE = CliContext()

@@ -11,7 +11,7 @@ from quorate.discovery.node_survey import VisitedNode
 from quorate.errors import BadInput
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID
 from quorate.inventory.writer import format_inventory
-from quorate.node.probe import NodeState
+from quorate.node.facts.probe import NodeState
 from tests.support.visited_nodes import visited_node
 from worker.cli.common.init_questions import TerminalDialog
 from worker.service.setup.ca_keys import QUESTION, choose_ca_keys

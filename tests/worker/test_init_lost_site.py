@@ -13,7 +13,7 @@ from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.rules import collect_findings
 from quorate.errors import NoAnswer
 from quorate.inventory.models import Cluster
-from quorate.node.probe import NodeState, PathState
+from quorate.node.facts.probe import NodeState, PathState
 from quorate.site.new_entry import move_urls
 from tests.support.lost_site import NEW, build_entry
 from tests.support.manifests import BACKUP_TIME, manifest

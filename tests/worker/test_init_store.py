@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.signing_key import Ed25519SigningKey, load_signing_key
+from activities.adapters.crypto.signing_key import Ed25519SigningKey, load_signing_key
 from deploy.lab import s3 as lab_s3
 from deploy.lab.binaries import VERSITYGW, make_recipe
 from quorate.backup.catalogue import Encryption

@@ -14,8 +14,8 @@ from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.errors import NoAnswer, NoDaemon, QuorateError, StillRunning, Unreachable
 from quorate.etcd.latencies import ClusterVitals, MemberLatencies
 from quorate.etcd.members import ListedMember
-from quorate.node.certificates import Certificate
-from quorate.node.probe import NodeState, UnitState
+from quorate.node.facts.certificates import Certificate
+from quorate.node.facts.probe import NodeState, UnitState
 from quorate.text.quantities import format_short_duration
 from tests.support.command_lines import API_SERVER_UNIT, cluster_with_api_servers, node_with_flags
 from tests.support.demo_cluster import LIVE, etcd_status
@@ -25,9 +25,9 @@ from worker.cli.views.format import TextColours, ViewStyle, wrap_text
 from worker.cli.views.inspect import render_cluster
 from worker.cli.views.status import render_overview
 from worker.cli.views.terminal import measure_text, prepare_for_terminal
-from worker.service.cluster_health import ClusterHealth, summarize_health
+from worker.service.health.cluster_health import ClusterHealth, summarize_health
+from worker.service.health.overview import Overview, ServerState
 from worker.service.json.health import cluster_health_json
-from worker.service.overview import Overview, ServerState
 
 GIB, MIB = 2**30, 2**20
 HERE = CliContext()

@@ -14,7 +14,7 @@ from tests.support.rolling_states import entry, url
 from worker.cli.common.context import CliContext
 from worker.daemon import inventory_reload
 from worker.daemon.inventory_reload import QUIET_POLLS, InventoryInForce, InventoryWatch
-from worker.daemon.registry import WORKFLOWS
+from worker.daemon.temporal.registry import WORKFLOWS
 from worker.inventory_file import load_settings
 from worker.runtime.daemon_status import lock_state_directory
 from worker.runtime.inventory_status import HISTORY_FILE, ReloadRequest, find_inventory_findings, write_reload_request

@@ -32,8 +32,8 @@ from tests.support.manifests import BACKUP_TIME
 from worker.__main__ import run_command_line
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.service.kit_archive import export_kit, list_kept_tools, open_kit
-from worker.service.kit_wheels import build_wheel
+from worker.service.kit.archive import export_kit, list_kept_tools, open_kit
+from worker.service.kit.wheels import build_wheel
 
 pytestmark = pytest.mark.server  # slow: each packs all that is installed
 DAY_S = 86400.0

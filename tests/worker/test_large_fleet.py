@@ -34,20 +34,20 @@ from tests.support.queues import PLACES_QUEUE, SCHEDULED_QUEUE
 from tests.support.temporal_worker import build_worker
 from tests.support.waiting import wait_until
 from worker.daemon.first_backup import FirstBackups
-from worker.daemon.machine_checks import raise_descriptor_limit
-from worker.daemon.metrics_server import serve_metrics
-from worker.daemon.monitor import DaemonMonitor
-from worker.daemon.periodic_checks import THREADS, PeriodicCheck
-from worker.daemon.record_summary import RecordSummary, update_summary
-from worker.daemon.schedule_watch import UNCHANGED_AT_ONCE, ScheduleWatch
-from worker.daemon.schedules import reconcile_schedules
-from worker.daemon.task_queues import SCHEDULED_BACKUPS
+from worker.daemon.monitoring.metrics_server import serve_metrics
+from worker.daemon.monitoring.monitor import DaemonMonitor
+from worker.daemon.monitoring.periodic_checks import THREADS, PeriodicCheck
+from worker.daemon.monitoring.record_summary import RecordSummary, update_summary
+from worker.daemon.monitoring.schedule_watch import UNCHANGED_AT_ONCE, ScheduleWatch
+from worker.daemon.process.machine_checks import raise_descriptor_limit
+from worker.daemon.temporal.schedules import reconcile_schedules
+from worker.daemon.temporal.task_queues import SCHEDULED_BACKUPS
 from worker.runtime.first_backup_status import read_first_backups
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.temporal_connection import order_search_attributes
 from worker.runtime.wiring import Wiring
-from worker.service.schedule_status import list_schedule_ids, read_schedule_status
-from worker.service.wanted_schedules import list_wanted_schedules
+from worker.service.schedules.schedule_status import list_schedule_ids, read_schedule_status
+from worker.service.schedules.wanted_schedules import list_wanted_schedules
 from workflows.backup import Backup
 from workflows.scheduled_backup import ScheduledBackup
 
@@ -251,7 +251,7 @@ async def test_only_changed_schedules_and_a_few_others_are_asked_for(site, clien
 
 @pytest.mark.server
 async def test_schedule_that_was_seen_missing_is_read_before_unread_ones(site, client, monkeypatch):
-    monkeypatch.setattr("worker.daemon.schedule_watch.CHANGED_AT_ONCE", 1)
+    monkeypatch.setattr("worker.daemon.monitoring.schedule_watch.CHANGED_AT_ONCE", 1)
     settings = build_scheduled_fleet(site, UNCHANGED_AT_ONCE + 3)
     watch = ScheduleWatch(OperationsClient(settings, client))
     watch.follow_settings(settings)

@@ -11,7 +11,7 @@ from temporalio.testing import WorkflowEnvironment
 
 from quorate.errors import Busy, Unreachable
 from quorate.schedule.temporal_names import ServerNames
-from worker.daemon.leadership import LEASE_S, DaemonLeadership, DaemonLease, read_boot_clock_s, run_candidate
+from worker.daemon.temporal.leadership import LEASE_S, DaemonLeadership, DaemonLease, read_boot_clock_s, run_candidate
 from workflows.active_daemon import HEARTBEAT_TIMEOUT
 
 pytestmark = pytest.mark.server

@@ -16,10 +16,10 @@ import pytest
 from pyrage import x25519
 from temporalio.testing import ActivityEnvironment
 
-from activities.adapters.audit_files import FileJournals
-from activities.adapters.directory_store import DirectoryStore
-from activities.adapters.local_secrets import LocalSecrets
-from activities.adapters.x509 import X509Reader
+from activities.adapters.crypto.x509 import X509Reader
+from activities.adapters.local.audit_files import FileJournals
+from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.stores.directory_store import DirectoryStore
 from activities.engine.record_writer import RecordWriter
 from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.pki import create_authority
@@ -55,9 +55,9 @@ from tests.support.etcd_processes import run_etcd
 from tests.support.manifests import BACKUP_TIME
 from tests.support.signing import SIGNING_KEY
 from tests.support.webhook_server import WebhookServer, run_webhook_server
-from worker.daemon.health import DaemonReadiness
-from worker.daemon.metrics_server import MetricBoard, SavedCatalogueSamples, serve_metrics
-from worker.daemon.monitor import measure_schedules
+from worker.daemon.monitoring.metrics_server import MetricBoard, SavedCatalogueSamples, serve_metrics
+from worker.daemon.monitoring.monitor import measure_schedules
+from worker.daemon.process.health import DaemonReadiness
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.runtime.daemon_status import read_status_file
 from worker.runtime.wiring import Wiring

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.daemon_metrics import MonitoredCluster
-from worker.daemon.monitor import measure_failing_steps
+from worker.daemon.monitoring.monitor import measure_failing_steps
 from worker.runtime.operation_status import ActivityStatus
 from worker.runtime.operations_client import OperationRun, OperationStatus
 

@@ -18,12 +18,12 @@ from quorate.schedule.temporal_names import (
 from tests.support.daemon_workers import wait_for_answer
 from tests.support.demo_cluster import INVENTORY
 from tests.support.temporal_worker import build_worker
-from worker.daemon.namespace import build_worker_identity, claim_names
-from worker.daemon.schedules import reconcile_schedules
+from worker.daemon.temporal.namespace import build_worker_identity, claim_names
+from worker.daemon.temporal.schedules import reconcile_schedules
 from worker.inventory_file import Settings
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE, prepare_ownership, read_ownership
 from worker.runtime.operations_client import OperationsClient
-from worker.service.schedule_status import read_schedule_status
+from worker.service.schedules.schedule_status import read_schedule_status
 
 PLAIN, NAMED = "quorate/demo/backup", "quorate.site-a/demo/backup"
 

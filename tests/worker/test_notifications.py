@@ -30,7 +30,7 @@ from tests.support.daemon_metrics import MetricsExporter, MonitoredCluster
 from tests.support.demo_cluster import INVENTORY
 from tests.support.sample_reports import drill_result
 from tests.support.webhook_server import WebhookServer, run_webhook_server
-from worker.daemon.webhook_notifications import GIVE_UP_AFTER_S, DeadMansSwitch, NotificationOutbox
+from worker.daemon.monitoring.webhook_notifications import GIVE_UP_AFTER_S, DeadMansSwitch, NotificationOutbox
 from worker.runtime.proxies import find_proxy
 from worker.service.inputs import make_operation_id
 

@@ -17,7 +17,7 @@ from tests.support.cluster_states import HEALTHY
 from tests.support.demo_cluster import inventory
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.restore_on_fakes import FakeComparison
-from worker.daemon.late_start_watch import build_late_start_notification
+from worker.daemon.monitoring.late_start_watch import build_late_start_notification
 from worker.runtime.open_regressions import close_mended, review_regressions, select_due
 from worker.state.regression_records import RegressionRecords
 

@@ -21,9 +21,9 @@ from worker.cli.views.operations_list import format_operation_cells
 from worker.runtime.operation_status import ActivityStatus
 from worker.runtime.operations_client import OperationRun, OperationStatus
 from worker.service.json.operations import operation_rows_json
-from worker.service.open_operation import advise_while_unapproved
-from worker.service.operations_list import choose_main_operation, choose_operations
-from worker.service.record_lookup import find_last_ended
+from worker.service.operations.open_operation import advise_while_unapproved
+from worker.service.operations.operations_list import choose_main_operation, choose_operations
+from worker.service.records.record_lookup import find_last_ended
 from worker.state.operation_record import OperationRecord
 
 BEGAN = 1_795_879_800

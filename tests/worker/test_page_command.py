@@ -10,7 +10,7 @@ import pytest
 from tests.support.page_ids import list_findings, list_gates
 from tests.support.repository import ROOT
 from worker.__main__ import run_command_line
-from worker.service.kit_wheels import list_pages
+from worker.service.kit.wheels import list_pages
 from worker.service.page_index import read_page_index
 
 pytestmark = pytest.mark.slow

@@ -7,7 +7,7 @@ from functools import partial
 
 from quorate.errors import Unreachable
 from tests.support.waiting import wait_until
-from worker.daemon.periodic_checks import PER_TARGET, THREADS, CheckPool, PeriodicCheck, start_thread
+from worker.daemon.monitoring.periodic_checks import PER_TARGET, THREADS, CheckPool, PeriodicCheck, start_thread
 
 SOON_S = 20.0
 

@@ -15,7 +15,7 @@ from quorate.runbooks.restore import plan_restore
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.request_changes import change_request
 from tests.support.stopped_clusters import BOTH_REASONS, DIALLED_PORTS, RESTORABLE_NODE, TWO_NODES_GONE
-from worker.service.requests import check_powered_off
+from worker.service.operations.requests import check_powered_off
 
 
 def shut(seen: ClusterState, root: Path) -> dict[str, str]:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from activities.adapters.directory_store import DirectoryStore
+from activities.adapters.stores.directory_store import DirectoryStore
 from quorate.errors import BadInput, Denied, Unreachable
 from quorate.operation_ids import format_operation_id
 from tests.fakes.store import MemoryStore, MemoryStores
@@ -18,9 +18,9 @@ from tests.support.daemon_metrics import (
     UnreachableStores,
     backup_manifest,
 )
-from worker.daemon.record_removal import RecordRemoval
-from worker.service.operation_history import CHECKED_IN_TURN, OperationHistory
-from worker.service.record_lookup import find_record
+from worker.daemon.monitoring.record_removal import RecordRemoval
+from worker.service.records.operation_history import CHECKED_IN_TURN, OperationHistory
+from worker.service.records.record_lookup import find_record
 from worker.state.record_names import list_record_names
 
 RETENTION = "records: {keep_routine: 90d}\n"

@@ -13,9 +13,9 @@ from tests.support.in_process_cli import InProcessCli
 from tests.support.sample_history import DAY_S, RESTORE, copy_real_records, record_drill
 from tests.support.sample_reports import report_from_record
 from worker.inventory_file import load_settings
-from worker.service import report_archive
-from worker.service.operation_history import OperationHistory
-from worker.service.record_selection import RecordFilter, select_records
+from worker.service.console.record_selection import RecordFilter, select_records
+from worker.service.records import report_archive
+from worker.service.records.operation_history import OperationHistory
 
 MARCH = datetime(2026, 3, 1, tzinfo=UTC).timestamp()
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from activities.adapters.directory_store import DirectoryStore
+from activities.adapters.stores.directory_store import DirectoryStore
 from activities.continuous.change_log import ChangeLog
 from quorate.continuous.follower_state import ChainEnd, FollowerState
 from quorate.continuous.segment import LogPosition
@@ -22,7 +22,7 @@ from tests.support.change_log import append_log, build_change_log, make_transact
 from tests.support.daemon_metrics import MonitoredCluster, backup_manifest
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.manifests import BACKUP_TIME
-from worker.daemon.daily_log_proof import is_proof_due
+from worker.daemon.monitoring.daily_log_proof import is_proof_due
 from worker.inventory_file import load_settings
 from worker.service.doctor.change_log import check_change_log
 from worker.state.follower_states import write_follower_states

@@ -15,7 +15,7 @@ from quorate.engine.runbook import Runbook
 from quorate.runbooks import list_runbooks
 from quorate.runbooks.rolling_plan import BACKUP_STEP
 from tests.support.demo_cluster import INVENTORY
-from worker.daemon.registry import list_step_activities, list_stream_activities
+from worker.daemon.temporal.registry import list_step_activities, list_stream_activities
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
 

@@ -11,7 +11,7 @@ from temporalio.worker import Replayer
 from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner
 
 from tests.support.released import HISTORIES, VERSIONS, mark_middle_versions, read_json, sample
-from worker.daemon.registry import WORKFLOWS
+from worker.daemon.temporal.registry import WORKFLOWS
 from worker.runtime import workflow_sandbox
 from worker.runtime.temporal_connection import DATA_CONVERTER
 from workflows.admission import AdmissionInterceptor

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.sqlite_revision_clock import SqliteRevisionSamples
+from activities.adapters.local.sqlite_revision_clock import SqliteRevisionSamples
 from quorate.engine.recovery_times import DrillVerdict
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.operation_ids import format_operation_id, parse_operation_time

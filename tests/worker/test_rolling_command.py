@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from worker.service.plans import advise_after_rolling_refusal
+from worker.service.operations.plans import advise_after_rolling_refusal
 
 
 @pytest.mark.parametrize(

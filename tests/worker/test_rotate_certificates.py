@@ -8,7 +8,7 @@ from quorate.engine.operation import apply_authority
 from quorate.errors import BadInput
 from tests.support.operations_on_fakes import OperationsOnFakes
 from tests.support.request_changes import change_request
-from worker.service.requests import parse_authority
+from worker.service.operations.requests import parse_authority
 
 
 @pytest.mark.parametrize(

@@ -35,7 +35,7 @@ from tests.support.runbook_commands import (
     split_sections,
     step_heading,
 )
-from worker.daemon.registry import WORKFLOWS
+from worker.daemon.temporal.registry import WORKFLOWS
 
 STEPS = {each.name: each.steps for each in list_runbooks()}
 OTHER_PAGES = {"restore-kubeadm", "errors"}

@@ -16,7 +16,7 @@ from tests.support.rolling_states import entry
 from worker.cli.app import build_app
 from worker.cli.common.context import CliContext
 from worker.scenarios import find_scenario
-from worker.service.sandbox_advice import complete_advice
+from worker.service.operations.sandbox_advice import complete_advice
 
 READERS = ("undelete demo --namespace shop", "snapshots extract demo/latest -n shop", "snapshots browse demo/latest")
 RESTORERS = ("snapshots verify demo --restore", "upgrade demo 3.6.14 --dry-run", "drill start restore-sandbox demo")

@@ -52,13 +52,13 @@ from tests.support.queues import SCHEDULED_QUEUE, STREAMS_QUEUE
 from tests.support.running_workflow import SLEEPING_QUEUE, SleepingWorkflow
 from tests.support.signing import SIGNING_KEY
 from tests.support.temporal_worker import build_worker
-from worker.daemon.schedules import ORPHANED_NOTE, reconcile_schedule, reconcile_schedules
+from worker.daemon.temporal.schedules import ORPHANED_NOTE, reconcile_schedule, reconcile_schedules
 from worker.inventory_file import Settings
 from worker.runtime.temporal_connection import read_search_attributes
 from worker.runtime.temporal_server import SEARCH_ATTRIBUTES
+from worker.service.operations.requests import build_request
 from worker.service.requester import Requester
-from worker.service.requests import build_request
-from worker.service.schedule_status import (
+from worker.service.schedules.schedule_status import (
     ScheduleRun,
     ScheduleStatus,
     describe_schedule,
@@ -67,7 +67,7 @@ from worker.service.schedule_status import (
     read_schedule_run,
     read_schedule_status,
 )
-from worker.service.wanted_schedules import CATCHUP_MAX, DUE_ADAPTER, WantedSchedule, list_wanted_schedules
+from worker.service.schedules.wanted_schedules import CATCHUP_MAX, DUE_ADAPTER, WantedSchedule, list_wanted_schedules
 
 STATE = ScheduleState()
 

@@ -27,5 +27,5 @@ def test_operation_is_planned_started_held_and_resolved_without_the_command_line
     assert report["busy"] == f"{operation} runs on demo"
     assert report["resolution"] == "retry at step verify by kim"
     assert (report["outcome"], report["restored_nodes"]) == ("restored", ["a", "b", "c"])
-    assert "worker.service.operations" in report["modules"]
+    assert "worker.service.operations.plan_and_run" in report["modules"]
     assert [name for name in report["modules"] if name.startswith(("worker.cli", "worker.daemon", "typer"))] == []

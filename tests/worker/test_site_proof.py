@@ -12,8 +12,8 @@ import pytest
 import yaml
 from pyrage import x25519
 
-from activities.adapters.local_secrets import LocalSecrets
-from activities.adapters.x509_issue import X509Issuer
+from activities.adapters.crypto.x509_issue import X509Issuer
+from activities.adapters.local.local_secrets import LocalSecrets
 from activities.drill.site_proof import NO_TRUST_FINDING, SiteProofActivities
 from activities.drill.site_session import require_authority_keys
 from activities.site.bundle_opening import BundleOpener
@@ -27,7 +27,7 @@ from quorate.drill.site_proof import require_site_keys
 from quorate.errors import Refusal
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
-from quorate.node.bootstrap_files import BOOTSTRAP_FILES
+from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES
 from quorate.remote.command import Ticket
 from quorate.runbooks.drill import DrillRequest, SiteProofResult
 from tests.fakes.sshd import sshd
@@ -41,7 +41,7 @@ from tests.support.services import memory_services
 from tests.support.signing import FOREIGN_KEY, SIGNING_KEY
 from worker.runtime.wiring import build_ssh_hosts
 from worker.scenarios import find_scenario
-from worker.service.kit_archive import describe_content, read_kit_settings
+from worker.service.kit.archive import describe_content, read_kit_settings
 
 AGE_KEY = x25519.Identity.generate()
 RECIPIENTS = (str(AGE_KEY.to_public()),)

@@ -13,7 +13,7 @@ from tests.support.repository import ROOT
 from tests.support.split_inventory import format_place, write_cluster_file, write_main_file
 from worker.daemon.inventory_reload import FILES_PER_POLL, QUIET_POLLS, InventoryInForce, InventoryWatch
 from worker.inventory_file import load_settings
-from worker.service.kit_archive import read_whole_inventory
+from worker.service.kit.archive import read_whole_inventory
 
 
 def read_error(main):

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.audit_files import FileJournals
+from activities.adapters.local.audit_files import FileJournals
 from quorate.errors import Denied
 from worker.state.state_directory import enter_state_directory, get_account_name
 

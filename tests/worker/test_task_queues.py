@@ -19,8 +19,8 @@ from quorate.schedule.temporal_names import ServerNames
 from tests.support.backup_steps import BackupRun, filled_cluster, seal_record
 from tests.support.queues import SCHEDULED_QUEUE, STREAMS_QUEUE
 from tests.support.restore_on_fakes import RestoreOnFakes
-from worker.daemon.task_queues import STREAM_SLOTS, build_queue_workers
-from worker.daemon.worker_group import OwnLoopWorker, WorkerGroup
+from worker.daemon.temporal.task_queues import STREAM_SLOTS, build_queue_workers
+from worker.daemon.temporal.worker_group import OwnLoopWorker, WorkerGroup
 
 pytestmark = pytest.mark.server
 BACKUPS = 2 * STREAM_SLOTS

@@ -3,7 +3,7 @@
 import threading
 
 from deploy.lab.process import poll_until
-from worker.daemon.task_threads import ThreadPerTask
+from worker.daemon.process.task_threads import ThreadPerTask
 
 
 def count_threads(name: str) -> int:

@@ -27,7 +27,7 @@ from worker.cli.views.open_operation import format_approval, format_waiting
 from worker.cli.views.plan import render_plan
 from worker.cli.views.results import render_operation_result
 from worker.cli.views.tables import format_terminal_table
-from worker.daemon.logging_setup import escape_control_characters
+from worker.daemon.process.logging_setup import escape_control_characters
 from worker.runtime.operations_client import OperationRun, OperationStatus
 
 HOSTILE = "kim\x1b[2J\x1b[32m\x9b2J\r\x08\u202e\nrestored  nothing was lost"

@@ -15,7 +15,7 @@ from temporalio.api.failure.v1 import (
 from temporalio.api.workflow.v1 import PendingActivityInfo
 from temporalio.converter import DataConverter
 
-from activities.adapters.ssh import describe_command
+from activities.adapters.ssh.commands import describe_command
 from quorate.advice import decode_advice
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.remedy_wait import RemedyWait, add_remedy_wait
@@ -32,8 +32,8 @@ from worker.cli.views.format import ViewStyle
 from worker.cli.views.schedules import format_schedule_notes
 from worker.runtime.activity_status import read_activity
 from worker.service.doctor.node import advise_on_silent_node
-from worker.service.schedule_status import ScheduleRun, ScheduleStatus
-from worker.service.schedules import ScheduleEntry
+from worker.service.schedules.schedule_actions import ScheduleEntry
+from worker.service.schedules.schedule_status import ScheduleRun, ScheduleStatus
 from worker.state.remedy_waits import FRESH_S, read_remedy_waits, write_remedy_waits
 from workflows.child_operations import format_error
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import zstandard
 
-from activities.adapters.directory_store import DirectoryStore
+from activities.adapters.stores.directory_store import DirectoryStore
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.changes import Change
 from quorate.engine.undeletion import UndeleteChoice
@@ -22,7 +22,7 @@ from worker.cli.common.local_progress import LocalProgress
 from worker.cli.common.moment_options import read_moment_choice
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.service.undelete_sources import Source, SourceSearch
+from worker.service.mistakes.undelete_sources import Source, SourceSearch
 
 SECRET = b"/registry/secrets/shop/db"
 

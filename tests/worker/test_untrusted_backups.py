@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from activities.adapters.signature_check import SshSignatures
+from activities.adapters.crypto.signature_check import SshSignatures
 from quorate.backup.catalogue import Manifest
 from quorate.backup.manifest_signature import find_untrusted_backups, sign_manifest
 from quorate.backup.untrusted_backups import list_untrusted_backups

@@ -10,7 +10,7 @@ from temporalio.client import ScheduleState
 from quorate.inventory.parser import parse_files
 from tests.support.edited_inventory import format_inventory, merge_fields
 from worker.inventory_file import Settings
-from worker.service.wanted_schedules import list_wanted_schedules
+from worker.service.schedules.wanted_schedules import list_wanted_schedules
 
 DAILY = {"schedule": {"every": "1d"}}
 THREE_SCHEDULES = {

@@ -17,14 +17,14 @@ from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.monitoring.obstacles import BackupObstacle
 from tests.support.demo_cluster import INVENTORY
-from worker.daemon.health import DaemonReadiness, watch_health
-from worker.daemon.log_rotation import LOG_MAX_BYTES
+from worker.daemon.process.health import DaemonReadiness, watch_health
+from worker.daemon.process.log_rotation import LOG_MAX_BYTES
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.daemon_status import lock_state_directory
 from worker.runtime.health_file import open_health_file, read_daemon_obstacles
-from worker.service.cluster_health import ClusterHealth
-from worker.service.fresh_overview import build_overview
-from worker.service.overview import ServerState
+from worker.service.health.cluster_health import ClusterHealth
+from worker.service.health.fresh_overview import build_overview
+from worker.service.health.overview import ServerState
 
 
 @pytest.fixture

@@ -23,11 +23,11 @@ from tests.support.edited_inventory import format_inventory
 from tests.support.orphaned_restore import find_orphan, orphan_restore
 from tests.support.queues import STEPS_QUEUE
 from tests.support.restore_on_fakes import RestoreOnFakes, resolve_hold, wait_for_hold
-from worker.daemon.admission import AdmissionActivity
 from worker.daemon.inventory_reload import InventoryInForce
-from worker.daemon.registry import WORKFLOWS
-from worker.daemon.replay_check import find_replay_difference
-from worker.daemon.task_queues import build_queue_workers
+from worker.daemon.temporal.admission import AdmissionActivity
+from worker.daemon.temporal.registry import WORKFLOWS
+from worker.daemon.temporal.replay_check import find_replay_difference
+from worker.daemon.temporal.task_queues import build_queue_workers
 from worker.inventory_file import load_settings
 from workflows.admission import AdmissionInterceptor
 from workflows.restore import Restore

@@ -24,7 +24,7 @@ from temporalio.exceptions import ApplicationError, CancelledError
 from temporalio.testing import WorkflowEnvironment
 from temporalio.worker import Worker
 
-from activities.adapters.directory_store import DirectoryStore
+from activities.adapters.stores.directory_store import DirectoryStore
 from activities.backup.node_facts import ANSWER_S_MAX, NODES_S
 from activities.backup.snapshot_upload import get_streamed
 from activities.engine.error_mapping import ErrorInterceptor
@@ -42,7 +42,7 @@ from quorate.database.snapshot_check import PIECE_BYTES
 from quorate.errors import BadInput, Corrupt, Denied, Failed, NoAnswer, QuorateError, Refusal, Unreachable
 from quorate.etcd.key_differences import LiveKeys
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, ListedMember
-from quorate.node.probe import NodeState, Probe
+from quorate.node.facts.probe import NodeState, Probe
 from quorate.remote.command import Node
 from quorate.runbooks.backup import (
     MISSING_FLAGS_NOTE,

@@ -17,8 +17,8 @@ from temporalio.client import WorkflowFailureError
 from temporalio.exceptions import ApplicationError, CancelledError
 from temporalio.testing import WorkflowEnvironment
 
-from activities.adapters.directory_store import DirectoryStore
-from activities.adapters.x509 import X509Reader
+from activities.adapters.crypto.x509 import X509Reader
+from activities.adapters.stores.directory_store import DirectoryStore
 from activities.backup.snapshot_copy import copy_snapshot
 from activities.cluster.bundle_reader import bundle_defect, read_bundle
 from quorate.backup.bundle import (
@@ -36,7 +36,7 @@ from quorate.backup.request import NO_RECIPIENTS, BundleRequest, build_backup_re
 from quorate.errors import BadInput, Corrupt, Denied
 from quorate.inventory.backup_policy import UNENCRYPTED_CONSENT
 from quorate.inventory.parser import parse_inventory as parsed
-from quorate.node.probe import NodeState, UnitState
+from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.tar_archive import build_tar_command, unpack_tar
 from quorate.runbooks.backup import BackupProgress, BackupResult, BackupStepInput, ReadBackResult
 from tests.fakes.store import MemoryStore

@@ -13,7 +13,7 @@ def accept(ctx: typer.Context, operation: OperationId, output: OutputOption = Ou
 
     Quorate then stops reporting it as a finding. The record of the operation stays as it is.
     """
-    from worker.service.steering import accept_regressions
+    from worker.service.operations.steering import accept_regressions
 
     cli = get_cli_context(ctx)
     with json_errors(cli, output, acceptance_json(operation, [])):

@@ -25,16 +25,16 @@ def adopt(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions) ->
     retry`, `quorate rollback` or `quorate abort`.
     """
     from worker.cli.views.plan import format_stopped_step
-    from worker.service import operations
+    from worker.service.operations import plan_and_run
 
     cli, output = get_cli_context(ctx), shared.output
     with json_errors(cli, output, {}, runbook="restore") as fields:
         wiring = cli.build_wiring()
         settings = wiring.settings
-        has_daemon = asyncio.run(operations.has_free_daemon(settings, cluster))
+        has_daemon = asyncio.run(plan_and_run.has_free_daemon(settings, cluster))
         if not shared.dry_run:
-            operations.check_daemon_runs(settings, has_daemon=has_daemon)
-        adopted = operations.find_adoptable_operation(wiring, cluster)
+            plan_and_run.check_daemon_runs(settings, has_daemon=has_daemon)
+        adopted = plan_and_run.find_adoptable_operation(wiring, cluster)
         operation = fields["operation"] = adopted.plan.operation
         if shared.dry_run:
             return show_adoption(cli, output, adopted)
@@ -45,7 +45,7 @@ def adopt(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions) ->
         follower = OperationFollower(cli, output, parse_duration_option(shared.wait_timeout), fields)
         result = follower.run_waiting_service(
             operation,
-            lambda waiting: operations.adopt_operation(settings, cluster, adopted, shared.actor_option, waiting),
+            lambda waiting: plan_and_run.adopt_operation(settings, cluster, adopted, shared.actor_option, waiting),
         )
     return print_result(result, cli, output)
 

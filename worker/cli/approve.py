@@ -15,10 +15,10 @@ from worker.cli.views.open_operation import format_approval
 from worker.service.inputs import get_actor
 from worker.service.json.open_operation import approval_json
 from worker.service.json.steering import approval_message_json
-from worker.service.open_operation import advise_while_unapproved, needs_passkey
+from worker.service.operations.open_operation import advise_while_unapproved, needs_passkey
 
 if TYPE_CHECKING:
-    from worker.service.steering import OperationControl
+    from worker.service.operations.steering import OperationControl
 
 DigestOption = Annotated[
     str, typer.Option("--digest", metavar="DIGEST", help="Approve the plan with this digest. Read the plan first.")
@@ -62,7 +62,7 @@ def approve(
     inventory lists the keys of approvers, your SSH key signs the approval.
     """
     from worker.cli.common.approval_signature import sign_approval
-    from worker.service.approval import read_pending_approval, send_approval
+    from worker.service.operations.approval import read_pending_approval, send_approval
 
     cli = get_cli_context(ctx)
     if dry_run or not digest:
@@ -83,8 +83,8 @@ def approve(
 def show_awaited_approval(cli: CliContext, operation: str, digest: str, output: OutputForm, *, dry_run: bool) -> int:
     """Show the awaited approval. Unless that was all that was asked for, fail: nothing has been approved."""
     from worker.cli.views.recorded_outcome import render_record
-    from worker.service.approval import read_pending_approval
-    from worker.service.record_lookup import find_record
+    from worker.service.operations.approval import read_pending_approval
+    from worker.service.records.record_lookup import find_record
 
     with json_errors(cli, output, {"operation": operation, "done": None}) as fields:
         pending = send_to_operation(cli.open_settings(), operation, read_pending_approval)
@@ -108,7 +108,7 @@ def show_awaited_approval(cli: CliContext, operation: str, digest: str, output: 
 def print_approval_message(cli: CliContext, operation: str, digest: str, output: OutputForm) -> int:
     """Print exactly the bytes to sign, and on standard error how to sign them."""
     from quorate.engine.approval import APPROVAL_NAMESPACE
-    from worker.service.approval import advise_handing_in, read_pending_approval
+    from worker.service.operations.approval import advise_handing_in, read_pending_approval
 
     with json_errors(cli, output, {"operation": operation, "message": None}):
         pending = send_to_operation(cli.open_settings(), operation, read_pending_approval)

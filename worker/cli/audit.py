@@ -18,8 +18,8 @@ def show(ctx: typer.Context, operation: OperationId, output: OutputOption = Outp
     Each action has its time, its node, its exit code and its duration.
     """
     from worker.cli.views.audit import render_trail
-    from worker.service.audit_trail import find_trail
     from worker.service.json.audit import trail_json
+    from worker.service.records.audit_trail import find_trail
 
     record = find_trail(get_cli_context(ctx).build_wiring(), operation)
     if output is OutputForm.JSON:
@@ -36,8 +36,8 @@ def verify(ctx: typer.Context, operation: OperationId, output: OutputOption = Ou
     The exit code is 7 if a record is changed, missing or in the wrong place.
     """
     from worker.cli.views.audit import render_intact_trail
-    from worker.service.audit_trail import verify_trail
     from worker.service.json.audit import trail_verification_json
+    from worker.service.records.audit_trail import verify_trail
 
     cli = get_cli_context(ctx)
     with json_errors(cli, output, trail_verification_json(operation)) as fields:

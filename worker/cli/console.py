@@ -14,7 +14,7 @@ from worker.service.inputs import get_actor
 from worker.service.json.values import success_json
 
 if TYPE_CHECKING:
-    from worker.service.console_access import ConsoleLink
+    from worker.service.console.access import ConsoleLink
 
 
 def console(
@@ -37,7 +37,7 @@ def console(
     The command prints a link that logs you in as an operator. The link works once, for one minute, on this machine or
     through an SSH tunnel to it. The daemon has to run, and the inventory needs `console`.
     """
-    from worker.service.console_access import make_invitation, make_login_link
+    from worker.service.console.access import make_invitation, make_login_link
 
     cli = get_cli_context(ctx)
     with json_errors(cli, output, dict.fromkeys(("url", "name", "expires_at"))):

@@ -15,7 +15,7 @@ def down(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
     import asyncio
 
     from worker.cli.views.daemon import format_daemon_state
-    from worker.service.daemon_stop import find_settings_for_stop, stop_daemon
+    from worker.service.daemon.stop import find_settings_for_stop, stop_daemon
     from worker.service.json.daemon import daemon_json
 
     cli = get_cli_context(ctx)

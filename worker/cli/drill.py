@@ -63,7 +63,7 @@ def start(
 
     The exit code is 0 if the drill passed, 3 if it passed with findings, 9 if it stopped early, and 10 if it failed.
     """
-    from worker.service.drills import prepare_drill
+    from worker.service.operations.drills import prepare_drill
 
     cli = get_cli_context(ctx)
     fields = {**get_runbook("drill").build_empty_result(), "scenario": scenario, "cluster": cluster}
@@ -93,7 +93,7 @@ def ls(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
 
     For each cluster, the list shows when a scenario last ran and how it ended. The command needs no daemon.
     """
-    from worker.service.drills import list_last_drills, read_shipped_scenarios
+    from worker.service.operations.drills import list_last_drills, read_shipped_scenarios
 
     cli = get_cli_context(ctx)
     with json_errors(cli, output, {key: [] for key in LS_FIELDS}):
@@ -112,7 +112,7 @@ def due(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
     A drill is due if `drills` in the inventory requires it, and it never ran, ran too long ago, or failed. The exit
     code is 3 if a drill is due.
     """
-    from worker.service.drills import list_due_drills
+    from worker.service.operations.drills import list_due_drills
 
     cli = get_cli_context(ctx)
     with json_errors(cli, output, {key: [] for key in DUE_FIELDS}):

@@ -89,7 +89,7 @@ def show_cluster(
 ) -> int:
     """Survey the cluster once and print it. `separator` separates it from the previous output, if there is one."""
     from worker.cli.views.inspect import render_cluster
-    from worker.service.cluster_health import await_starting_processes, read_detailed_health
+    from worker.service.health.cluster_health import await_starting_processes, read_detailed_health
     from worker.service.json.health import cluster_health_json
 
     if wait:

@@ -32,7 +32,7 @@ def export(ctx: typer.Context, file: KitFileArgument, output: OutputOption = Out
     The kit has the inventory, the host keys, the restore tools, the runbooks, and Quorate with its libraries. It has
     no private key and no password.
     """
-    from worker.service.kit_archive import export_kit
+    from worker.service.kit.archive import export_kit
 
     wiring = get_cli_context(ctx).build_wiring()
     result = export_kit(wiring, file, datetime.now(UTC))
@@ -55,7 +55,7 @@ def check(
     A kit is up to date if a new one would have the same contents. The exit code is 3 if it is outdated, and 7 if it
     is damaged.
     """
-    from worker.service.kit_archive import check_kit, open_kit
+    from worker.service.kit.archive import check_kit, open_kit
 
     older_than_s, kit = parse_duration_option(older_than), open_kit(file)
     findings = check_kit(get_cli_context(ctx).build_wiring(), kit, datetime.now(UTC), older_than_s)

@@ -44,7 +44,7 @@ def ls(
     """
     from worker.cli.views.operations_list import format_operation_list
     from worker.service.json.operations import operation_list_json
-    from worker.service.operations_list import list_operations
+    from worker.service.operations.operations_list import list_operations
 
     cli = get_cli_context(ctx)
     operations = asyncio.run(
@@ -65,8 +65,8 @@ def show(ctx: typer.Context, operation: OperationId, output: OutputOption = Outp
     """
     from worker.cli.views.recorded_outcome import render_record
     from worker.service.json.operations import operation_json
-    from worker.service.operations_list import read_open_status
-    from worker.service.record_lookup import find_record
+    from worker.service.operations.operations_list import read_open_status
+    from worker.service.records.record_lookup import find_record
 
     cli = get_cli_context(ctx)
     record = find_record(cli.build_wiring(), operation)

@@ -24,7 +24,7 @@ def page(name: PageName = "", output: OutputOption = OutputForm.TABLE) -> int:
     """
     from worker.cli.views.page import render_names
     from worker.service.json.page import page_index_json, page_json
-    from worker.service.kit_wheels import list_pages
+    from worker.service.kit.wheels import list_pages
     from worker.service.page_index import read_page_index
 
     index = read_page_index(list_pages())

@@ -76,9 +76,9 @@ def restore(
     """
     from quorate.engine.options import RestoreOptions
     from worker.service.json.plans import RESTORE_FIELDS, plan_json
-    from worker.service.operations import make_plan
-    from worker.service.plans import choose_source_options, use_other_store
-    from worker.service.requests import build_request, choose_default_moment
+    from worker.service.operations.plan_and_run import make_plan
+    from worker.service.operations.plans import choose_source_options, use_other_store
+    from worker.service.operations.requests import build_request, choose_default_moment
 
     cli = get_cli_context(ctx)
     requester = Requester(overrides=tuple(override_gate or ()), reason=reason)
@@ -129,8 +129,8 @@ def replace_member(
     """
     from quorate.engine.options import ReplacementOptions
     from worker.service.json.plans import REPLACEMENT_FIELDS, replacement_plan_json
-    from worker.service.operations import make_plan
-    from worker.service.requests import build_request
+    from worker.service.operations.plan_and_run import make_plan
+    from worker.service.operations.requests import build_request
 
     cli, runbook = get_cli_context(ctx), "replace-member"
     requester = Requester(overrides=tuple(override_gate or ()), reason=reason)
@@ -148,7 +148,7 @@ def replace_member(
 def print_plan(cli: CliContext, plan: "Plan", real_command: "Advice") -> None:
     """Print the plan, and then the command that carries it out, or the one that follows its refusal."""
     from worker.cli.views.plan import render_plan
-    from worker.service.plans import NextCommand, choose_next_command
+    from worker.service.operations.plans import NextCommand, choose_next_command
 
     print_text(render_plan(plan, cli.style))
     next_command = choose_next_command(plan, cli.rebuild_command()) if plan.refusals else NextCommand(real_command)

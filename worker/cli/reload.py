@@ -19,7 +19,7 @@ def reload(ctx: typer.Context, *, actor_option: ActorOption = "", output: Output
     """
     from worker.cli.views.daemon import render_reload
     from worker.runtime.daemon_status import RESTART_ADVICE
-    from worker.service.daemon_reload import check_reload_succeeded, request_reload
+    from worker.service.daemon.reload import check_reload_succeeded, request_reload
     from worker.service.json.daemon import reload_json
 
     cli = get_cli_context(ctx)

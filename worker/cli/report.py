@@ -96,7 +96,7 @@ def make_report(
     was.
     """
     from worker.cli.views.report import render_written_report
-    from worker.service.reports import build_sealed_report, require_new_report_file, write_report_file
+    from worker.service.records.reports import build_sealed_report, require_new_report_file, write_report_file
 
     if to:
         require_new_report_file(to)
@@ -119,7 +119,7 @@ def verify(
     """
     from worker.cli.views.report import render_seal
     from worker.service.json.reports import VERIFY_FIELDS, seal_json
-    from worker.service.reports import open_report_file, verify_report_key
+    from worker.service.records.reports import open_report_file, verify_report_key
 
     cli = get_cli_context(ctx)
     with json_errors(cli, output, {**dict.fromkeys(VERIFY_FIELDS), "file": str(file)}) as fields:
@@ -142,7 +142,7 @@ def trend(ctx: typer.Context, cluster: ClusterName, output: OutputOption = Outpu
     """
     from worker.cli.views.report import render_cluster_trends
     from worker.service.json.reports import cluster_trends_json
-    from worker.service.reports import read_cluster_trends
+    from worker.service.records.reports import read_cluster_trends
 
     history = read_cluster_trends(get_cli_context(ctx).build_wiring(), cluster)
     if output is OutputForm.JSON:

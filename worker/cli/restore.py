@@ -45,7 +45,7 @@ def restore(
     """
     from quorate.engine.options import RestoreOptions
     from worker.cli.common.planned_command import run_planned_command
-    from worker.service.requests import choose_default_moment
+    from worker.service.operations.requests import choose_default_moment
 
     def read_options() -> RestoreOptions:
         settings = get_cli_context(ctx).settings

@@ -60,8 +60,8 @@ def revert(
     from worker.cli.views.revert import render_differences
     from worker.service.json.plans import dry_run_plan_json
     from worker.service.json.undelete import reversion_json
-    from worker.service.operations import PlannedRequest, check_daemon_runs, has_free_daemon
-    from worker.service.revert import RevertQuery, build_revert_request, prepare_revert
+    from worker.service.mistakes.revert import RevertQuery, build_revert_request, prepare_revert
+    from worker.service.operations.plan_and_run import PlannedRequest, check_daemon_runs, has_free_daemon
 
     cli, output = get_cli_context(ctx), shared.output
     with json_errors(cli, output, RUNBOOK.build_empty_result(), after_refusal=advise("page", "revert")) as fields:

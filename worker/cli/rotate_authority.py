@@ -26,7 +26,7 @@ def rotate_authority(
     """
     from quorate.engine.options import CertificateOptions
     from worker.cli.common.planned_command import run_planned_command
-    from worker.service.requests import parse_authority
+    from worker.service.operations.requests import parse_authority
 
     return run_planned_command(
         ctx,

@@ -18,7 +18,7 @@ from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
 
 if TYPE_CHECKING:
-    from worker.service.schedules import ScheduleName, ScheduleSwitch
+    from worker.service.schedules.schedule_actions import ScheduleName, ScheduleSwitch
 
 RUNS_LISTED = 20
 
@@ -59,7 +59,7 @@ def ls(ctx: typer.Context, cluster: OptionalCluster = "", output: OutputOption =
     """
     from worker.cli.views.schedules import render_schedules
     from worker.service.json.schedules import schedule_list_json
-    from worker.service.schedules import list_schedules
+    from worker.service.schedules.schedule_actions import list_schedules
 
     cli = get_cli_context(ctx)
     settings = cli.open_settings()
@@ -89,7 +89,7 @@ def run_now(
     """
     from worker.cli.views.schedules import render_triggered_run
     from worker.service.json.schedules import RUN_FIELDS, triggered_run_json
-    from worker.service.schedules import ScheduleName, trigger_schedule
+    from worker.service.schedules.schedule_actions import ScheduleName, trigger_schedule
 
     cli = get_cli_context(ctx)
     with json_errors(cli, output, {**dict.fromkeys(RUN_FIELDS), "cluster": cluster}):
@@ -119,7 +119,7 @@ def pause(
     The pause lasts through a restart of the daemon and through changes of the inventory. Your name and your reason
     are recorded.
     """
-    from worker.service.schedules import ScheduleName, ScheduleSwitch
+    from worker.service.schedules.schedule_actions import ScheduleName, ScheduleSwitch
 
     switch = ScheduleSwitch("pause", get_actor(actor_option), reason)
     return run_switch(get_cli_context(ctx), ScheduleName(cluster, drill, maintenance), switch, output)
@@ -139,7 +139,7 @@ def resume(
 
     The next run starts at the next scheduled time. Missed runs are not repeated.
     """
-    from worker.service.schedules import ScheduleName, ScheduleSwitch
+    from worker.service.schedules.schedule_actions import ScheduleName, ScheduleSwitch
 
     name = ScheduleName(cluster, drill, maintenance)
     return run_switch(get_cli_context(ctx), name, ScheduleSwitch("resume", get_actor(actor_option)), output)
@@ -161,7 +161,7 @@ def history(
     """
     from worker.cli.views.schedules import render_schedule_runs
     from worker.service.json.schedules import HISTORY_FIELDS, schedule_history_json
-    from worker.service.schedules import ScheduleName, list_schedule_runs
+    from worker.service.schedules.schedule_actions import ScheduleName, list_schedule_runs
 
     cli = get_cli_context(ctx)
     with json_errors(cli, output, {**dict.fromkeys(HISTORY_FIELDS), "cluster": cluster}):
@@ -177,7 +177,7 @@ def history(
 
 def run_switch(cli: CliContext, name: "ScheduleName", switch: "ScheduleSwitch", output: OutputForm) -> int:
     from worker.service.json.schedules import SWITCH_FIELDS
-    from worker.service.schedules import switch_schedule
+    from worker.service.schedules.schedule_actions import switch_schedule
 
     with json_errors(cli, output, {**dict.fromkeys(SWITCH_FIELDS), "cluster": name.cluster}) as fields:
         operation = asyncio.run(switch_schedule(cli.build_wiring(), name, switch, fields=fields, warn=print_warning))

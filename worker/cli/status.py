@@ -12,8 +12,8 @@ from worker.service.exit_codes import FINDINGS
 from worker.service.settings import gc_disabled
 
 if TYPE_CHECKING:
-    from worker.service.fleet import FleetFilter
-    from worker.service.overview import Overview
+    from worker.service.health.fleet import FleetFilter
+    from worker.service.health.overview import Overview
 
 StateOption = Annotated[
     list[str] | None,
@@ -54,7 +54,7 @@ def status(
     code is 3 if there are findings, or if the state of a cluster is unknown.
     """
     with gc_disabled():
-        from worker.service.fleet import parse_fleet_filter
+        from worker.service.health.fleet import parse_fleet_filter
 
         cli = get_cli_context(ctx)
         selection = parse_fleet_filter(
@@ -74,8 +74,8 @@ def status(
 
 def load_overview(cli: CliContext, selection: "FleetFilter", *, fresh: bool) -> "Overview":
     """Use what the daemon knows about a large fleet. Otherwise load the adapters, and ask the nodes."""
-    from worker.service.fleet import FEW_CLUSTERS
-    from worker.service.fleet_file import read_overview_without_parsing, read_published_overview
+    from worker.service.health.fleet import FEW_CLUSTERS
+    from worker.service.health.fleet_file import read_overview_without_parsing, read_published_overview
 
     if not fresh and (overview := read_overview_without_parsing(cli.config, selection)):
         cli.is_inventory_valid = True
@@ -92,6 +92,6 @@ def load_overview(cli: CliContext, selection: "FleetFilter", *, fresh: bool) -> 
     import asyncio
 
     from worker.runtime.wiring import CLI_CHAIN, Wiring
-    from worker.service.fresh_overview import read_overview
+    from worker.service.health.fresh_overview import read_overview
 
     return asyncio.run(read_overview(Wiring(settings, CLI_CHAIN, timeout_s=cli.timeout_s), selection, print_warning))

@@ -42,9 +42,9 @@ def tidy(
     from quorate.runbooks import get_runbook
     from worker.cli.common.planned_command import follow_planned_operation
     from worker.cli.views.kept_data import render_kept_data
-    from worker.service import operations
     from worker.service.json.plans import kept_data_json, plan_json
-    from worker.service.requests import build_request
+    from worker.service.operations import plan_and_run
+    from worker.service.operations.requests import build_request
 
     cli, output = get_cli_context(ctx), shared.output
     fields = get_runbook(RUNBOOK).build_empty_result() | kept_data_json(None)
@@ -53,7 +53,7 @@ def tidy(
         wiring = cli.build_wiring(begins_operation=bool(shared.confirm) and not shared.dry_run)
         settings = wiring.settings
         request = build_request(settings, RUNBOOK, cluster, shared.requester, TidyOptions(parse_age_s(older_than)))
-        survey = operations.survey_kept_data(wiring, request)
+        survey = plan_and_run.survey_kept_data(wiring, request)
         fields |= kept_data_json(survey)
         if output is OutputForm.TABLE:
             print_text(render_kept_data(survey.rows))
@@ -68,9 +68,9 @@ def tidy(
             elif plan:
                 print_text(f"\n{format_next(cli.format_advice(removal))}")
             return 0
-        has_daemon = asyncio.run(operations.has_free_daemon(settings, cluster))
-        operations.check_daemon_runs(settings, has_daemon=has_daemon)
-        planned = operations.PlannedRequest(request, plan, has_daemon, wiring.timeout_s)
+        has_daemon = asyncio.run(plan_and_run.has_free_daemon(settings, cluster))
+        plan_and_run.check_daemon_runs(settings, has_daemon=has_daemon)
+        planned = plan_and_run.PlannedRequest(request, plan, has_daemon, wiring.timeout_s)
         result = follow_planned_operation(cli, settings, planned, shared, fields)
     return print_result(result, cli, output)
 

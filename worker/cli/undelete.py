@@ -98,8 +98,7 @@ def undelete(
     from worker.cli.views.backups import REMOVING_NOTICE
     from worker.cli.views.plan import render_plan
     from worker.service.json.undelete import undelete_plan_json, undelete_source_json
-    from worker.service.operations import PlannedRequest, check_daemon_runs, has_free_daemon
-    from worker.service.undelete import (
+    from worker.service.mistakes.undelete import (
         EXACT_PLANNING_TITLES,
         PLANNING_TITLES,
         build_undelete_request,
@@ -107,6 +106,7 @@ def undelete(
         offer_objects,
         plan_undelete,
     )
+    from worker.service.operations.plan_and_run import PlannedRequest, check_daemon_runs, has_free_daemon
 
     cli, output = get_cli_context(ctx), shared.output
     with json_errors(cli, output, RUNBOOK.build_empty_result(), after_refusal=advise("page", "undelete")) as fields:

@@ -40,7 +40,7 @@ def up(
     It also takes the scheduled backups. Without --detach, it runs in the foreground until you press Ctrl-C.
     """
     from worker.runtime.daemon_status import get_log_path
-    from worker.service.daemon_start import check_standby_possible, ensure_daemon
+    from worker.service.daemon.start import check_standby_possible, ensure_daemon
 
     cli = get_cli_context(ctx)
     settings = cli.open_settings()
@@ -62,7 +62,7 @@ def print_running_daemon(cli: CliContext, settings: "Settings", output: OutputFo
     from worker.cli.views.daemon import format_daemon_state, render_next_steps
     from worker.key_checks import list_trust_warnings
     from worker.runtime.daemon_status import read_daemon_state
-    from worker.service.daemon_start import wait_for_first_backups
+    from worker.service.daemon.start import wait_for_first_backups
     from worker.service.json.daemon import running_daemon_json
 
     warnings = list_trust_warnings(settings)
@@ -77,7 +77,7 @@ def print_running_daemon(cli: CliContext, settings: "Settings", output: OutputFo
     first_backups = wait_for_first_backups(settings, print_text)
     clusters, restores = settings.inventory.clusters, list["Finding"]()
     if any(each.backup.restore_from for each in clusters.values()):
-        from worker.service.cluster_health import find_awaited_restores  # it loads the adapters
+        from worker.service.health.cluster_health import find_awaited_restores  # it loads the adapters
 
         restores += find_awaited_restores(cli.build_wiring())
     print_text(render_next_steps(first_backups, restores, list(clusters), cli.format_advice))
@@ -94,6 +94,6 @@ def check_scheduled_clusters(
     clusters = settings.inventory.clusters
     if not (names := [name for name in clusters if clusters[name].backup.schedule and name not in reported]):
         return []
-    from worker.service.restore_warnings import list_restore_warnings  # it loads the adapters
+    from worker.service.daemon.restore_warnings import list_restore_warnings  # it loads the adapters
 
     return list_restore_warnings(cli.build_wiring(), names)

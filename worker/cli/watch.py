@@ -32,8 +32,8 @@ def watch(
 
     Ctrl-C ends only the display, and the operation continues. The exit code is that of the operation.
     """
-    from worker.service.operations_list import find_latest_operation, read_final_result
-    from worker.service.record_lookup import LATEST_OPERATION
+    from worker.service.operations.operations_list import find_latest_operation, read_final_result
+    from worker.service.records.record_lookup import LATEST_OPERATION
 
     cli = get_cli_context(ctx)
     settings, fields = cli.open_settings(), unknown_result_json(operation or None)

@@ -11,15 +11,15 @@ from quorate.advice import advise
 from quorate.errors import Missing, NoAnswer, Unreachable
 from quorate.operation_ids import is_operation_id
 from worker.console.request import ConsoleRequest
-from worker.service.fleet import FEW_CLUSTERS
-from worker.service.operation_detail import (
+from worker.service.console.operation_detail import (
     OperationDetail,
     build_operation_detail,
     find_open_status,
     may_be_open,
     query_missing_plan,
 )
-from worker.service.record_lookup import find_stored_record, read_local_record
+from worker.service.health.fleet import FEW_CLUSTERS
+from worker.service.records.record_lookup import find_stored_record, read_local_record
 from worker.state.operation_record import OperationRecord
 
 T = TypeVar("T")

@@ -14,9 +14,9 @@ from quorate.report.html_elements import JUDGEMENT_SIGNS
 from quorate.report.input import get_operation_title
 from quorate.report.objectives import explain_outcome, judge_outcome
 from worker.console.step_rows import StepRow, build_recorded_progress, list_step_rows
-from worker.service.open_operation import list_slow_steps
-from worker.service.operation_detail import OperationDetail
-from worker.service.results import advise_after_failure, is_done_by_command, read_recorded_result
+from worker.service.console.operation_detail import OperationDetail
+from worker.service.operations.open_operation import list_slow_steps
+from worker.service.records.results import advise_after_failure, is_done_by_command, read_recorded_result
 from worker.service.text import plan as plan_text
 from worker.service.text.results import Fact, list_outcome_fields, list_result_facts
 from worker.service.text.steps import ByteRates, describe_slow_step

@@ -25,10 +25,10 @@ from worker.console.sessions import Sessions
 from worker.inventory_file import Settings
 from worker.runtime.operations_client import OperationsClient, get_version
 from worker.runtime.wiring import Wiring
-from worker.service.console_access import LINK, PROXY, ConsolePeople, Person
-from worker.service.fleet import Fleet, FleetSource
-from worker.service.passkey_login import PasskeyLogins
-from worker.service.sandbox_advice import complete_advice
+from worker.service.console.access import LINK, PROXY, ConsolePeople, Person
+from worker.service.console.passkey_login import PasskeyLogins
+from worker.service.health.fleet import Fleet, FleetSource
+from worker.service.operations.sandbox_advice import complete_advice
 from worker.service.store_reads import StoreReads
 from worker.state.console_logins import ConsoleLogins, LoginGrant
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from quorate.engine.operation import OperationProgress, StepRecord
 from quorate.engine.plan import Plan
 from quorate.text.quantities import format_seconds
-from worker.service.plans import list_step_hosts
+from worker.service.operations.plans import list_step_hosts
 from worker.service.text.plan import format_estimate, mark_undo_limits
 from worker.service.text.steps import PlaceActivity, combine_states, get_step_title
 

@@ -15,12 +15,12 @@ import structlog
 
 from quorate.errors import QuorateError
 from quorate.inventory.console_settings import Console
-from worker.daemon import health
+from worker.daemon.process import health
 from worker.runtime import daemon_status
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import Wiring
-from worker.service.cluster_summary import ClusterSummary
-from worker.service.fleet import Fleet, FleetSource
+from worker.service.health.cluster_summary import ClusterSummary
+from worker.service.health.fleet import Fleet, FleetSource
 
 if TYPE_CHECKING:  # a daemon without a console does not load its libraries
     from worker.console.request import ConsoleBackend

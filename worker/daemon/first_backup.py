@@ -20,14 +20,14 @@ from quorate.engine.runbook import get_lock
 from quorate.errors import QuorateError, Unreachable
 from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
 from quorate.schedule.due_runs import FAILED_OUTCOME, FOLLOWER_ACTOR, SKIPPED_OUTCOME
-from worker.daemon.pacing import is_large_fleet, stretch_interval
+from worker.daemon.monitoring.pacing import is_large_fleet, stretch_interval
 from worker.runtime.concurrent_queries import AT_ONCE
 from worker.runtime.first_backup_status import NOT_STARTED, RUNNING, FirstBackup, write_first_backups
 from worker.runtime.namespace_ownership import read_ownership
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.temporal_connection import ANSWER_TIMEOUT
 from worker.runtime.wiring import Wiring
-from worker.service.schedule_status import ScheduleRun, ScheduleStatus, read_schedule_status
+from worker.service.schedules.schedule_status import ScheduleRun, ScheduleStatus, read_schedule_status
 
 RETRY_S = 30.0
 POLL_S = 1.0

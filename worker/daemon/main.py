@@ -16,27 +16,27 @@ import structlog
 from activities.private_directory import make_private_directory
 from quorate.errors import Busy, Unreachable
 from quorate.inventory.daemon_settings import Metrics
-from worker.daemon import monitor
-from worker.daemon.chain_backups import ChainBackups
 from worker.daemon.console_endpoint import ConsoleEndpoint
+from worker.daemon.continuous.chain_backups import ChainBackups
+from worker.daemon.continuous.followers import run_followers
+from worker.daemon.continuous.shared_followers import SharedFollowers
 from worker.daemon.first_backup import FirstBackups
-from worker.daemon.followers import run_followers
-from worker.daemon.health import DaemonReadiness, watch_health
 from worker.daemon.inventory_reload import InventoryInForce, InventoryWatch
-from worker.daemon.leadership import DaemonLeadership, DaemonLease, run_candidate
-from worker.daemon.logging_setup import configure_logging, configure_temporal_logging
-from worker.daemon.metrics_server import MetricBoard, serve_metrics
-from worker.daemon.namespace import build_worker_identity, claim_names, is_shared
-from worker.daemon.other_inventories import refuse_collisions
+from worker.daemon.monitoring import monitor
+from worker.daemon.monitoring.metrics_server import MetricBoard, serve_metrics
+from worker.daemon.monitoring.unsent_watch import keep_sending_objects
+from worker.daemon.process.health import DaemonReadiness, watch_health
+from worker.daemon.process.logging_setup import configure_logging, configure_temporal_logging
+from worker.daemon.process.systemd_notify import notify_systemd
+from worker.daemon.process.task_threads import ThreadPerTask
 from worker.daemon.record_exchange import RecordExchange, make_heads_reader
-from worker.daemon.replay_check import refuse_incompatible_operations
-from worker.daemon.schedules import ScheduleKeeper
-from worker.daemon.server_connection import connect_to_server
-from worker.daemon.shared_followers import SharedFollowers
-from worker.daemon.systemd_notify import notify_systemd
-from worker.daemon.task_queues import GRACE, build_workers
-from worker.daemon.task_threads import ThreadPerTask
-from worker.daemon.unsent_watch import keep_sending_objects
+from worker.daemon.temporal.leadership import DaemonLeadership, DaemonLease, run_candidate
+from worker.daemon.temporal.namespace import build_worker_identity, claim_names, is_shared
+from worker.daemon.temporal.other_inventories import refuse_collisions
+from worker.daemon.temporal.replay_check import refuse_incompatible_operations
+from worker.daemon.temporal.schedules import ScheduleKeeper
+from worker.daemon.temporal.server_connection import connect_to_server
+from worker.daemon.temporal.task_queues import GRACE, build_workers
 from worker.inventory_file import Settings
 from worker.key_checks import list_trust_warnings
 from worker.runtime import daemon_status, temporal_connection

@@ -7,14 +7,14 @@ from quorate.errors import Denied
 from quorate.ports import SecretResolver
 
 if TYPE_CHECKING:
-    from activities.adapters.azure_clients import AzureStores
+    from activities.adapters.stores.azure_clients import AzureStores
 
 AZURE_PACKAGES = {"azure-identity": "1.27", "azure-storage-blob": "12.31"}  # lowest versions, as in pyproject.toml
 
 
 def load_azure_stores(secrets: SecretResolver) -> "AzureStores":
     require_azure_extra()
-    from activities.adapters.azure_clients import AzureStores
+    from activities.adapters.stores.azure_clients import AzureStores
 
     return AzureStores(secrets)
 

@@ -5,12 +5,12 @@ from dataclasses import dataclass
 
 from cryptography.hazmat.primitives.serialization import SSHCertificate, load_ssh_public_identity
 
-from activities.adapters.kubeconfig_files import read_kubeconfig
+from activities.adapters.local.kubeconfig_files import read_kubeconfig
 from quorate.errors import QuorateError
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.kubeconfig import read_token_expiry
-from quorate.node.authority_files import PEM_BLOCK
-from quorate.node.certificates import Certificate, list_in_use
+from quorate.node.facts.certificates import Certificate, list_in_use
+from quorate.node.tls.authority_files import PEM_BLOCK
 from quorate.ports import Certificates, SecretResolver
 from quorate.remote.command import list_ssh_certificates
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from quorate.errors import Failed, QuorateError
 
 if TYPE_CHECKING:
-    from activities.adapters.audit_files import FileJournals
+    from activities.adapters.local.audit_files import FileJournals
 
 
 @contextmanager

@@ -9,19 +9,19 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from activities.adapters.age import PyrageCipher
-from activities.adapters.audit_files import FileJournals
-from activities.adapters.directory_store import DirectoryStore
-from activities.adapters.etcd_client import LOOK_S, GrpcEtcds
-from activities.adapters.etcd_connection import CALL_S
-from activities.adapters.local_secrets import LocalSecrets
-from activities.adapters.signature_check import SshSignatures
-from activities.adapters.signing_key import Ed25519SigningKey, load_signing_key
-from activities.adapters.sqlite_revision_clock import SqliteRevisionSamples
-from activities.adapters.ssh import SshHosts
-from activities.adapters.ssh_proxy import choose_proxy_shell
-from activities.adapters.upload_files import FileUploads
-from activities.adapters.x509 import X509Reader
+from activities.adapters.crypto.age import PyrageCipher
+from activities.adapters.crypto.signature_check import SshSignatures
+from activities.adapters.crypto.signing_key import Ed25519SigningKey, load_signing_key
+from activities.adapters.crypto.x509 import X509Reader
+from activities.adapters.etcd.client import LOOK_S, GrpcEtcds
+from activities.adapters.etcd.connection import CALL_S
+from activities.adapters.local.audit_files import FileJournals
+from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.local.sqlite_revision_clock import SqliteRevisionSamples
+from activities.adapters.local.upload_files import FileUploads
+from activities.adapters.ssh.commands import SshHosts
+from activities.adapters.ssh.proxy import choose_proxy_shell
+from activities.adapters.stores.directory_store import DirectoryStore
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from activities.cluster.restore_survey import RestoreSurveyor
 from activities.cluster.survey import PatientClients, SurveyTimeouts, ignore_message
@@ -54,15 +54,15 @@ from worker.state.removed_members import RemovedMemberNotes
 from worker.state.store_cache import open_store_cache
 
 if TYPE_CHECKING:
-    from activities.adapters.azure_clients import AzureStores
-    from activities.adapters.credential_files import LocalCredentialFiles
-    from activities.adapters.etcd_metrics import EtcdMetrics
-    from activities.adapters.etcd_watch import GrpcWatchedMembers
+    from activities.adapters.crypto.x509_renewal import X509Composer
+    from activities.adapters.etcd.metrics import EtcdMetrics
+    from activities.adapters.etcd.watch import GrpcWatchedMembers
     from activities.adapters.kube_api import KubeApis
-    from activities.adapters.release_files import LocalReleases
-    from activities.adapters.s3_store import S3Stores
+    from activities.adapters.local.credential_files import LocalCredentialFiles
+    from activities.adapters.local.release_files import LocalReleases
+    from activities.adapters.stores.azure_clients import AzureStores
+    from activities.adapters.stores.s3_store import S3Stores
     from activities.adapters.webhooks import HttpWebhooks
-    from activities.adapters.x509_renewal import X509Composer
     from activities.backup.backup_removal import PruneActivities
     from activities.backup.backup_verification import VerifyActivities
     from activities.backup.snapshot_import import SnapshotImport
@@ -109,7 +109,7 @@ class ConfiguredStores:
 
     @cached_property
     def s3(self) -> "S3Stores":
-        from activities.adapters.s3_store import S3Stores
+        from activities.adapters.stores.s3_store import S3Stores
 
         return S3Stores(self.secrets)
 
@@ -178,7 +178,7 @@ class Wiring:
 
     @cached_property
     def watched_members(self) -> "GrpcWatchedMembers":
-        from activities.adapters.etcd_watch import GrpcWatchedMembers
+        from activities.adapters.etcd.watch import GrpcWatchedMembers
 
         return GrpcWatchedMembers(GrpcEtcds(self.secrets), self.hosts)
 
@@ -321,7 +321,7 @@ class Wiring:
 
     @cached_property
     def bundle_opener(self) -> "BundleOpener":
-        from activities.adapters.x509_issue import X509Issuer
+        from activities.adapters.crypto.x509_issue import X509Issuer
         from activities.site.bundle_opening import BundleOpener
 
         return BundleOpener(self.cipher, self.secrets, self.certificate_reader, X509Issuer(), time)
@@ -365,19 +365,19 @@ class Wiring:
 
     @cached_property
     def certificate_composer(self) -> "X509Composer":
-        from activities.adapters.x509_renewal import X509Composer
+        from activities.adapters.crypto.x509_renewal import X509Composer
 
         return X509Composer()
 
     @cached_property
     def credential_files(self) -> "LocalCredentialFiles":
-        from activities.adapters.credential_files import LocalCredentialFiles
+        from activities.adapters.local.credential_files import LocalCredentialFiles
 
         return LocalCredentialFiles()
 
     @cached_property
     def etcd_metrics(self) -> "EtcdMetrics":
-        from activities.adapters.etcd_metrics import EtcdMetrics
+        from activities.adapters.etcd.metrics import EtcdMetrics
 
         return EtcdMetrics(self.secrets)
 
@@ -461,7 +461,7 @@ class Wiring:
 
     @cached_property
     def exact_activities(self) -> "ExactActivities":
-        from activities.adapters.record_cipher import decrypt_record
+        from activities.adapters.crypto.record_cipher import decrypt_record
         from activities.undelete.control_plane import ControlPlanes
         from activities.undelete.exact_activities import ExactActivities
         from activities.undelete.former_records import RecordSources
@@ -510,7 +510,7 @@ class Wiring:
 
     @cached_property
     def releases(self) -> "LocalReleases":
-        from activities.adapters.release_files import LocalReleases
+        from activities.adapters.local.release_files import LocalReleases
 
         return LocalReleases()
 
@@ -571,7 +571,7 @@ class Wiring:
 
     @cached_property
     def host_key_trust(self) -> "HostKeyTrust":
-        from activities.adapters.known_hosts_files import LocalKnownHosts
+        from activities.adapters.ssh.known_hosts_files import LocalKnownHosts
         from activities.cluster.host_key_trust import HostKeyTrust
 
         return HostKeyTrust(self.hosts, LocalKnownHosts(), self.journals.at, time)

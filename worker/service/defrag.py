@@ -16,8 +16,8 @@ from quorate.remote.command import Ticket
 from worker.runtime.wiring import Wiring
 from worker.service.inputs import make_operation_id
 from worker.service.json.values import to_json_value
-from worker.service.operations import has_free_daemon
-from worker.service.record_lookup import record_outcome
+from worker.service.operations.plan_and_run import has_free_daemon
+from worker.service.records.record_lookup import record_outcome
 from worker.state.follower_states import read_follower_states
 
 DEFRAGMENTED = "defragmented"

@@ -14,7 +14,7 @@ from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
 from worker.service.inputs import make_operation_id
 from worker.service.json.host_keys import pinned_key_json
-from worker.service.record_lookup import record_outcome
+from worker.service.records.record_lookup import record_outcome
 
 MACHINES_AT_ONCE = 16
 FINGERPRINT = re.compile(r"SHA256:[A-Za-z0-9+/]{43}")

@@ -14,8 +14,8 @@ from quorate.rolling.speed_limits import SpeedFigure
 from worker.runtime.wiring import Wiring
 from worker.service.inputs import make_operation_id
 from worker.service.json.preflight import MEASURED, measurement_json
-from worker.service.plans import describe_gates
-from worker.service.record_lookup import record_outcome
+from worker.service.operations.plans import describe_gates
+from worker.service.records.record_lookup import record_outcome
 from worker.service.requester import check_gates
 
 KIND = "preflight"

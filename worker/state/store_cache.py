@@ -4,8 +4,8 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from activities.adapters.directory_marker import DirectoryMarker
-from activities.adapters.sqlite_store_cache import SqliteStoreCache
+from activities.adapters.local.sqlite_store_cache import SqliteStoreCache
+from activities.adapters.stores.directory_marker import DirectoryMarker
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from quorate.errors import QuorateError
 from quorate.inventory.models import Inventory

@@ -30,7 +30,7 @@ from deploy.lab.process import poll_until
 from deploy.lab.ssh import ssh_key, write_identity
 from worker.inventory_file import load_settings
 from worker.runtime.daemon_status import get_log_path, is_daemon_ready
-from worker.service.daemon_start import read_log_tail
+from worker.service.daemon.start import read_log_tail
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

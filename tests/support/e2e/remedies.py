@@ -6,7 +6,7 @@ import time
 from tests.support.cluster_states import NO_ANSWER
 from tests.support.e2e import rolling_work as work
 from tests.support.e2e.quorate_cli import QuorateCli
-from worker.daemon.remedy_watch import RemedyWatch, ServerOperations
+from worker.daemon.monitoring.remedy_watch import RemedyWatch, ServerOperations
 from worker.inventory_file import load_settings
 from worker.runtime.operations_client import OperationsClient, connect_client
 from worker.runtime.wiring import Wiring

@@ -7,8 +7,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from activities.adapters.etcd_client import GrpcEtcds
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.etcd.client import GrpcEtcds
+from activities.adapters.local.local_secrets import LocalSecrets
 from deploy.lab.lab import Lab, Node
 from quorate.errors import QuorateError
 from quorate.etcd.members import EtcdStatus, EtcdTarget

@@ -18,8 +18,8 @@ from urllib.parse import urlsplit
 import pytest
 import yaml
 
-from activities.adapters.etcd_client import GrpcEtcds
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.etcd.client import GrpcEtcds
+from activities.adapters.local.local_secrets import LocalSecrets
 from deploy.lab.binaries import ETCD, make_recipe
 from deploy.lab.https import Caller
 from deploy.lab.lab import Node, node_exec

@@ -18,8 +18,8 @@ from tests.support.passkeys import SoftwarePasskey, build_form_fields, read_audi
 from tests.support.restore_on_fakes import approve, wait_for_approval_request
 from tests.support.sample_fleet import HOSTILE_TEXT
 from tests.support.steered_restore import LOSS, steer_restore
-from worker.service.console_access import INVITATION, store_link
-from worker.service.passkey_login import LOGIN_NAMESPACE
+from worker.service.console.access import INVITATION, store_link
+from worker.service.console.passkey_login import LOGIN_NAMESPACE
 from worker.state.console_logins import LoginGrant
 
 pytestmark = [pytest.mark.server, pytest.mark.slow]

@@ -14,9 +14,9 @@ from tests.support.browser import check_appearance
 from tests.support.cluster_states import QUORUM_LOST
 from tests.support.console import run_fleet_console
 from tests.support.sample_fleet import HOSTILE_TEXT, build_fleet, build_health, build_mixed_fleet
-from worker.service.cluster_health import summarize_health
-from worker.service.fleet import Fleet
-from worker.service.operation_history import FinishedOperation, RunOutcome
+from worker.service.health.cluster_health import summarize_health
+from worker.service.health.fleet import Fleet
+from worker.service.records.operation_history import FinishedOperation, RunOutcome
 
 pytestmark = pytest.mark.slow
 

@@ -12,7 +12,7 @@ from tests.support.browser import add_authenticator, check_appearance
 from tests.support.console import run_fleet_console
 from tests.support.passkeys import SoftwarePasskey, build_form_fields
 from tests.support.sample_fleet import build_fleet, build_health
-from worker.service.passkey_login import LOGIN_NAMESPACE, TICKET_S, PasskeyLogins
+from worker.service.console.passkey_login import LOGIN_NAMESPACE, TICKET_S, PasskeyLogins
 
 pytestmark = pytest.mark.slow
 

@@ -18,11 +18,11 @@ from tests.support.in_process_cli import InProcessCli
 from tests.support.sample_fleet import HOSTILE_NAME, HOSTILE_TEXT, SettableFleetSource, build_fleet, build_health
 from tests.support.sample_history import DAY_S, RESTORE, copy_real_records, record_drill
 from worker.inventory_file import load_settings
-from worker.service.cluster_summary import ClusterSummary
-from worker.service.drills import list_last_drills
-from worker.service.fleet import Fleet
-from worker.service.operation_history import FinishedOperation, OperationHistory
-from worker.service.schedule_status import ScheduleStatus
+from worker.service.health.cluster_summary import ClusterSummary
+from worker.service.health.fleet import Fleet
+from worker.service.operations.drills import list_last_drills
+from worker.service.records.operation_history import FinishedOperation, OperationHistory
+from worker.service.schedules.schedule_status import ScheduleStatus
 
 pytestmark = pytest.mark.slow
 MARCH = datetime(2026, 3, 1, tzinfo=UTC).timestamp()

@@ -16,12 +16,12 @@ from tests.support.daemon_workers import run_daemon_workers
 from tests.support.demo_cluster import INVENTORY
 from tests.support.sample_fleet import HOSTILE_TEXT, SettableFleetSource, build_fleet, build_health
 from worker.__main__ import run_command_line
-from worker.daemon.schedules import reconcile_schedules
+from worker.daemon.temporal.schedules import reconcile_schedules
 from worker.inventory_file import load_settings
 from worker.scenarios import list_shipped_scenarios
-from worker.service.audit_trail import parse_audit_records, verify_trail
-from worker.service.safe_runs import has_safe_drill
-from worker.service.schedule_status import read_schedule_status, survey_schedules
+from worker.service.console.safe_runs import has_safe_drill
+from worker.service.records.audit_trail import parse_audit_records, verify_trail
+from worker.service.schedules.schedule_status import read_schedule_status, survey_schedules
 
 pytestmark = [pytest.mark.slow, pytest.mark.server]
 ACTOR = "kim (console, link)"

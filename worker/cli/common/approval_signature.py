@@ -9,7 +9,7 @@ from activities.user_files import read_user_file
 from quorate.engine.approval import APPROVAL_NAMESPACE, format_signers
 from quorate.errors import BadInput
 from quorate.ssh_signatures import parse_public_key
-from worker.service.approval import PendingApproval
+from worker.service.operations.approval import PendingApproval
 
 
 def sign_approval(pending: PendingApproval, digest: str, key: Path | None, signature_file: Path | None) -> str:

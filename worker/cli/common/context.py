@@ -16,7 +16,7 @@ from worker.cli.common.moment_options import MOMENT_PARAMETERS, find_offered_rev
 from worker.cli.common.output import OutputForm, get_colours, get_columns, print_json, print_warning
 from worker.cli.views.format import ViewStyle
 from worker.service.json.values import error_json
-from worker.service.sandbox_advice import complete_advice
+from worker.service.operations.sandbox_advice import complete_advice
 from worker.service.settings import open_settings, read_settings
 
 if TYPE_CHECKING:

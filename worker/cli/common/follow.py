@@ -17,9 +17,9 @@ from worker.cli.views.step_tree import OperationView, render_step_tree
 from worker.cli.views.terminal import format_error_lines, format_next, prepare_for_terminal
 from worker.service.json.open_operation import held_json, steps_json
 from worker.service.json.results import result_json
-from worker.service.results import get_result_exit_code
+from worker.service.operations.waiting import Waiting, follow_operation, run_operation
+from worker.service.records.results import get_result_exit_code
 from worker.service.text.steps import ByteRates
-from worker.service.waiting import Waiting, follow_operation, run_operation
 
 if TYPE_CHECKING:
     from rich.live import Live

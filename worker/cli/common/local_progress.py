@@ -12,7 +12,7 @@ from worker.cli.common.output import OutputForm, can_redraw, get_colours, print_
 from worker.cli.views.format import TextColours
 from worker.cli.views.step_tree import OperationView, format_step_line, render_step_tree
 from worker.cli.views.terminal import prepare_for_terminal
-from worker.service.open_operation import parse_byte_count
+from worker.service.operations.open_operation import parse_byte_count
 from worker.service.text.steps import ByteRates, PlaceActivity, name_step_and_hosts
 
 if TYPE_CHECKING:

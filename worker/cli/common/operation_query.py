@@ -11,7 +11,7 @@ from worker.service.json.steering import steering_json
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings
-    from worker.service.steering import OperationControl
+    from worker.service.operations.steering import OperationControl
 
 T = TypeVar("T")
 
@@ -32,7 +32,7 @@ def run_steering_command(
 
 def send_to_operation(settings: "Settings", operation: str, send: "Callable[[OperationControl], Awaitable[T]]") -> T:
     """Find the operation, and send it a command."""
-    from worker.service.steering import control_operation
+    from worker.service.operations.steering import control_operation
 
     async def find_and_send() -> T:
         async with control_operation(settings, operation, print_warning) as control:

@@ -26,9 +26,14 @@ from worker.inventory_file import Settings
 from worker.service.exit_codes import REFUSED_EXIT
 from worker.service.inputs import parse_duration_option
 from worker.service.json.plans import dry_run_plan_json, planned_result_json, refusal_json
-from worker.service.operations import PlannedRequest, check_daemon_runs, plan_operation, run_planned_operation
-from worker.service.plans import choose_next_command, choose_source_options, use_other_store
-from worker.service.requests import build_request
+from worker.service.operations.plan_and_run import (
+    PlannedRequest,
+    check_daemon_runs,
+    plan_operation,
+    run_planned_operation,
+)
+from worker.service.operations.plans import choose_next_command, choose_source_options, use_other_store
+from worker.service.operations.requests import build_request
 
 
 def run_planned_command(

@@ -6,7 +6,7 @@ from worker.cli.views.findings import format_page_hint, render_finding
 from worker.cli.views.format import TextColours, ViewStyle, wrap_text
 from worker.cli.views.health import render_first_command
 from worker.cli.views.tables import format_terminal_table
-from worker.service.cluster_health import ClusterHealth, summarize_health
+from worker.service.health.cluster_health import ClusterHealth, summarize_health
 from worker.service.text.health import (
     BACKUPS_SHOWN,
     AlarmNames,

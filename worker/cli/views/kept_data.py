@@ -3,7 +3,7 @@
 from quorate.runbooks.tidy import LeftoverDecision
 from quorate.text.quantities import format_seconds, format_size
 from worker.cli.views.format import format_table
-from worker.service.plans import sum_freed_bytes
+from worker.service.operations.plans import sum_freed_bytes
 
 
 def render_kept_data(rows: tuple[LeftoverDecision, ...]) -> str:

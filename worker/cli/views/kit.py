@@ -7,7 +7,7 @@ from quorate.text.quantities import format_size
 
 if TYPE_CHECKING:
     from quorate.backup.recovery_kit import Kit
-    from worker.service.kit_archive import ExportedKit
+    from worker.service.kit.archive import ExportedKit
 
 
 def render_kit_export(file: Path, export: "ExportedKit", *, needs_temporal: bool) -> str:

@@ -7,7 +7,7 @@ from quorate.advice import AdviceFormat
 from quorate.text.control_characters import show_on_one_line
 from worker.cli.views.step_tree import format_step_line
 from worker.cli.views.terminal import join_lines
-from worker.service.open_operation import (
+from worker.service.operations.open_operation import (
     advise_approval,
     advise_hold_choices,
     describe_signing_keys,

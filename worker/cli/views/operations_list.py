@@ -10,8 +10,8 @@ from quorate.text.quantities import format_seconds
 from worker.cli.views.format import format_table
 from worker.cli.views.open_operation import format_waiting
 from worker.service.json.operations import operation_rows_json
-from worker.service.open_operation import APPROVAL, CHOICE
-from worker.service.operations_list import OperationList
+from worker.service.operations.open_operation import APPROVAL, CHOICE
+from worker.service.operations.operations_list import OperationList
 
 HEADING = ("OPERATION", "CLUSTER", "STATE", "WHEN", "WHO", "TOOK")
 WAITING_STATES = {APPROVAL: "waits for approval", CHOICE: "held"}  # in JSON, `state` is the word that Temporal uses

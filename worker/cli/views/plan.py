@@ -8,8 +8,8 @@ from quorate.text.control_characters import show_on_one_line
 from quorate.text.step_titles import reword_step_title
 from worker.cli.views.findings import format_page_hint, render_recovery_options
 from worker.cli.views.format import TextColours, ViewStyle, format_table
-from worker.service.open_operation import describe_signing_keys
-from worker.service.plans import get_replaced_member, list_step_hosts
+from worker.service.operations.open_operation import describe_signing_keys
+from worker.service.operations.plans import get_replaced_member, list_step_hosts
 from worker.service.text.plan import (
     PlanSection,
     describe_laid_files,

@@ -16,8 +16,8 @@ from worker.cli.views.format import ViewStyle, format_table
 from worker.cli.views.plan import render_plan
 from worker.cli.views.results import format_facts, render_operation_result, render_result
 from worker.cli.views.terminal import format_error_lines, join_lines, mark_further_lines
-from worker.service.record_lookup import compute_plan_digest
-from worker.service.results import advise_after_failure, is_done_by_command, read_recorded_result
+from worker.service.records.record_lookup import compute_plan_digest
+from worker.service.records.results import advise_after_failure, is_done_by_command, read_recorded_result
 from worker.service.text.results import list_outcome_fields
 from worker.state.operation_record import OperationRecord, read_plan
 

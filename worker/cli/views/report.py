@@ -8,7 +8,7 @@ from quorate.report.time_format import format_elapsed, format_interval, format_t
 from quorate.report.trends import OperationTrend
 from quorate.ssh_signatures import format_fingerprint
 from worker.cli.views.format import TextColours, format_table
-from worker.service.reports import ClusterTrends
+from worker.service.records.reports import ClusterTrends
 
 ROWS_SHOWN = 20  # for people; scripts get all rows
 KEY_OWNERS = {

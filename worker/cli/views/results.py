@@ -11,7 +11,7 @@ from quorate.advice import advise
 from quorate.runbooks import get_result_runbook
 from worker.cli.views.format import ViewStyle, format_table
 from worker.cli.views.terminal import join_lines
-from worker.service.results import is_restore
+from worker.service.records.results import is_restore
 from worker.service.text.results import (
     Fact,
     list_differences,

@@ -8,7 +8,7 @@ from itertools import islice
 from quorate.kubernetes.object_content import FieldDifference
 from quorate.text.control_characters import show_on_one_line
 from worker.cli.views.format import ViewStyle
-from worker.service.revert import ItemDifferences
+from worker.service.mistakes.revert import ItemDifferences
 
 ITEMS_SHOWN, LINES_SHOWN, LINE_CHARACTERS = 100, 40, 300
 MASK = "(hidden)"

@@ -7,8 +7,8 @@ from quorate.text.control_characters import show_on_one_line
 from worker.cli.views.format import TextColours, ViewStyle, format_table
 from worker.cli.views.terminal import format_next
 from worker.service.json.schedules import format_optional_time
-from worker.service.schedule_status import ScheduleRun
-from worker.service.schedules import ScheduleEntry, TriggeredRun
+from worker.service.schedules.schedule_actions import ScheduleEntry, TriggeredRun
+from worker.service.schedules.schedule_status import ScheduleRun
 
 
 def render_schedules(entries: Sequence[ScheduleEntry], style: ViewStyle) -> str:

@@ -11,10 +11,16 @@ from worker.cli.views.health import render_first_command
 from worker.cli.views.open_operation import format_waiting
 from worker.cli.views.tables import format_terminal_table
 from worker.cli.views.terminal import format_next
-from worker.service.cluster_summary import UNKNOWN, ClusterSummary, count_states, format_time_ago, sort_worst_first
-from worker.service.fleet import FEW_CLUSTERS
-from worker.service.open_operation import get_awaited_answer
-from worker.service.overview import Overview, ServerState
+from worker.service.health.cluster_summary import (
+    UNKNOWN,
+    ClusterSummary,
+    count_states,
+    format_time_ago,
+    sort_worst_first,
+)
+from worker.service.health.fleet import FEW_CLUSTERS
+from worker.service.health.overview import Overview, ServerState
+from worker.service.operations.open_operation import get_awaited_answer
 
 HEADINGS = ("CLUSTER", "STATE", "QUORUM", "NEWEST BACKUP", "RPO", "RPO NOW", "PROVED", "LAST DRILL", "RUNNING")
 SHORT_HEADINGS = ("CLUSTER", "STATE", "QUORUM", "NEWEST BACKUP", "RUNNING")

@@ -17,8 +17,8 @@ from quorate.runbooks.drill import DataLoss
 from worker.console.operation_view import get_outcome_tone
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
-from worker.service.cluster_health import ClusterHealth
-from worker.service.cluster_summary import ClusterSummary, NewestBackup
+from worker.service.health.cluster_health import ClusterHealth
+from worker.service.health.cluster_summary import ClusterSummary, NewestBackup
 from worker.service.json.health import read_cluster_json
 from worker.service.text import health as health_text
 from worker.service.text.remedies import describe_remedy

@@ -11,9 +11,9 @@ from quorate.engine.recovery_times import DrillVerdict
 from worker.console.lists import read_choice, select_page
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
-from worker.service.drills import advise_drill, read_shipped_scenarios
+from worker.service.console.record_selection import require_records
 from worker.service.json.drills import drill_list_json, due_drills_json
-from worker.service.record_selection import require_records
+from worker.service.operations.drills import advise_drill, read_shipped_scenarios
 
 DUE_ROWS, FIRST_DUE_ROWS = 20, 5
 load_scenarios = cache(read_shipped_scenarios)

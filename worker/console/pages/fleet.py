@@ -8,7 +8,7 @@ from worker.console.lists import select_page
 from worker.console.operation_view import format_operation_title
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
-from worker.service.fleet import FleetFilter, parse_fleet_filter
+from worker.service.health.fleet import FleetFilter, parse_fleet_filter
 from worker.service.json.overview import fleet_json
 
 CLUSTERS_SHOWN = 100

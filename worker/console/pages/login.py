@@ -5,7 +5,7 @@ from starlette.responses import Response
 from quorate.errors import Denied
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Action, Page, Right
-from worker.service.console_access import INVITATION
+from worker.service.console.access import INVITATION
 
 
 async def show_login(request: ConsoleRequest) -> Response:

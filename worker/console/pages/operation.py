@@ -18,11 +18,11 @@ from worker.console.operation_view import OperationPageView, build_page_view, fo
 from worker.console.pages.steering import build_steering_values
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
-from worker.service.audit_trail import TrailVerification, parse_audit_records, verify_trail
+from worker.service.console.operation_detail import OperationDetail
 from worker.service.json.audit import trail_json
 from worker.service.json.operations import operation_json
-from worker.service.operation_detail import OperationDetail
-from worker.service.reports import build_sealed_report
+from worker.service.records.audit_trail import TrailVerification, parse_audit_records, verify_trail
+from worker.service.records.reports import build_sealed_report
 from worker.service.text.audit import AUDIT_HEADINGS, build_audit_rows, describe_intact_trail
 from worker.state.operation_record import OperationRecord
 

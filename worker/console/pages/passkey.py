@@ -7,7 +7,7 @@ from starlette.responses import JSONResponse, Response
 from quorate.passkeys import PasskeyAssertion
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Action, Page, Right
-from worker.service.console_access import PASSKEY
+from worker.service.console.access import PASSKEY
 
 
 def get_passkey_origin(request: ConsoleRequest) -> str:

@@ -14,11 +14,7 @@ from worker.console.charts.recovery_plot import RecoveryPlot, build_recovery_plo
 from worker.console.lists import read_choice, read_number, select_page
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
-from worker.service.json.operations import operation_list_json, record_row_json
-from worker.service.operation_history import FinishedOperation
-from worker.service.operations_list import list_operations
-from worker.service.record_lookup import read_local_record
-from worker.service.record_selection import (
+from worker.service.console.record_selection import (
     ALL_KINDS,
     FIRST_DAY,
     FREQUENT_KINDS,
@@ -29,7 +25,11 @@ from worker.service.record_selection import (
     require_records,
     select_records,
 )
-from worker.service.report_archive import ARCHIVE_REPORTS_MAX, build_report_archive
+from worker.service.json.operations import operation_list_json, record_row_json
+from worker.service.operations.operations_list import list_operations
+from worker.service.records.operation_history import FinishedOperation
+from worker.service.records.record_lookup import read_local_record
+from worker.service.records.report_archive import ARCHIVE_REPORTS_MAX, build_report_archive
 from worker.service.threads import start_thread
 from worker.state.operation_record import OperationRecord
 

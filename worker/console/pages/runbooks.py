@@ -11,7 +11,7 @@ from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
 from worker.console.runbook_html import render_runbook
 from worker.service.json.page import page_index_json, page_json
-from worker.service.kit_wheels import list_pages
+from worker.service.kit.wheels import list_pages
 from worker.service.page_index import PageIndex, read_page_index
 
 

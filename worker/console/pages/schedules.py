@@ -15,16 +15,16 @@ from quorate.schedule.temporal_names import parse_schedule_cluster
 from worker.console.lists import read_choice, select_page
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Action, Page
+from worker.service.console.safe_runs import list_safe_schedules, trigger_safe_run
 from worker.service.json.schedules import schedule_list_json
-from worker.service.safe_runs import list_safe_schedules, trigger_safe_run
-from worker.service.schedule_status import advise_schedule_command
-from worker.service.schedules import (
+from worker.service.schedules.schedule_actions import (
     ScheduleEntry,
     ScheduleSwitch,
     build_schedule_entries,
     parse_schedule_id,
     switch_schedule,
 )
+from worker.service.schedules.schedule_status import advise_schedule_command
 
 SWITCH_WAIT_S, SWITCH_POLL_S = 3.0, 0.05
 SCHEDULE_FILTERS: dict[str, Callable[[ScheduleEntry], object]] = {

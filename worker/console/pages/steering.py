@@ -6,9 +6,9 @@ from worker.console.operation_cache import read_detail, read_fresh_detail
 from worker.console.pages.passkey import get_passkey_origin, read_assertion
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Action, Page, Right
-from worker.service.console_steering import ConsoleSteering, SteeringOffer, open_steering
-from worker.service.operation_detail import OperationDetail
-from worker.service.signed_approvals import get_approval_file, list_signed_approvals
+from worker.service.console.operation_detail import OperationDetail
+from worker.service.console.steering import ConsoleSteering, SteeringOffer, open_steering
+from worker.service.records.signed_approvals import get_approval_file, list_signed_approvals
 
 
 def build_steering_values(request: ConsoleRequest, detail: OperationDetail) -> dict[str, object]:

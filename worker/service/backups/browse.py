@@ -13,7 +13,7 @@ from quorate.runbooks.prove import ProveRequest
 from quorate.sandbox.api_server import ApiAnswer
 from worker.runtime.wiring import Wiring
 from worker.service.backups.read_only_api import serve_read_only_api
-from worker.service.record_lookup import record_outcome
+from worker.service.records.record_lookup import record_outcome
 
 
 def browse_backup(

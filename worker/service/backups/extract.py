@@ -25,7 +25,7 @@ from worker.service.backups.moment_lookup import find_snapshot_at
 from worker.service.backups.progress import Progress
 from worker.service.backups.pull import map_write_errors
 from worker.service.inputs import make_operation_id
-from worker.service.record_lookup import record_outcome
+from worker.service.records.record_lookup import record_outcome
 
 EXTRACTED = "extracted"
 EXTRACT_TITLES = {

@@ -11,7 +11,7 @@ from quorate.remote.command import Ticket
 from worker.runtime.wiring import Wiring
 from worker.service.backups.lookup import find_snapshot, read_marks
 from worker.service.inputs import make_operation_id
-from worker.service.record_lookup import record_outcome
+from worker.service.records.record_lookup import record_outcome
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,7 +14,7 @@ from quorate.runbooks.backup import BackupResult, ImportedSnapshot, build_backup
 from worker.runtime.wiring import Wiring
 from worker.service.backups.progress import Progress
 from worker.service.backups.requests import prepare_backup
-from worker.service.record_lookup import record_outcome
+from worker.service.records.record_lookup import record_outcome
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,7 @@ from quorate.remote.command import Ticket
 from worker.runtime.wiring import Wiring
 from worker.service.backups.moment_lookup import find_snapshot_at, open_snapshot_at
 from worker.service.inputs import make_operation_id
-from worker.service.record_lookup import record_outcome
+from worker.service.records.record_lookup import record_outcome
 
 
 def verify_snapshot(

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
-from activities.adapters.kubeconfig_files import read_kubeconfig
+from activities.adapters.local.kubeconfig_files import read_kubeconfig
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.errors import QuorateError
 from quorate.inventory.models import Cluster

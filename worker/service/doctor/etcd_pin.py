@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from quorate.advice import advise
 from quorate.errors import QuorateError
 from quorate.inventory.models import Cluster
-from quorate.node.supervised_processes import get_etcd_process
+from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.remote.command import build_node
 from quorate.rolling import etcd_pin
 from worker.runtime.wiring import Wiring

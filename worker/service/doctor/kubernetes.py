@@ -2,7 +2,7 @@
 
 from quorate.errors import Refusal, Unreachable
 from quorate.inventory.models import Cluster
-from quorate.node.supervised_processes import build_process_probe
+from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.remote.command import Node
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import WarningText

@@ -12,8 +12,9 @@ from quorate.cluster.state import ClusterState
 from quorate.errors import NoAnswer, QuorateError
 from quorate.etcd.members import get_minor_version
 from quorate.inventory.models import Cluster
-from quorate.node.probe import NodeState
-from quorate.node.restore_tool import (
+from quorate.node.facts.probe import NodeState
+from quorate.node.facts.stored_tool import StoredTool
+from quorate.node.programs.restore_tool import (
     NOEXEC_REASON,
     RestoreTool,
     advise_fetch,
@@ -21,7 +22,6 @@ from quorate.node.restore_tool import (
     describe_missing_tool,
     find_restore_tool,
 )
-from quorate.node.stored_tool import StoredTool
 from quorate.ports import RemoteNodes
 from quorate.remote.command import Command, Node, format_root_shell, format_ssh_address, format_ssh_command
 from quorate.restore.disk_space import compute_space_needs, list_tool_space, sum_space

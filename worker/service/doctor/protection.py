@@ -60,7 +60,7 @@ async def check_pause(settings: Settings, name: str, schedule_check: DoctorCheck
     """Turn a good check into a warning if the schedule is paused. Other checks report a server that is silent."""
     if schedule_check.is_warning or not (settings.inventory.temporal.address or is_daemon_running(settings)):
         return schedule_check
-    from worker.service.schedule_status import describe_schedule  # loads Temporal's client
+    from worker.service.schedules.schedule_status import describe_schedule  # loads Temporal's client
 
     description = await query_server_or_none(
         settings, lambda server: describe_schedule(server.client, read_ownership(settings).names.schedule(name))

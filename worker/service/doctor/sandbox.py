@@ -20,7 +20,7 @@ from quorate.backup.restore_tools import choose_stored_tool
 from quorate.errors import CommandFailed, QuorateError, Refusal
 from quorate.etcd.members import EtcdStatus, get_minor_version
 from quorate.inventory.machines import Sandbox
-from quorate.node.probe import NodeState, Probe
+from quorate.node.facts.probe import NodeState, Probe
 from quorate.remote.command import Command, Node, Ticket
 from quorate.runbooks.prove import build_prove_request
 from quorate.sandbox.api_server import parse_kubernetes_version

@@ -14,7 +14,7 @@ from quorate.errors import QuorateError
 from quorate.inventory.models import Cluster
 from quorate.inventory.writer import format_scalar
 from quorate.kubernetes.kubeconfig import find_server_url
-from quorate.node.restore_tool import advise_fetch, describe_missing_tool, find_restore_tool
+from quorate.node.programs.restore_tool import advise_fetch, describe_missing_tool, find_restore_tool
 from quorate.ports import SecretResolver
 from quorate.remote.command import Command, build_node
 from quorate.runbooks.restore import build_snapshot_ref

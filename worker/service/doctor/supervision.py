@@ -8,8 +8,8 @@ from quorate.distributions.server_state import read_server_state
 from quorate.distributions.start_checks import list_restore_obstacles
 from quorate.errors import Refusal
 from quorate.inventory.models import Cluster
-from quorate.node.containers import NEEDS_PAGE
-from quorate.node.probe import NodeState
+from quorate.node.facts.containers import NEEDS_PAGE
+from quorate.node.facts.probe import NodeState
 from quorate.ports import RemoteNodes
 from quorate.remote.command import Node
 from worker.service.doctor.check import DoctorCheck, advise_editing_inventory, build_warning, run_check

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from worker.service.audit_trail import TrailVerification, parse_audit_records
+from worker.service.records.audit_trail import TrailVerification, parse_audit_records
 from worker.state.operation_record import OperationRecord
 
 

@@ -8,9 +8,9 @@ from typing import Any
 from quorate.advice import AdviceFormat, advise
 from quorate.diagnosis.versions import get_etcd_versions, get_kubernetes_versions
 from quorate.errors import NoAnswer, Unreachable
-from worker.service.cluster_health import ClusterHealth, get_process_state, summarize_health
-from worker.service.cluster_summary import ClusterSummary
-from worker.service.fleet import FleetSource
+from worker.service.health.cluster_health import ClusterHealth, get_process_state, summarize_health
+from worker.service.health.cluster_summary import ClusterSummary
+from worker.service.health.fleet import FleetSource
 from worker.service.json.overview import backup_json, figures_json, finding_json
 from worker.service.json.values import to_json_value
 

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from quorate.backup.recovery_kit import Kit
-    from worker.service.kit_archive import ExportedKit
+    from worker.service.kit.archive import ExportedKit
 
 
 def kit_export_json(file: Path, export: "ExportedKit") -> dict[str, Any]:

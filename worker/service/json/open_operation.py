@@ -6,7 +6,7 @@ from quorate.advice import AdviceFormat
 from quorate.runbooks import get_runbook
 from quorate.text.times import format_iso_time
 from worker.service.json.values import to_json_value
-from worker.service.open_operation import advise_approval, find_running_step, get_awaited_answer
+from worker.service.operations.open_operation import advise_approval, find_running_step, get_awaited_answer
 
 if TYPE_CHECKING:
     from quorate.engine.operation import AwaitedApproval

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 from quorate.advice import AdviceFormat
 from quorate.text.times import format_iso_time
 from worker.service.json.open_operation import open_operation_json
-from worker.service.operations_list import OperationList, read_time_span
-from worker.service.record_lookup import compute_plan_digest
-from worker.service.results import get_operation_kind
+from worker.service.operations.operations_list import OperationList, read_time_span
+from worker.service.records.record_lookup import compute_plan_digest
+from worker.service.records.results import get_operation_kind
 from worker.state.operation_record import OperationRecord, read_operation_cluster
 
 if TYPE_CHECKING:

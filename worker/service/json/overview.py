@@ -5,11 +5,11 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.advice import AdviceFormat
 from quorate.diagnosis.finding import Finding, Remedy
-from worker.service.cluster_summary import ClusterSummary, NewestBackup, QuorumSummary
-from worker.service.fleet import Fleet, FleetFilter
+from worker.service.health.cluster_summary import ClusterSummary, NewestBackup, QuorumSummary
+from worker.service.health.fleet import Fleet, FleetFilter
+from worker.service.health.overview import Overview, build_fleet_overview
 from worker.service.json.open_operation import open_operation_json
 from worker.service.json.values import to_json_value
-from worker.service.overview import Overview, build_fleet_overview
 
 if TYPE_CHECKING:
     from quorate.backup.catalogue import Manifest

@@ -6,7 +6,13 @@ from quorate.advice import AdviceFormat
 from quorate.engine.operation import AdoptedOperation
 from quorate.engine.plan import Gate, Plan
 from worker.service.json.moments import moment_json
-from worker.service.plans import NextCommand, describe_gates, get_replaced_member, list_step_hosts, sum_freed_bytes
+from worker.service.operations.plans import (
+    NextCommand,
+    describe_gates,
+    get_replaced_member,
+    list_step_hosts,
+    sum_freed_bytes,
+)
 
 if TYPE_CHECKING:
     from activities.cluster.plan_activities import TidySurvey

@@ -7,7 +7,7 @@ from quorate.report.document import ComparedOperation
 from quorate.report.seal import SealedReport
 from quorate.report.trends import OperationTrend
 from quorate.ssh_signatures import format_fingerprint
-from worker.service.reports import ClusterTrends
+from worker.service.records.reports import ClusterTrends
 
 VERIFY_FIELDS = ("file", "operation", "form", "verdict", "key", "fingerprint", "vouched")
 ROW_FIELDS = ("operation", "kind", "at", "outcome", "verdict", "rto_s", "rpo_least_s", "rpo_most_s", "duration_s")

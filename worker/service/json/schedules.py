@@ -6,8 +6,8 @@ from typing import Any
 from quorate.advice import AdviceFormat
 from quorate.diagnosis.finding import Finding
 from quorate.text.times import format_iso_time
-from worker.service.schedule_status import ScheduleRun
-from worker.service.schedules import ScheduleEntry, TriggeredRun
+from worker.service.schedules.schedule_actions import ScheduleEntry, TriggeredRun
+from worker.service.schedules.schedule_status import ScheduleRun
 
 STATE_FIELDS = ("timing", "next", "last", "paused", "note", "missed", "skipped", "findings")
 LS_FIELDS = ("cluster", "schedule", *STATE_FIELDS)  # fields of each entry of `schedules`

@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
-from activities.adapters.ssh_config import SshConfig, parse_address
-from activities.adapters.ssh_config_aliases import list_aliases
+from activities.adapters.ssh.config import SshConfig, parse_address
+from activities.adapters.ssh.config_files import list_aliases
 from activities.cluster.queries import PARALLEL
 from quorate.errors import BadInput
 from quorate.inventory.same_cluster import is_loopback

@@ -32,7 +32,7 @@ from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
 from quorate.inventory.writer import format_inventory, list_decisions
 from quorate.kubernetes.kubeconfig import find_server_url
-from quorate.node.processes import API_SERVER_PROGRAM
+from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.remote.command import Node
 from quorate.text.encoding import decode_file_text
 from quorate.text.yaml_reader import read_yaml

@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from activities.adapters.downloads import download_file
-from activities.adapters.release_files import unpack_programs
+from activities.adapters.local.release_files import unpack_programs
 from activities.backup.tool_upload import RestoreToolUpload
 from activities.cluster.survey import get_running_version
 from quorate.advice import advise
@@ -16,12 +16,12 @@ from quorate.backup.restore_tools import NodeTool
 from quorate.cluster.state import ClusterState
 from quorate.errors import BadInput, Corrupt, QuorateError, Unreachable
 from quorate.etcd.published_release import PublishedArchive, ReleaseSource
-from quorate.node.restore_tool import RestoreTool, check_release_tool
+from quorate.node.programs.restore_tool import RestoreTool, check_release_tool
 from quorate.remote.command import Node, Ticket, build_node
 from worker.runtime.proxies import find_proxy
 from worker.runtime.wiring import Wiring
 from worker.service.inputs import make_operation_id
-from worker.service.record_lookup import record_outcome
+from worker.service.records.record_lookup import record_outcome
 from worker.service.setup.files import map_file_errors
 
 OFFLINE_ADVICE = advise("page", "restore-tool", comment="says how to use a mirror or a file")

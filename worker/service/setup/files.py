@@ -6,7 +6,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from activities.adapters.known_hosts_files import lock_folder, sync_folder
+from activities.adapters.ssh.known_hosts_files import lock_folder, sync_folder
 from activities.private_directory import make_private_directory
 from quorate.errors import BadInput
 from worker.service.setup.dialog import advise_repeat

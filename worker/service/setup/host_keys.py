@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
-from activities.adapters.known_hosts_files import read_known_hosts
+from activities.adapters.ssh.known_hosts_files import read_known_hosts
 from activities.cluster.queries import try_asking
 from quorate.errors import BadInput, Denied, HostKeyChanged, HostKeyUnknown, NoAnswer, NotApproved, Unreachable
 from quorate.remote.command import Node

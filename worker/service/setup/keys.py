@@ -5,9 +5,9 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from activities.adapters.age import PyrageCipher, list_native_recipients
-from activities.adapters.local_secrets import LocalSecrets
-from activities.adapters.signing_key import load_signing_key
+from activities.adapters.crypto.age import PyrageCipher, list_native_recipients
+from activities.adapters.crypto.signing_key import load_signing_key
+from activities.adapters.local.local_secrets import LocalSecrets
 from activities.private_directory import make_private_directory
 from quorate.errors import BadInput, Denied
 from quorate.ssh_signatures import format_fingerprint

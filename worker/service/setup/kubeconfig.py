@@ -5,14 +5,14 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from activities.adapters.kubeconfig_files import read_kubeconfig
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.local.kubeconfig_files import read_kubeconfig
+from activities.adapters.local.local_secrets import LocalSecrets
 from activities.cluster.discovery import format_node_reference
 from quorate.discovery.node_survey import VisitedNode
 from quorate.errors import BadInput, Denied, QuorateError
 from quorate.kubernetes.kubeconfig import Kubeconfig, format_kubeconfig, has_authority, read_token_expiry
-from quorate.node.leaf_files import API_CLIENT_AUTHORITY
-from quorate.node.processes import API_SERVER_PROGRAM
+from quorate.node.facts.processes import API_SERVER_PROGRAM
+from quorate.node.tls.leaf_files import API_CLIENT_AUTHORITY
 from quorate.ports import SecretResolver
 from worker.service.setup.dialog import SetupDialog
 from worker.service.setup.files import expand_path

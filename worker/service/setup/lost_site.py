@@ -6,8 +6,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from activities.adapters.age import PyrageCipher
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.crypto.age import PyrageCipher
+from activities.adapters.local.local_secrets import LocalSecrets
 from activities.cluster.bundle_reader import read_bundle
 from quorate.advice import advise
 from quorate.backup.site_loss import explain_missing_keys
@@ -18,8 +18,8 @@ from quorate.errors import BadInput, Denied, Refusal
 from quorate.inventory.fields import format_setting_duration, list_repeated, parse_duration_s
 from quorate.inventory.models import Cluster
 from quorate.inventory.writer import InventoryEntry, build_entry
-from quorate.node.diagnostics import DiagnosticsRequest
-from quorate.node.probe import Probe
+from quorate.node.facts.diagnostics import DiagnosticsRequest
+from quorate.node.facts.probe import Probe
 from quorate.site.bundle_contents import BundleContents, parse_bundle
 from quorate.site.endpoint import find_old_endpoint, parse_endpoint_address
 from quorate.site.new_entry import BlankMachine, build_new_entry, list_left_out_fields, list_usable_addresses

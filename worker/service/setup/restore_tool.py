@@ -6,7 +6,7 @@ from typing import Any
 from quorate.discovery.etcd_settings import find_own_restore_tool
 from quorate.errors import QuorateError
 from quorate.etcd.published_release import PUBLISHED_URL, ReleaseSource
-from quorate.node.restore_tool import lacks_restore_tool
+from quorate.node.programs.restore_tool import lacks_restore_tool
 from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
 from worker.service.setup.dialog import SetupDialog

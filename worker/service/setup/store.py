@@ -7,8 +7,8 @@ from functools import cached_property
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from activities.adapters.directory_store import DirectoryStore, map_disk_errors
-from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.stores.directory_store import DirectoryStore, map_disk_errors
 from activities.cluster.cached_backup_index import read_manifests
 from quorate.backup.catalogue import BackupIndex, Manifest, build_backup_index, select_manifests
 from quorate.continuous.segment import LOG_FOLDER, format_log_prefix, parse_segment_key
@@ -82,7 +82,7 @@ class ChosenStore:
             return load_azure_stores(LocalSecrets(os.environ)).at(self.settings.azure)
         if self.settings.s3 is None:
             return DirectoryStore(str(self.settings.directory))
-        from activities.adapters.s3_store import S3Stores
+        from activities.adapters.stores.s3_store import S3Stores
 
         return S3Stores(LocalSecrets(os.environ)).at(self.settings.s3)
 
@@ -222,7 +222,7 @@ def build_directory_settings(address: str) -> Store:
 
 def build_s3_settings(flags: StoreFlags) -> Store:
     """Build settings that name endpoint, region and authority themselves, wherever these were found."""
-    from activities.adapters.s3_environment import read_aws_defaults
+    from activities.adapters.stores.s3_environment import read_aws_defaults
 
     defaults = read_aws_defaults(os.environ)
     endpoint = flags.endpoint or defaults.endpoint
@@ -237,7 +237,7 @@ def build_s3_settings(flags: StoreFlags) -> Store:
 
 def explain_expiring_credentials() -> str:
     """Say that the credentials of this command will expire; "" if nothing shows that."""
-    from activities.adapters.s3_environment import read_aws_defaults
+    from activities.adapters.stores.s3_environment import read_aws_defaults
 
     setting = read_aws_defaults(os.environ).expiring_setting
     return setting and (

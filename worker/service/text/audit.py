@@ -5,7 +5,7 @@ from typing import Any
 
 from quorate.audit import format_actor
 from quorate.text.quantities import format_seconds
-from worker.service.audit_trail import TrailVerification
+from worker.service.records.audit_trail import TrailVerification
 
 AUDIT_HEADINGS = ("Time", "Actor", "Place", "Step", "Exit", "Took", "What")
 

@@ -12,7 +12,7 @@ from quorate.engine.site_move import SiteMove
 from quorate.engine.undeletion import Omission, Untouched
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_seconds, format_size
-from worker.service.plans import get_replaced_member
+from worker.service.operations.plans import get_replaced_member
 
 NAMES_SHOWN = 3  # of objects that are left out for the same reason
 HOSTS_HEADING = "what happens on each host"

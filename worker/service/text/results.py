@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from quorate.advice import advise
 from quorate.engine.undeletion import name_claim_data
 from quorate.text.quantities import format_seconds, format_size, round_outwards
-from worker.service.results import get_operation_kind, is_restore
+from worker.service.records.results import get_operation_kind, is_restore
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationResult

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_seconds, format_size
 from quorate.text.step_titles import reword_step_title
-from worker.service.open_operation import SlowStep, parse_byte_count
+from worker.service.operations.open_operation import SlowStep, parse_byte_count
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationProgress, StepRecord

@@ -1,0 +1,1 @@
+"""etcd's API over gRPC, and its metrics."""

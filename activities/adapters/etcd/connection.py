@@ -1,0 +1,192 @@
+"""One connection to an etcd member (grpc): options, login, calls, streams, and what each error means."""
+
+import re
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+
+import grpc
+from google.protobuf.message import Message
+
+from activities.adapters.etcd import etcd_rpc_pb2 as rpc
+from quorate.errors import AlreadyThere, Corrupt, Denied, Failed, LoginRefused, Missing, QuorateError, Unreachable
+from quorate.etcd.members import EtcdTarget
+
+R = TypeVar("R", bound=Message)
+CALL_S = 5.0
+CHANNEL_OPTIONS = (
+    ("grpc.max_receive_message_length", -1),  # the default is 4 MiB
+    ("grpc.enable_http_proxy", 0),  # members are never behind the proxy of the environment
+    ("grpc.enable_retries", 0),  # the caller decides about retries
+    ("grpc.use_local_subchannel_pool", 1),  # closing the channel closes its connection
+    ("grpc.http2.bdp_probe", 0),  # otherwise a fast member fills our memory with data that was not requested yet
+    ("grpc.http2.lookahead_bytes", 1 << 20),
+    ("grpc.http2.max_frame_size", 1 << 20),  # a snapshot message has 32 KiB, and would arrive in three frames
+    ("grpc.keepalive_time_ms", 15_000),  # etcd answers GOAWAY to less than 5 s
+    ("grpc.keepalive_timeout_ms", 10_000),
+    ("SingleThreadedUnaryStream", 1),  # saves a third of the time for each message of a snapshot
+)
+ERROR_KINDS: dict[grpc.StatusCode, type[QuorateError]] = {
+    grpc.StatusCode.OK: Unreachable,  # an error with the code OK: the stream ended too early
+    grpc.StatusCode.CANCELLED: Unreachable,
+    grpc.StatusCode.UNKNOWN: Unreachable,
+    grpc.StatusCode.INVALID_ARGUMENT: Denied,
+    grpc.StatusCode.DEADLINE_EXCEEDED: Unreachable,
+    grpc.StatusCode.NOT_FOUND: Missing,
+    grpc.StatusCode.ALREADY_EXISTS: AlreadyThere,
+    grpc.StatusCode.PERMISSION_DENIED: Denied,
+    grpc.StatusCode.UNAUTHENTICATED: Denied,
+    grpc.StatusCode.RESOURCE_EXHAUSTED: Failed,  # NOSPACE, or too many requests
+    grpc.StatusCode.FAILED_PRECONDITION: Failed,
+    grpc.StatusCode.ABORTED: Unreachable,
+    grpc.StatusCode.UNIMPLEMENTED: Denied,
+    grpc.StatusCode.OUT_OF_RANGE: Failed,  # the revision is compacted, or in the future
+    grpc.StatusCode.INTERNAL: Unreachable,
+    grpc.StatusCode.UNAVAILABLE: Unreachable,
+    grpc.StatusCode.DATA_LOSS: Corrupt,
+}
+# etcd's messages to an unknown user. The code may be UNKNOWN, as for any other error (3.5).
+REFUSED_MESSAGES = (
+    "auth:",
+    "user name",
+    "authentication failed",
+    "invalid auth token",
+    "etcdserver: permission denied",
+)
+# grpc's messages if TLS may be the reason. A connection that ends early looks the same.
+TLS_ERROR = re.compile(r"handshake|TSI_|SSL|Secure (read|write) failed", re.IGNORECASE)
+# etcd's own time limit of a request, and grpc's for a connection and for its keepalive.
+TIMEOUT_ERROR = re.compile(r"timed out|timeout|deadline exceeded", re.IGNORECASE)
+
+
+def map_grpc_error(error: Exception, what: str) -> QuorateError:
+    """Map any exception of grpc to an error of Quorate."""
+    code = getattr(error, "code", lambda: grpc.StatusCode.UNKNOWN)()
+    said = getattr(error, "details", lambda: None)() or str(error) or type(error).__name__
+    if any(each in said for each in REFUSED_MESSAGES):
+        return LoginRefused(f"{what}: {said}")
+    if said.startswith("failed to connect to all addresses"):
+        said = said.rpartition(": ")[2]  # "Connection refused (111)", after the list of all attempts
+    if code is grpc.StatusCode.DEADLINE_EXCEEDED:
+        return Unreachable(f"{what}: it did not answer in time", late=True)
+    if ERROR_KINDS.get(code) is Unreachable and TIMEOUT_ERROR.search(said):
+        return Unreachable(f"{what}: {said}", late=True)
+    if ERROR_KINDS.get(code) is Failed:
+        return Failed(f"{what}: {said}", compacted="has been compacted" in said)
+    return ERROR_KINDS.get(code, Unreachable)(f"{what}: {said}")
+
+
+@contextmanager
+def map_grpc_errors(what: str) -> Iterator[None]:
+    """Map errors. A closed channel raises ValueError; all others are an RpcError or a future's error."""
+    try:
+        yield
+    except (grpc.RpcError, grpc.FutureTimeoutError, grpc.FutureCancelledError, ValueError) as error:
+        raise map_grpc_error(error, what) from error
+
+
+@dataclass(slots=True)
+class EtcdLogin:
+    """A token for one connection, requested by the first call that needs it."""
+
+    target: EtcdTarget
+    channel: grpc.Channel
+    password: str = field(repr=False)
+    asked: bool = False
+    token: str = field(default="", repr=False)  # "" = etcd requires none
+
+    @property
+    def metadata(self) -> tuple[tuple[str, str], ...]:
+        if not self.asked:
+            self.token, self.asked = self._authenticate(), True
+        return (("token", self.token),) if self.token else ()
+
+    def forget(self) -> None:
+        self.asked = False
+
+    def _authenticate(self) -> str:
+        """Log in and return the token; empty if restored data is from before authentication was enabled."""
+        what = f"Authenticate as {self.target.user} of {self.target.name} ({self.target.url})"
+        request = rpc.AuthenticateRequest(name=self.target.user, password=self.password)
+        try:
+            with map_grpc_errors(what):
+                return call_etcd(self.channel, "Auth/Authenticate", request, rpc.AuthenticateResponse, CALL_S).token
+        except LoginRefused as error:
+            if self.password == self.password.strip():
+                raise
+            message = f"{error}; the password begins or ends with white space, which counts as a part of it"
+            raise LoginRefused(message, next=error.advice) from error
+        except Failed as error:
+            if "authentication is not enabled" in str(error):
+                return ""
+            raise
+
+
+def is_tls_error(error: QuorateError) -> bool:
+    """Whether TLS may be the cause of the error."""
+    details = getattr(error.__cause__, "details", lambda: "")()
+    return bool(TLS_ERROR.search(details or ""))
+
+
+def call_etcd(
+    channel: grpc.Channel,
+    method: str,
+    request: Message,
+    answer: type[R],
+    deadline_s: float,
+    metadata: tuple[tuple[str, str], ...] = (),
+) -> R:
+    """Make one call, and map its errors."""
+    call: Callable[..., R] = channel.unary_unary(
+        f"/etcdserverpb.{method}",
+        request_serializer=type(request).SerializeToString,
+        response_deserializer=answer.FromString,
+    )
+    return call(request, timeout=deadline_s, metadata=metadata)
+
+
+@dataclass(slots=True)
+class IdleState:
+    """The number of received bytes, and whether the time limit has passed."""
+
+    moved: int = 0
+    passed: bool = False
+    over: threading.Event = field(default_factory=threading.Event)
+
+
+@contextmanager
+def limit_idle_time(stream: Any, idle_s: float) -> Iterator[IdleState]:
+    """Cancel a stream that delivers no *bytes*: after an error of its own etcd continues with empty messages."""
+    limit = IdleState()
+
+    def watch() -> None:
+        before = -1
+        while limit.moved != before:
+            before = limit.moved
+            if limit.over.wait(idle_s):
+                return
+        limit.passed = True
+        stream.cancel()
+
+    watcher = threading.Thread(target=watch, name="snapshot-idle", daemon=True)
+    watcher.start()
+    try:
+        yield limit
+    except grpc.RpcError as error:
+        if limit.passed:
+            raise Unreachable(f"no data of the snapshot arrived for {idle_s:.0f} s") from error
+        raise
+    finally:
+        limit.over.set()
+        stream.cancel()
+        watcher.join()
+
+
+def check_remaining(left: int | None, blob_bytes: int, remaining_bytes: int, what: str) -> None:
+    """Check that a message continues the one before it, which announced `left` bytes; None before the first."""
+    if left and remaining_bytes != left - blob_bytes:
+        raise Unreachable(
+            f"{what}: {left} bytes were expected, then {blob_bytes} arrived and {remaining_bytes} are expected"
+        )

@@ -1,0 +1,82 @@
+"""Read etcd's Prometheus metrics of disk and peers (urllib3) from the client URL, with a client certificate."""
+
+import re
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import urlsplit
+
+import urllib3
+
+from activities.adapters.etcd.tls_context import build_etcd_context
+from activities.adapters.local.memory_file import open_memory_file
+from quorate.errors import Denied, Unreachable
+from quorate.etcd.disk_latency import DiskStats
+from quorate.etcd.latencies import FSYNC, MemberLatencies, parse_latencies
+from quorate.etcd.members import EtcdTarget
+from quorate.etcd.membership import ClusterView
+from quorate.ports import SecretResolver
+
+TIMEOUT = urllib3.Timeout(connect=2.0, read=2.0)
+CLUSTER_VERSION = re.compile(r'^etcd_cluster_version{cluster_version="([^"]+)"} 1$', re.MULTILINE)
+ACTIVE_PEER = re.compile(r'^etcd_network_active_peers{.*Remote="([0-9a-f]+)"} 1$', re.MULTILINE)
+DISK_METRICS = (
+    f"{FSYNC}_count",
+    f"{FSYNC}_sum",
+    "etcd_disk_defrag_inflight",
+    "etcd_server_quota_backend_bytes",
+)
+DISK_SAMPLE = re.compile(rf"\n({'|'.join(DISK_METRICS)}) (.+)")
+
+
+@dataclass(frozen=True, slots=True)
+class EtcdMetrics:
+    """Implements the ports DiskStatsReader and LatencyReader, and reads what a member knows of its cluster."""
+
+    secrets: SecretResolver
+
+    def read(self, target: EtcdTarget) -> DiskStats:
+        return parse_disk(self._told(target), f"metrics of {target.name}")
+
+    def latencies(self, target: EtcdTarget) -> MemberLatencies:
+        return parse_latencies(self._told(target))
+
+    def read_cluster_view(self, target: EtcdTarget) -> ClusterView:
+        text = self._told(target)
+        return ClusterView(next(iter(CLUSTER_VERSION.findall(text)), ""), frozenset(ACTIVE_PEER.findall(text)))
+
+    def _told(self, target: EtcdTarget) -> str:
+        parts = urlsplit(target.url)
+        url, what = f"{parts.scheme}://{target.dial or parts.netloc}/metrics", f"metrics of {target.name}"
+        try:
+            with urllib3.PoolManager(retries=False, timeout=TIMEOUT, **self._security(target)) as pool:
+                answer = pool.request("GET", url, redirect=False)
+        except (urllib3.exceptions.HTTPError, ValueError, OSError) as error:
+            raise Unreachable(f"{what} ({target.url}): {error}") from error
+        if answer.status != 200:
+            raise Denied(f"{what} ({target.url}): it answered {answer.status}")
+        return str(answer.data.decode(errors="replace"))
+
+    def _security(self, target: EtcdTarget) -> dict[str, Any]:
+        parts = urlsplit(target.url)
+        if parts.scheme == "http":
+            return {}
+        ca = self.secrets.resolve(target.ca).decode() if target.ca else None
+        context = build_etcd_context(ca)
+        if target.cert and target.key:
+            with open_memory_file(
+                self.secrets.resolve(target.cert) + b"\n" + self.secrets.resolve(target.key)
+            ) as path:
+                context.load_cert_chain(path)
+        name = parts.hostname
+        named = {"server_hostname": name, "assert_hostname": name} if target.dial else {}
+        return {"ssl_context": context, **named}
+
+
+def parse_disk(text: str, what: str) -> DiskStats:
+    """Parse the disk metrics. Denied if they are not etcd's. Version 3.4 does not report a defragmentation."""
+    found = {name: float(value) for name, value in DISK_SAMPLE.findall(f"\n{text}")}
+    try:
+        fsyncs, fsyncs_s = int(found[DISK_METRICS[0]]), found[DISK_METRICS[1]]
+    except KeyError as error:
+        raise Denied(f"{what}: the metric {error} is missing") from error
+    return DiskStats(fsyncs, fsyncs_s, found.get(DISK_METRICS[2], 0.0) > 0, int(found.get(DISK_METRICS[3], 0.0)))

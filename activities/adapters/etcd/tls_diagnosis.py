@@ -1,0 +1,81 @@
+"""Find out why TLS with a server fails, with a handshake of our own (ssl): gRPC gives no reason."""
+
+import socket
+import ssl
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from activities.adapters.crypto.x509 import X509Reader
+from activities.adapters.etcd.tls_context import build_etcd_context
+from activities.adapters.local.memory_file import open_memory_file
+from quorate.node.facts.certificates import CLIENT_EXPIRED
+
+TIMEOUT_S = 2.0
+
+
+@dataclass(frozen=True, slots=True)
+class ClientIdentity:
+    """A client's certificate and key; `named` is the path of the certificate."""
+
+    named: str
+    cert: bytes
+    key: bytes
+
+
+def explain_tls_refusal(host: str, port: int, *, name: str, ca: bytes | None, identity: ClientIdentity | None) -> str:
+    """Return which side rejects the other, and why; empty if TLS works, or if the server does not answer."""
+    try:
+        context = build_etcd_context(ca.decode() if ca else None)
+    except (ssl.SSLError, ValueError) as error:
+        return f"the certificate of the authority cannot be used: {format_tls_error(error)}"
+    context.set_alpn_protocols(["h2"])
+    if identity:
+        try:
+            with open_memory_file(identity.cert + b"\n" + identity.key) as path:
+                context.load_cert_chain(path)
+        except (ssl.SSLError, ValueError, OSError):
+            return f"{identity.named} and its key are not PEM, or do not belong together: no request was sent to etcd"
+    try:
+        with (
+            socket.create_connection((host, port), TIMEOUT_S) as plain,
+            context.wrap_socket(plain, server_hostname=name) as wrapped,
+            suppress(TimeoutError),
+        ):
+            wrapped.recv(1)  # the server refuses a client only after the handshake
+    except ssl.SSLCertVerificationError as error:
+        return f"its certificate is not accepted here: {error.verify_message}"
+    except ssl.SSLError as error:
+        return (
+            f"it refuses {describe_identity(identity)} ({format_tls_error(error)})"
+            if "ALERT" in (error.reason or "")
+            else ""
+        )
+    except OSError:
+        return ""
+    return ""
+
+
+def describe_identity(identity: ClientIdentity | None) -> str:
+    """Describe the client certificate, and when it expired."""
+    if identity is None:
+        return "a client without a certificate"
+    found, now = X509Reader().read(identity.cert.decode(errors="replace")), datetime.now(UTC).timestamp()
+    if found and found.expired(now):
+        return f"the client certificate {identity.named}{CLIENT_EXPIRED}{format_utc_minute(found.not_after)}"
+    if found and found.early(now):
+        return (
+            f"the client certificate {identity.named}, which is "
+            f"not valid before {format_utc_minute(found.not_before)}"
+        )
+    return f"the client certificate {identity.named}"
+
+
+def format_utc_minute(at: float) -> str:
+    return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%MZ}"
+
+
+def format_tls_error(error: Exception) -> str:
+    """Format the error, such as `sslv3 alert certificate expired`."""
+    said = getattr(error, "reason", None) or str(error)
+    return said.replace("_", " ").lower()

@@ -1,0 +1,1 @@
+"""Files of Quorate's own machine: the audit trail, caches, credentials and programs."""

@@ -1,0 +1,95 @@
+"""Read the programs of a release of etcd on this machine: from the archive as it is published, or a directory."""
+
+import hashlib
+import lzma
+import re
+import tarfile
+import zlib
+from collections.abc import Iterator
+from pathlib import Path, PurePosixPath
+
+from quorate.errors import BadInput, Denied
+from quorate.etcd.members import get_minor_version
+from quorate.node.facts.stored_tool import StoredTool
+from quorate.node.programs.etcd_release import RELEASE_PROGRAMS, ReleaseProgram
+from quorate.node.programs.restore_tool import RestoreTool
+
+CHUNK_BYTES = 1 << 20
+ELF_MACHINES = {b"\x3e\0": "x86_64", b"\xb7\0": "aarch64", b"\x15\0": "ppc64le", b"\0\x16": "s390x"}
+GO_MODULE_VERSION = re.compile(rb"\tgo\.etcd\.io/etcd/api/v3\tv(3\.[1-9]\d*\.\d+)\s")
+
+
+class LocalReleases:
+    """Implements the port ReleaseFiles."""
+
+    def list_programs(self, source: str) -> tuple[ReleaseProgram, ...]:
+        found = {
+            name: ReleaseProgram(name, len(data), hashlib.sha256(data).hexdigest())
+            for name, data in read_programs(source)
+        }
+        if "etcd" not in found:
+            raise BadInput(f"{source} has no program `etcd`")
+        return tuple(found[name] for name in RELEASE_PROGRAMS if name in found)
+
+    def find_program(self, source: str, name: str) -> ReleaseProgram:
+        for _, data in read_programs(source, (name,)):
+            return ReleaseProgram(name, len(data), hashlib.sha256(data).hexdigest())
+        raise BadInput(f"{source} has no program `{name}`")
+
+    def find_restore_tool(self, source: str, version: str, architecture: str) -> StoredTool:
+        """Read what the file tells of itself. A restore runs the tool on each node before it stops anything."""
+        name = RestoreTool("", version).program
+        for _, data in read_programs(source, (name,)):
+            own_version = found[1].decode() if (found := GO_MODULE_VERSION.search(data)) else version
+            machine = ELF_MACHINES.get(data[18:20], architecture)
+            if (get_minor_version(own_version), machine) != (get_minor_version(version), architecture):
+                raise BadInput(f"{source} has {name} {own_version} for {machine}, not {version} for {architecture}")
+            return StoredTool(source, name, own_version, len(data), hashlib.sha256(data).hexdigest(), "")
+        raise BadInput(f"{source} has no program `{name}`")
+
+    def hash_archive(self, source: str) -> str:
+        if Path(source).is_dir():
+            return ""
+        try:
+            with Path(source).open("rb") as archive:
+                return hashlib.file_digest(archive, "sha256").hexdigest()
+        except OSError as error:
+            raise BadInput(f"{source}: {error.strerror or error}") from error
+
+    def read_program(self, source: str, program: ReleaseProgram) -> Iterator[bytes]:
+        for _, data in read_programs(source, (program.name,)):
+            if hashlib.sha256(data).hexdigest() == program.sha256:
+                return (data[at : at + CHUNK_BYTES] for at in range(0, len(data), CHUNK_BYTES))
+        raise BadInput(f"{source} no longer has the {program.name} that was approved")
+
+
+def read_programs(source: str, names: tuple[str, ...] = RELEASE_PROGRAMS) -> Iterator[tuple[str, bytes]]:
+    """Yield one program after another. Nothing of an archive is written to a disk."""
+    path = Path(source)
+    try:
+        if path.is_dir():
+            yield from ((name, (path / name).read_bytes()) for name in names if (path / name).is_file())
+            return
+        with tarfile.open(path) as archive:
+            for entry in archive:
+                name = PurePosixPath(entry.name).name
+                if name in names and entry.isfile() and (file := archive.extractfile(entry)):
+                    yield name, file.read()
+    except (tarfile.TarError, EOFError, zlib.error, lzma.LZMAError) as error:
+        raise BadInput(f"{source} is neither a directory nor a complete tar archive of etcd for Linux") from error
+    except OSError as error:
+        hint = "the daemon reads it too, and under systemd it sees neither /tmp nor home directories"
+        raise BadInput(f"{source}: {error.strerror or error}; {hint}") from error
+
+
+def unpack_programs(archive: str, directory: str) -> None:
+    """Write the programs of an archive into a directory. Other files there stay."""
+    try:
+        Path(directory).mkdir(parents=True, exist_ok=True)
+        for name, data in read_programs(archive):
+            part = Path(directory) / f"{name}.part"
+            part.write_bytes(data)
+            part.chmod(0o755)
+            part.replace(part.with_name(name))
+    except OSError as error:
+        raise Denied(f"{directory} is no directory that can be written: {error.strerror}") from error

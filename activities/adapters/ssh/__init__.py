@@ -1,0 +1,1 @@
+"""SSH (paramiko): commands, connections, keys, and the configuration of the user."""

@@ -1,0 +1,331 @@
+"""Run commands on nodes over SSH (paramiko), each over its own channel."""
+
+import shlex
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass, field
+from functools import partial
+
+import paramiko
+
+from activities.adapters.ssh.connections import SshConnections, explain_proxy_failure, get_proxy, map_ssh_errors
+from activities.adapters.ssh.forwarding import accept_connections, open_first_channel
+from activities.adapters.ssh.keepalive import KeepaliveCheck
+from quorate.converge import ActRun, ActsDone, Heartbeat
+from quorate.errors import CommandFailed, QuorateError, Unreachable
+from quorate.inventory.machines import Ssh
+from quorate.node.facts.probe import NodeState, Probe, parse_probe_output
+from quorate.node.probe_script import build_probe_script
+from quorate.node.programs.restore_tool import NOEXEC_REASON
+from quorate.ports import RemoteNode
+from quorate.remote import batch, guard
+from quorate.remote.command import Command, Node, Ticket
+from quorate.remote.disk_sync import get_parent
+from quorate.remote.login_shell import SHELL_PROBE, LineEncoder, choose_line_encoder
+from quorate.remote.output_markers import SHELL_DID_NOT_RUN, OutputMarkers
+
+CHUNK_BYTES = 256 * 1024  # measured: 32 MiB slices are five times slower
+TAIL_BYTES = 4096
+QUOTED_COMMAND_MAX = 160  # characters
+
+
+# Tested in the directory in which a restore stores its tool, because that may forbid programs to run.
+TRY_PROGRAM = (
+    'd=$(mktemp -d "$1/quorate-try.XXXXXXXX") || exit; trap \'rm -rf "$d"\' EXIT; shift; '
+    'cat >"$d/program" && chmod 0700 "$d/program" && "$d/program" "$@" || '
+    f'{{ findmnt -no OPTIONS -T "$d" | grep -qw noexec && echo {shlex.quote(NOEXEC_REASON)} >&2; exit 1; }}'
+)
+TRY_S = 120.0
+SURVEY_S = 120.0  # a machine that swaps answers slowly, but one that hangs delays a plan
+
+
+@dataclass(slots=True, weakref_slot=True)
+class SshHosts(SshConnections):
+    """Commands on all nodes, as root."""
+
+    command_deadline_s: float = 900.0
+    survey_s: float = SURVEY_S
+    quotings: dict[tuple[str, Ssh], LineEncoder] = field(default_factory=dict)
+
+    def survey(self, node: Node, look: Probe) -> NodeState:
+        line = "sh -c " + shlex.quote(_build_survey_script(node, look))
+        exit_code, output = self.answered(node, "survey", line, (), ignore_tick, self.survey_s)
+        if exit_code:
+            raise CommandFailed(f"{node.name}: the inspection exited {exit_code}: {get_output_tail(output)}")
+        return parse_probe_output(output)
+
+    def at(self, node: Node, look: Probe, ticket: Ticket) -> RemoteNode:
+        return SshHost(self, node, look, ticket)
+
+    def read(self, node: Node, command: Command) -> Iterator[bytes]:
+        """Yield a command's standard output on the bulk connection. Its standard error is for the error message."""
+        marks, quote = OutputMarkers(), self._quoting(node)
+        with map_ssh_errors(node):
+            channel = self.open_session(node, "bulk")
+            try:
+                channel.settimeout(max(self.get_answer_timeout_s(node), command.silence_s))
+                channel.exec_command(quote(add_sudo(node, marks.enclose(str(command), with_errors=False))))
+                yield from marks.filter(read_output(channel, marks, f"{node.name}: {describe_command(command)}"))
+            except TimeoutError as error:
+                raise Unreachable(f"{describe_command(command)} did not answer in time", late=True) from error
+            finally:
+                channel.close()
+
+    def tried(self, node: Node, words: tuple[str, ...], program: Iterable[bytes]) -> str:
+        line = f"sh -c {shlex.quote(TRY_PROGRAM)} {shlex.join(('try', get_parent(node.lock_dir), *words))}"
+        exit_code, output = self.answered(node, "bulk", line, program, ignore_tick, TRY_S)
+        if exit_code:
+            raise CommandFailed(f"{node.name}: the uploaded program does not run: {get_output_tail(output)}")
+        return output
+
+    def answered(
+        self, node: Node, purpose: str, line: str, chunks: Iterable[bytes], tick: Heartbeat, deadline_s: float
+    ) -> tuple[int, str]:
+        """Run one simple command as root, and return its exit code and output without the output of login scripts.
+
+        If the command did not start, the error quotes the program that prevented it.
+        """
+        marks = OutputMarkers()
+        whole = self._quoting(node)(add_sudo(node, marks.enclose(line)))
+        exit_code, output = self.run(node, purpose, whole, chunks, tick, deadline_s)
+        answer = marks.find(output)
+        if answer is None:
+            self.quotings.pop((node.host, node.ssh), None)  # the login shell may have changed
+        if answer is None and exit_code == 0:
+            raise CommandFailed(
+                f"{node.name}: {SHELL_DID_NOT_RUN}: {get_output_tail(output) or 'it printed nothing'}"
+            )
+        return exit_code, output if answer is None else answer
+
+    def _quoting(self, node: Node) -> LineEncoder:
+        """Return the quoting for the node's login shell; it is detected once."""
+        key = node.host, node.ssh
+        if key not in self.quotings:
+            _, said = self.run(node, "commands", SHELL_PROBE, (), ignore_tick, self.survey_s)
+            self.quotings[key] = choose_line_encoder(said)
+        return self.quotings[key]
+
+    def run(
+        self, node: Node, purpose: str, line: str, chunks: Iterable[bytes], tick: Heartbeat, deadline_s: float
+    ) -> tuple[int, str]:
+        """Run a command line, and return its exit code and all output, standard error last.
+
+        Without input no end of input is sent: paramiko may send it after a quick command has closed its channel, and
+        sshd then closes the whole connection (`ieof packet referred to nonexistent channel`).
+        """
+        with map_ssh_errors(node):
+            channel = self.open_session(node, purpose)
+            transport = channel.get_transport()
+            try:
+                channel.settimeout(1.0)
+                channel.exec_command(line if chunks else f"{line} </dev/null")
+                return feed_and_read(channel, chunks, tick, self._waiting(node, channel, deadline_s))
+            except (Unreachable, paramiko.SSHException, OSError, EOFError) as error:
+                proxy = get_proxy(transport)
+                if proxy and proxy.has_ended() and (failure := explain_proxy_failure(transport)):
+                    raise Unreachable(f"the connection broke: {failure}") from error
+                raise
+            finally:
+                with suppress(EOFError):  # the connection is gone, and the reason is being raised
+                    channel.close()
+
+    @contextmanager
+    def tunnel(self, node: Node, host: str, port: int) -> Iterator[str]:
+        """Forward a port on loopback through the node to `host:port`, and yield its address.
+
+        NotForwarded if sshd refuses: that would look like a dead server. sshd turns Nagle's algorithm off with the
+        first command of a connection (44 ms a call without, 2 with).
+        """
+        self.run(node, "commands", "true", (), ignore_tick, self.command_deadline_s)
+        with map_ssh_errors(node):
+            transport = self.transport(node, "commands")  # another handshake would prolong the outage
+            first = open_first_channel(transport, node, (host, port))
+        server = socket.create_server(("127.0.0.1", 0))
+        thread = threading.Thread(
+            target=accept_connections, args=(server, transport, (host, port), first), daemon=True
+        )
+        thread.start()
+        self.tunnels.append(transport)
+        try:
+            yield f"127.0.0.1:{server.getsockname()[1]}"
+        finally:
+            self.tunnels.remove(transport)
+            with suppress(OSError):
+                server.shutdown(socket.SHUT_RDWR)
+            server.close()
+            if first:
+                first.close()
+
+    def _waiting(self, node: Node, channel: paramiko.Channel, deadline_s: float) -> Callable[[], None]:
+        """Return a check for each second without output. It raises Unreachable if waiting is pointless."""
+        transport, deadline = channel.get_transport(), time.monotonic() + deadline_s
+        pulse = None if node.ssh.is_direct else KeepaliveCheck(transport, partial(self._takes_another, node))
+
+        def waiting() -> None:
+            if not transport.is_active():
+                raise Unreachable("the connection broke")
+            if time.monotonic() > deadline:
+                raise Unreachable("no answer before the deadline; the command may still run there", late=True)
+            if pulse:
+                pulse.feel()
+
+        return waiting
+
+    def _takes_another(self, node: Node, within_s: float) -> bool:
+        """Whether the machine behind a jump host or a proxy command still accepts connections."""
+        try:
+            with closing(self._open_stream(node, within_s)) as stream:
+                if node.ssh.hops:
+                    return True
+                # A proxy command starts even if the machine is gone, so only the greeting of sshd counts.
+                stream.settimeout(max(within_s, self.get_answer_timeout_s(node)))
+                return bool(stream.recv(1))
+        except (QuorateError, OSError):
+            return False
+
+
+@dataclass(slots=True)
+class SshHost:
+    """One node under one ticket."""
+
+    hosts: SshHosts
+    node: Node
+    looks: Probe
+    ticket: Ticket
+
+    def look(self) -> NodeState:
+        output = self._answered("look", Command(("sh", "-c", self._probe)), (), ignore_tick)
+        if output is None:
+            raise CommandFailed(f"{self.node.name}: it could not be inspected under the claim of this operation")
+        return parse_probe_output(output)
+
+    def do(self, acts: tuple[Command, ...], tick: Heartbeat) -> ActsDone[NodeState]:
+        tick("; ".join(map(str, acts)))
+        started = time.time()
+        script = Command(("sh", "-c", batch.build_batch_script(acts, self._probe)))
+        output = self._answered("do", script, [act.stdin.encode() for act in acts if act.stdin], tick)
+        if output is None:
+            return ActsDone((ActRun(str(acts[0]), None),))
+        try:
+            ran, looked = batch.parse_batch_output(acts, output, started)
+        except ValueError as error:
+            raise CommandFailed(
+                f"{self.node.name}: unreadable answer ({error}): {get_output_tail(output)}"
+            ) from error
+        return ActsDone(ran, parse_probe_output(looked))
+
+    def send(self, command: Command, chunks: Iterable[bytes], tick: Heartbeat) -> ActRun:
+        started, began = time.time(), time.monotonic()
+        exit_code, output = self._run("send", command, tick, chunks)
+        ended = None if self._refused(exit_code, output) else exit_code
+        return ActRun(str(command), ended, get_output_tail(output), started, time.monotonic() - began)
+
+    @property
+    def _probe(self) -> str:
+        return _build_survey_script(self.node, self.looks)
+
+    def _answered(self, how: str, command: Command, chunks: Iterable[bytes], tick: Heartbeat) -> str | None:
+        """Return the output; None if only a precondition of the guard no longer held."""
+        exit_code, output = self._run(how, command, tick, chunks)
+        if self._refused(exit_code, output):
+            return None
+        if exit_code:
+            raise CommandFailed(f"{self.node.name}: the inspection exited {exit_code}: {get_output_tail(output)}")
+        return output
+
+    def _refused(self, exit_code: int, output: str) -> bool:
+        """Whether the guard prevented the command. Its reason is raised, unless a new look is needed."""
+        if not guard.is_guard_refusal(output, exit_code):
+            return False
+        if error := guard.parse_guard_refusal(output, self.node.name):
+            raise error
+        return True
+
+    def _run(self, how: str, command: Command, tick: Heartbeat, chunks: Iterable[bytes] = ()) -> tuple[int, str]:
+        directory = f"{self.node.lock_dir}/{self.node.cluster}"
+        line = guard.build_guarded_command(directory, self.ticket, how, command)
+        purpose = "bulk" if how == "send" else "commands"
+        return self.hosts.answered(self.node, purpose, line, chunks, tick, self.hosts.command_deadline_s)
+
+
+def feed_and_read(
+    channel: paramiko.Channel, chunks: Iterable[bytes], tick: Heartbeat, waiting: Callable[[], None]
+) -> tuple[int, str]:
+    """Send all input, then read to the end, with a heartbeat each second."""
+    if chunks and send_input(channel, chunks, tick, waiting):
+        channel.shutdown_write()
+    output, errors = bytearray(), bytearray()
+    while True:
+        while channel.recv_stderr_ready():  # unread output would block the command
+            errors = (errors + channel.recv_stderr(65536))[-TAIL_BYTES:]
+        try:
+            data = channel.recv(65536)
+        except TimeoutError:
+            waiting()
+            tick("")
+            continue
+        if not data:
+            break
+        output = (output + data)[-1024 * 1024 :]
+    if not channel.status_event.wait(10) or channel.exit_status < 0:
+        raise Unreachable("the connection broke before the command ended")
+    while data := channel.recv_stderr(65536):
+        errors = (errors + data)[-TAIL_BYTES:]
+    return channel.exit_status, (output + errors).decode(errors="replace")
+
+
+def read_output(channel: paramiko.Channel, marks: OutputMarkers, command: str) -> Iterator[bytes]:
+    """Yield a command's standard output. CommandFailed quotes standard error if the exit code is not 0."""
+    while data := channel.recv(CHUNK_BYTES):
+        yield data
+    if not channel.status_event.wait(10) or channel.exit_status:
+        errors = channel.recv_stderr(TAIL_BYTES).decode(errors="replace")
+        said = marks.find(errors) or errors
+        raise CommandFailed(f"{command} exited {channel.exit_status}: {get_output_tail(said)}")
+
+
+def send_input(
+    channel: paramiko.Channel, chunks: Iterable[bytes], tick: Heartbeat, waiting: Callable[[], None]
+) -> bool:
+    """Send the input. False if the command ended before it had read everything; its output gives the reason."""
+    sent, told = 0, time.monotonic()
+    for chunk in chunks:
+        view = memoryview(chunk)
+        while view:
+            try:
+                count = channel.send(view[:CHUNK_BYTES])  # type: ignore[arg-type]
+            except TimeoutError:
+                count = 0
+                waiting()
+            except OSError:
+                return False
+            view, sent = view[count:], sent + count
+            if time.monotonic() - told >= 1:
+                told = time.monotonic()
+                tick(f"{sent} bytes sent")
+    return True
+
+
+def describe_command(command: Command) -> str:
+    """Quote a command for an error message. A long script would hide the error."""
+    return f"`{command}`" if len(str(command)) <= QUOTED_COMMAND_MAX else "a script"
+
+
+def add_sudo(node: Node, line: str) -> str:
+    return f"sudo -n {line}" if node.ssh.sudo else line
+
+
+def get_output_tail(output: str) -> str:
+    return output.strip()[-TAIL_BYTES:]
+
+
+def ignore_tick(_progress: str) -> None:
+    """Drop the progress: no activity sends heartbeats."""
+
+
+def _build_survey_script(node: Node, look: Probe) -> str:
+    claim = shlex.quote(f"{node.lock_dir}/{node.cluster}/claim")
+    return f"[ -f {claim} ] && {{ read -r x <{claim}; printf 'claim\\t%s\\n' \"$x\"; }}\n" + build_probe_script(look)

@@ -1,0 +1,82 @@
+"""Verify a machine's host key, or its certificate, against the pinned keys and authorities (paramiko)."""
+
+from datetime import UTC, datetime
+
+import paramiko
+
+from activities.adapters.ssh.certificates import host_certificate_refusal, parse_shown_certificate, to_host_key
+from activities.adapters.ssh.known_hosts_files import LocalKnownHosts
+from quorate.advice import NO_ADVICE, Advice, advise
+from quorate.errors import Denied, HostKeyChanged, HostKeyUnknown
+from quorate.remote.command import Node, get_node_argument
+from quorate.remote.known_hosts import HostKey, PinnedKeys, find_pinned_keys
+
+CERTIFICATE_TYPES = tuple(
+    f"{kind}-cert-v01@openssh.com"
+    for kind in ("ssh-ed25519", "ecdsa-sha2-nistp256", "ecdsa-sha2-nistp384", "ecdsa-sha2-nistp521", "rsa-sha2-512")
+)
+
+
+def read_pins(node: Node) -> PinnedKeys:
+    """Read the pinned keys. They are read for every connection, so that a newly trusted key counts at once."""
+    try:
+        return find_pinned_keys(LocalKnownHosts().read(node.ssh.known_hosts), node.known_host_name)
+    except Denied as error:
+        raise Denied(f"{node.name}: {error}") from error
+
+
+def prefer_pinned_types(transport: paramiko.Transport, known: PinnedKeys) -> None:
+    """Request the pinned key types first. Otherwise a correct host could look like a changed one."""
+    options = transport.get_security_options()
+    certificates = CERTIFICATE_TYPES if known.authorities else ()
+    types = [t for t in options.key_types if t in known.types or (t.startswith("rsa") and "ssh-rsa" in known.types)]
+    options.key_types = tuple(dict.fromkeys((*certificates, *types, *options.key_types)))
+
+
+def check_host_key(node: Node, known: PinnedKeys, key: paramiko.PKey) -> HostKey | None:
+    """Verify the host key, and return the authority that signed it, if any.
+
+    Unknown keys are refused, never stored.
+    """
+    shown = HostKey(key.get_name(), key.get_base64())
+    signed = parse_shown_certificate(key)
+    principal = node.ssh.host_key_alias or node.address
+    why = (
+        host_certificate_refusal(signed, known, principal, datetime.now(UTC)) if signed and known.authorities else ""
+    )
+    if signed and known.authorities and not why:
+        return to_host_key(signed.signature_key())
+    if known.accept(shown):
+        return None
+    raise build_host_key_error(node, known, shown, why)
+
+
+def build_host_key_error(node: Node, known: PinnedKeys, shown: HostKey, why: str) -> Denied:
+    """Build the error with all known fingerprints. A person has to read the correct one elsewhere."""
+    who = node.name if node.address in node.name else f"{node.name} ({node.address})"
+    where = f"{node.known_host_name} in {node.ssh.known_hosts}"
+    advice = advise(
+        f"hosts trust {get_node_argument(node)} --fingerprint SHA256:…",
+        comment="the fingerprint from the console of the host",
+        then=Advice(f"ssh-keygen -lf /etc/ssh/ssh_host_{format_key_type(shown.type)}_key.pub"),
+    )
+    kind: type[Denied] = HostKeyUnknown
+    if why:
+        problem, kind = f"with a certificate that {why}", HostKeyChanged
+    elif shown in known.revoked:
+        problem, kind, advice = f"which is marked @revoked for {where}", HostKeyChanged, NO_ADVICE
+    elif known.keys:
+        problem, kind = f"but the pinned keys for {where} are {', '.join(map(str, known.keys))}", HostKeyChanged
+    elif known.authorities:
+        problem = (
+            f"and no certificate, but the pinned @cert-authority for {where} is "
+            f"{', '.join(map(str, known.authorities))}"
+        )
+    else:
+        problem = f"but no key is pinned for {where}"
+    return kind(f"{who} has the host key {shown}, {problem}; nothing was sent to it", next=advice)
+
+
+def format_key_type(kind: str) -> str:
+    """Return the type in the names of sshd's key files: ed25519, ecdsa, rsa."""
+    return kind.removeprefix("ssh-").partition("-")[0]

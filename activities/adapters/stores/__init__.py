@@ -1,0 +1,1 @@
+"""The kinds of stores: S3, Azure Blob Storage, and a directory."""

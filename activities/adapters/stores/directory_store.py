@@ -1,0 +1,256 @@
+"""A directory as a store. An object gets its name only when it is complete and on disk."""
+
+import errno
+import math
+import os
+import shutil
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from datetime import datetime
+from io import FileIO
+from pathlib import Path
+from uuid import uuid4
+
+from activities.adapters.stores.directory_marker import MARKER_FILE, DirectoryMarker
+from activities.private_directory import make_private_directory
+from quorate.converge import Heartbeat
+from quorate.errors import AlreadyThere, BadInput, Denied, Missing, NoSpace, QuorateError, Unreachable
+from quorate.incomplete_uploads import IncompleteUpload
+from quorate.inventory.fields import LockMode
+from quorate.ports import CREATE_ONLY, StoredObject
+
+READ_BYTES = 1 << 20
+PART_SUFFIX = ".part"
+
+ERROR_KINDS: dict[int, type[QuorateError]] = {
+    errno.ENOENT: Missing,
+    errno.EEXIST: AlreadyThere,
+    errno.EACCES: Denied,
+    errno.EPERM: Denied,
+    errno.EROFS: Denied,
+    errno.ENOTDIR: Denied,
+    errno.EISDIR: Denied,
+    errno.ENAMETOOLONG: Denied,
+}
+
+
+@contextmanager
+def map_disk_errors(what: str) -> Iterator[None]:
+    """Map errors: a full or failing disk is retryable, a missing right is not."""
+    try:
+        yield
+    except OSError as error:
+        raise ERROR_KINDS.get(error.errno or 0, Unreachable)(f"{what}: {error.strerror or error}") from error
+
+
+@dataclass(frozen=True, slots=True)
+class DirectoryStore:
+    """A store in a directory. With a state directory, a known store is unreachable while it is not mounted."""
+
+    directory: str
+    state: Path | None = None
+    reserve_bytes: int = 0  # that a put leaves free
+
+    @property
+    def root(self) -> Path:
+        return Path(self.directory)
+
+    def put(self, key: str, chunks: Iterable[bytes], tick: Heartbeat) -> StoredObject:
+        """Store an object under a new name."""
+        target = self._path(key)
+        part = target.with_name(f".{target.name}.{uuid4().hex}{PART_SUFFIX}")
+        with map_disk_errors(f"put {target}"):
+            self._prepare_write(target.parent)
+        try:
+            size_bytes = self._write(part, chunks, tick)
+            with map_disk_errors(f"put {target}"):
+                unchecked = publish_file(part, target)
+                sync_directory(target.parent)
+        finally:
+            with suppress(OSError):  # the first error is the one to report
+                part.unlink()
+        return StoredObject(key, size_bytes, unchecked=unchecked)
+
+    def get(self, key: str) -> Iterator[bytes]:
+        path = self._path(key)
+        with map_disk_errors(f"get {path}"):
+            file = path.open("rb", buffering=0)
+        return read_chunks(path, file)
+
+    def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
+        """List objects. The prefix need not end at a slash, as in S3."""
+        found = []
+        with map_disk_errors(f"ls {self.root / prefix}"):
+            for path in self._list_files(prefix, skip):
+                if not path.name.endswith(PART_SUFFIX) and (key := self._key(path)).startswith(prefix):
+                    with suppress(FileNotFoundError):  # removed since it was listed
+                        found.append(build_stored(key, path.stat()))
+        return tuple(sorted((each for each in found if each.key != MARKER_FILE), key=lambda each: each.key))
+
+    def list_unfinished_uploads(self, prefix: str) -> tuple[IncompleteUpload, ...]:
+        """List incomplete files: another process writes them, or a killed worker left them."""
+        with map_disk_errors(f"ls {self.root / prefix}"):
+            parts = [path for path in self._list_files(prefix) if path.name.endswith(PART_SUFFIX)]
+            return tuple(
+                IncompleteUpload(self._whole(path), self._key(path), get_last_write(path)) for path in sorted(parts)
+            )
+
+    def abandon(self, upload: IncompleteUpload) -> None:
+        with map_disk_errors(f"abandon {self.root / upload.id}"):
+            self._path(upload.id).unlink(missing_ok=True)
+
+    def _whole(self, part: Path) -> str:
+        """Return the final key of an incomplete file."""
+        return self._key(part.with_name(part.name.removesuffix(PART_SUFFIX).rpartition(".")[0].removeprefix(".")))
+
+    def remove(self, key: str) -> None:
+        """Remove an object, and the directories that become empty."""
+        path = self._path(key)
+        with map_disk_errors(f"remove {path}"):
+            path.unlink()
+            sync_directory(path.parent)
+        for empty in path.parents[: len(path.relative_to(self.root).parts) - 1]:
+            with suppress(OSError):  # the directory is not empty, or another process has removed it
+                empty.rmdir()
+                sync_directory(empty.parent)
+
+    def remove_many(self, keys: Collection[str]) -> None:
+        for key in keys:
+            with suppress(Missing):
+                self.remove(key)
+
+    def lock(self, key: str, until: datetime, mode: LockMode) -> None:
+        raise Denied(f"lock {self._path(key)} until {until:%Y-%m-%d} ({mode}): a directory store has no locks")
+
+    def describe_lock(self, key: str) -> str:
+        """Return no lock: a directory has none."""
+        path = self._path(key)
+        if not path.is_file():
+            raise Missing(f"{path} does not exist")
+        return ""
+
+    def list_hidden_keys(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:  # noqa: ARG002 - of the port
+        """Return no hidden versions: a deleted file is gone."""
+        self._path(prefix + "x")
+        return ()
+
+    def check(self) -> None:
+        with map_disk_errors(f"directory {self.root}"):
+            self._require_store()
+            self._prepare_write(self.root)
+            probe = self.root / f".{uuid4().hex}{PART_SUFFIX}"
+            probe.touch(0o600)
+            probe.unlink()
+
+    def _write(self, part: Path, chunks: Iterable[bytes], tick: Heartbeat) -> int:
+        size_bytes = 0
+        what = f"write {part}"
+        with map_disk_errors(what):
+            file = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+        try:
+            for chunk in chunks:
+                with map_disk_errors(what):
+                    if self.reserve_bytes and shutil.disk_usage(part).free - len(chunk) < self.reserve_bytes:
+                        raise NoSpace(f"{what}: {self.reserve_bytes >> 20} MiB of this disk have to stay free")
+                    write_all(file, chunk)
+                size_bytes += len(chunk)
+                tick(f"{size_bytes >> 20} MiB stored")
+            with map_disk_errors(what):
+                os.fsync(file)
+        finally:
+            os.close(file)
+        return size_bytes
+
+    def _list_files(self, prefix: str, skip: str = "") -> Iterator[Path]:
+        """Yield the files in the prefix's directory, and in those of its folders that match the prefix."""
+        for folder, folders, files in os.walk(self._path(prefix + "x").parent, onerror=raise_unless_absent):
+            home = Path(folder)
+            base = "" if home == self.root else f"{self._key(home)}/"
+            folders[:] = [name for name in folders if (key := f"{base}{name}/").startswith(prefix) and key != skip]
+            yield from (home / name for name in files)
+
+    def _path(self, key: str) -> Path:
+        """Return the path of a key. Every use of the store begins here, so its presence is checked too."""
+        path = self.root / key
+        if ".." in path.parts or path == self.root or self.root not in path.parents:
+            raise BadInput(f"{key!r} is not a valid key")
+        self._require_store()
+        return path
+
+    def _require_store(self) -> None:
+        if self.state:
+            with map_disk_errors(f"directory {self.root}"):
+                DirectoryMarker(self.root, self.state).require_store()
+
+    def _prepare_write(self, folder: Path) -> None:
+        make_durable_directory(folder)
+        if self.state:
+            DirectoryMarker(self.root, self.state).mark_store()
+
+    def _key(self, path: Path) -> str:
+        return path.relative_to(self.root).as_posix()
+
+
+def publish_file(part: Path, target: Path) -> tuple[str, ...]:
+    """Give a file its name, and return the guarantees that were missing.
+
+    A hard link, unlike a rename, never overwrites. exFAT and some shares have none.
+    """
+    try:
+        os.link(part, target)
+    except OSError as error:
+        if error.errno not in {errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS}:
+            raise
+        if target.exists():
+            raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST)) from error
+        part.rename(target)
+        return (CREATE_ONLY,)
+    return ()
+
+
+def raise_unless_absent(error: OSError) -> None:
+    """A folder that cannot be listed is not empty: it may hold the newest backup, or a mark that protects one."""
+    if error.errno not in {errno.ENOENT, errno.ENOTDIR} and Path(error.filename or "").name != "lost+found":
+        raise error
+
+
+def build_stored(key: str, seen: os.stat_result) -> StoredObject:
+    return StoredObject(key, seen.st_size, f"{seen.st_ino}-{seen.st_mtime_ns}")
+
+
+def get_last_write(path: Path) -> float:
+    """Return the time of the last write. A file that its worker has just removed counts as written now."""
+    try:
+        return path.stat().st_mtime
+    except FileNotFoundError:
+        return math.inf
+
+
+def read_chunks(path: Path, file: FileIO) -> Iterator[bytes]:
+    with map_disk_errors(f"read {path}"), file:
+        while chunk := file.read(READ_BYTES):
+            yield chunk
+
+
+def write_all(file: int, chunk: bytes) -> None:
+    """Write the whole chunk: on an almost full disk one write may take only a part."""
+    left = memoryview(chunk)
+    while left:
+        left = left[os.write(file, left) :]
+
+
+def make_durable_directory(path: Path) -> None:
+    """Create the directory, and sync its parent so that the new name is on disk."""
+    missing = [each for each in (path, *path.parents) if not each.exists()]
+    make_private_directory(path)
+    for each in missing:
+        sync_directory(each.parent)
+
+
+def sync_directory(path: Path) -> None:
+    file = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(file)
+    finally:
+        os.close(file)

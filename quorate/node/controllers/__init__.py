@@ -1,0 +1,1 @@
+"""Keep the controllers of Kubernetes stopped, and tell which leases they take."""

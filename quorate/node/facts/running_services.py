@@ -1,0 +1,121 @@
+"""List the services and pods that run on a node, and check whether processes have outlived a file that they use."""
+
+import json
+import shlex
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any
+
+from quorate.node.facts.static_pod_state import SOURCE_ANNOTATION
+from quorate.remote.command import Command
+
+CRASH_LOOP_S = 10.0  # a service that systemd has restarted counts as running after this time
+PROPERTIES = "Id,Type,SubState,UnitFileState,TriggeredBy,NRestarts,ActiveEnterTimestampMonotonic"
+INSTALLED_STATES = frozenset({"enabled", "enabled-runtime", "disabled", "linked"})
+SILENCE_S = 20.0
+
+_SERVICES = rf"""
+export LC_ALL=C
+read -r up _ </proc/uptime; printf 'uptime\t%s\n' "$up"
+if all=$(systemctl list-units --type=service --state=running,activating,reloading --plain --no-legend); then
+  printf 'systemd\tanswers\n'
+  set -f; set -- $(printf '%s\n' "$all" | cut -d' ' -f1); set +f
+  [ $# = 0 ] || {{ systemctl show --property={PROPERTIES} -- "$@"; echo; }}
+fi
+if command -v crictl >/dev/null && pidof -s containerd crio cri-dockerd >/dev/null; then
+  printf 'containers\t'; crictl ps -o json 2>/dev/null | tr -d '\n\t'; echo
+  printf 'sandboxes\t'; crictl pods --state ready -o json 2>/dev/null | tr -d '\n\t'; echo
+fi
+"""
+# A program is told from another version by its size; a hash of it would take ten times as long as all the rest.
+_USE = r"""
+use() {
+  began=$(sed 's/.*) //' /proc/"$1"/stat 2>/dev/null | cut -d' ' -f20); [ -n "$began" ] || return
+  mark=$(stat -L -c %s -- "$2" 2>/dev/null) || mark=missing
+  [ "$mark" = missing ] || [ "$mark" -gt 1048576 ] || mark=$(sha256sum <"$2" | cut -c1-16)
+  printf 'use\t%s\t%s\t%s\t%s\n' "$1" "$2" "$began" "$mark"
+}
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """A service that runs or is starting. One that is `on_demand` ends by itself when it has nothing to do."""
+
+    name: str
+    running: bool
+    on_demand: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Pod:
+    """A pod whose sandbox is ready. It runs if any of its containers does."""
+
+    name: str  # NAMESPACE/NAME
+    running: bool
+    static: bool
+
+
+@dataclass(frozen=True, slots=True)
+class UsedFile:
+    """A file as it is now, and when the process that uses it has started."""
+
+    started: str  # in clock ticks since the boot
+    fingerprint: str
+
+
+@dataclass(frozen=True, slots=True)
+class RunningServices:
+    """`services` is None if systemd did not answer. `pods` is None if no runtime of containers answers."""
+
+    services: tuple[Service, ...] | None
+    pods: tuple[Pod, ...] | None
+    used_files: dict[tuple[int, str], UsedFile]  # by process and path; without processes that have ended
+
+
+def build_service_listing(uses: Iterable[tuple[int, str]] = ()) -> Command:
+    """Build the command that prints what runs, and the state of each pair of a process and a path."""
+    calls = (f"use {pid} {shlex.quote(path)}" for pid, path in uses)
+    return Command(("sh", "-c", "\n".join([_SERVICES.strip(), _USE.strip(), *calls, "true"])), silence_s=SILENCE_S)
+
+
+def parse_service_listing(printed: str) -> RunningServices:
+    rows = [line.split("\t") for line in printed.splitlines()]
+    single = {row[0]: row[1] for row in rows if len(row) == 2}
+    blocks = (dict(line.partition("=")[::2] for line in block.splitlines()) for block in printed.split("\n\n"))
+    services = tuple(_parse_service(each, float(single.get("uptime", 0))) for each in blocks if "Id" in each)
+    return RunningServices(
+        services if "systemd" in single else None,
+        _parse_pods(single.get("sandboxes", ""), single.get("containers", "")),
+        {(int(row[1]), row[2]): UsedFile(row[3], row[4]) for row in rows if row[0] == "use" and len(row) == 5},
+    )
+
+
+def _parse_service(properties: dict[str, str], uptime_s: float) -> Service:
+    active_s = uptime_s - int(properties.get("ActiveEnterTimestampMonotonic") or 0) / 1e6
+    looping = int(properties.get("NRestarts") or 0) > 0 and 0 <= active_s < CRASH_LOOP_S
+    return Service(
+        name=properties["Id"],
+        running=properties.get("SubState") in {"running", "reload"} and not looping,
+        on_demand=properties.get("Type") in {"oneshot", "dbus"}
+        or properties.get("UnitFileState") not in INSTALLED_STATES
+        or bool(properties.get("TriggeredBy")),
+    )
+
+
+def _parse_pods(sandboxes_json: str, containers_json: str) -> tuple[Pod, ...] | None:
+    try:
+        sandboxes: list[dict[str, Any]] = json.loads(sandboxes_json).get("items") or []
+        occupied = {each["podSandboxId"] for each in json.loads(containers_json).get("containers") or []}
+    except ValueError:
+        return None
+    pods = (
+        Pod(
+            name=f"{each['metadata']['namespace']}/{each['metadata']['name']}",
+            running=each["id"] in occupied,
+            static=each.get("annotations", {}).get(SOURCE_ANNOTATION) == "file",
+        )
+        for each in sandboxes
+    )
+    # While a pod is replaced it has two sandboxes; the one that runs counts.
+    return tuple({each.name: each for each in sorted(pods, key=lambda each: each.running)}.values())

@@ -1,0 +1,250 @@
+"""Block removed nodes that may come back: reject etcd's ports from and to them, in both directions.
+
+The restored members refuse an old member, because its cluster id is another one. But an API server on the old node
+would write its cached state into the restored members, and an API server of the cluster could connect to the old
+member and find no leader there.
+"""
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+from ipaddress import ip_address
+
+from quorate.converge import RemainingActs
+from quorate.etcd.members import compute_quorum
+from quorate.inventory.machines import Member
+from quorate.inventory.models import Cluster
+from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.node.facts.text_search import TextSearch
+from quorate.node.firewall.client_firewall import NFT_PATH, build_rule_load, build_rule_trial
+from quorate.node.supervision.supervised_processes import NodeServices, get_process
+from quorate.node.supervision.systemd import FENCE_DIRECTORY
+from quorate.remote.command import Command
+from quorate.remote.disk_sync import build_file_sync, build_synced_removal
+
+BLOCK_TABLE = "inet quorate-absent"
+BLOCK_RULES_FILE = f"{FENCE_DIRECTORY}/absent.nft"
+
+
+@dataclass(frozen=True, slots=True)
+class BlockedAddresses:
+    """Addresses for which `ports` are blocked; may be empty. Every start of `unit` loads the rule again."""
+
+    addresses: tuple[str, ...]
+    ports: tuple[int, ...]
+    unit: str
+
+    @property
+    def drop_in(self) -> str:
+        return f"/etc/systemd/system/{self.unit}.d/02-quorate-absent.conf"
+
+
+@dataclass(frozen=True, slots=True)
+class BlockRule:
+    """The firewall rule on one node. A copy of an earlier operation's rule is kept at `home` for the undo."""
+
+    absent: BlockedAddresses
+    home: str
+
+    @property
+    def former(self) -> str:
+        return f"{self.home}/absent.nft"
+
+    def look(self) -> Probe:
+        texts = (BLOCK_RULES_FILE, self.former)
+        return Probe(
+            paths=(*texts, self.absent.drop_in, NFT_PATH), texts=texts, units=(self.absent.unit,), tables=True
+        )
+
+    def shut_out(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        """Block the addresses now and before every start of the unit; without addresses, remove the rule."""
+        if NFT_PATH not in seen.paths:
+            return ()
+        if not self.absent.addresses:
+            acts = self._lift(seen)
+        elif self._laid(seen, flatten_text(self._rules())):
+            return ()
+        else:
+            acts = self._lay(
+                Command(("install", "-D", "-m", "0644", "/dev/stdin", BLOCK_RULES_FILE), stdin=self._rules()),
+                build_rule_trial(BLOCK_RULES_FILE),
+            )
+        return (*self._set_aside(seen), *acts) if acts else ()
+
+    def let_in(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        """Restore the state of before the operation: no rule, or the rule of an earlier operation."""
+        if self.former not in seen.paths:
+            return self._lift(seen)
+        if self._laid(seen, flatten_text(seen.texts.get(self.former, ""))):
+            return ()
+        return (
+            *build_table_deletion(seen),
+            *self._lay(Command(("install", "-m", "0644", self.former, BLOCK_RULES_FILE))),
+        )
+
+    def _laid(self, seen: NodeState, rules: str) -> bool:
+        unit = seen.units.get(self.absent.unit, UnitState(self.absent.unit))
+        there = (
+            all(seen.has(BLOCK_RULES_FILE, self.absent.drop_in))
+            and flatten_text(seen.texts.get(BLOCK_RULES_FILE, "")) == rules
+        )
+        return there and self.absent.drop_in in unit.drop_ins and not unit.stale and BLOCK_TABLE in seen.tables
+
+    def _set_aside(self, seen: NodeState) -> tuple[Command, ...]:
+        """Keep the earlier rule and delete its table first: a table that exists afterwards is of the new rule."""
+        if BLOCK_RULES_FILE not in seen.paths or flatten_text(seen.texts.get(BLOCK_RULES_FILE, "")) == flatten_text(
+            self._rules()
+        ):
+            return ()
+        kept = (Command(("cp", "-p", BLOCK_RULES_FILE, self.former)), build_file_sync(self.former))
+        return (
+            *(() if self.former in seen.paths else kept),
+            *(build_table_deletion(seen) if self.absent.addresses else ()),
+        )
+
+    def _lift(self, seen: NodeState) -> tuple[Command, ...]:
+        drop_in, unit = self.absent.drop_in, seen.units.get(self.absent.unit, UnitState(self.absent.unit))
+        if not any(seen.has(BLOCK_RULES_FILE, drop_in)) and drop_in not in unit.drop_ins:
+            return build_table_deletion(seen)
+        return (
+            *build_table_deletion(seen),
+            *build_synced_removal(drop_in, BLOCK_RULES_FILE),
+            Command(("systemctl", "daemon-reload")),
+        )
+
+    def _lay(self, *rules: Command) -> tuple[Command, ...]:
+        drop_in = self.absent.drop_in
+        return (
+            *rules,
+            Command(
+                ("install", "-D", "-m", "0644", "/dev/stdin", drop_in),
+                stdin=f"[Service]\nExecStartPre=+{build_rule_load(BLOCK_RULES_FILE)}\n",
+            ),
+            build_file_sync(drop_in, BLOCK_RULES_FILE),
+            build_rule_load(BLOCK_RULES_FILE),
+            Command(("systemctl", "daemon-reload")),
+        )
+
+    def _rules(self) -> str:
+        """Build the nftables rules. They reject with a reset, because clients would wait for dropped packets."""
+        ports = f"tcp dport {{ {', '.join(map(str, self.absent.ports))} }}"
+        chains = [
+            f"  chain {hook} {{\n    type filter hook {hook} priority -10; policy accept;\n"
+            + "".join(
+                f"    {get_address_family(each)} {side} {each} {ports} reject with tcp reset\n"
+                for each in self.absent.addresses
+            )
+            + "  }\n"
+            for hook, side in (("input", "saddr"), ("output", "daddr"))
+        ]
+        return f"table {BLOCK_TABLE}\ndelete table {BLOCK_TABLE}\ntable {BLOCK_TABLE} {{\n{''.join(chains)}}}\n"
+
+
+def flatten_text(text: str) -> str:
+    """Format a text file as a probe prints it: the first 2 KiB in one line, with single spaces."""
+    return " ".join(text[:2048].split())
+
+
+def build_table_deletion(seen: NodeState) -> tuple[Command, ...]:
+    return (Command((NFT_PATH, "delete", "table", *BLOCK_TABLE.split())),) if BLOCK_TABLE in seen.tables else ()
+
+
+def has_block_rule(node: NodeState) -> bool:
+    """Whether an earlier operation blocks addresses on this node."""
+    return BLOCK_RULES_FILE in node.paths or BLOCK_TABLE in node.tables
+
+
+def list_blocked_addresses(node: NodeState) -> tuple[str, ...]:
+    """List the addresses that an earlier operation blocks on this node."""
+    return tuple(dict.fromkeys(re.findall(r"\b[sd]addr (\S+) tcp dport", node.texts.get(BLOCK_RULES_FILE, ""))))
+
+
+def get_address_family(address: str) -> str:
+    return "ip6" if ip_address(address).version == 6 else "ip"
+
+
+def list_member_addresses(members: tuple[Member, ...]) -> Iterator[str]:
+    """List the numeric addresses of members.
+
+    Host names are left out, because each node may resolve them differently.
+    """
+    for host in dict.fromkeys(host for member in members for host in member.hosts):
+        try:
+            yield str(ip_address(host))
+        except ValueError:
+            continue
+
+
+def list_return_risks(settings: Cluster, gone: tuple[Member, ...], open_nodes: Collection[str] = ()) -> Iterator[str]:
+    """Say what unfenced nodes could do when they come back, and what to do first on their consoles.
+
+    `open_nodes` stay in the cluster, and get no firewall rule.
+    """
+    if not gone:
+        return
+    names, voters = ", ".join(member.name for member in gone), len(settings.members)
+    if len(gone) >= compute_quorum(voters):
+        yield (
+            f"{names} are {len(gone)} of the {voters} members of the old cluster, and {compute_quorum(voters)} "
+            "are a quorum: if they are all switched on, they form the old cluster again with its old data and "
+            "accept writes. Before they reach the network, run on the console of each: "
+            f"{format_disable_command(settings)}"
+        )
+    elif len(gone) == 1:
+        yield f"{names} is left out: if it comes back, its etcd is alone in the old cluster and has no quorum"
+    else:
+        yield (
+            f"{names} are left out: if they come back, they are {len(gone)} of the {voters} members of the old "
+            f"cluster and have no quorum, which needs {compute_quorum(voters)}"
+        )
+    for member in gone:
+        known = ", ".join(list_member_addresses((member,)))
+        shut = (
+            f"is blocked ({known}) on every other node{describe_open_nodes(open_nodes)}"
+            if known
+            else "cannot be blocked, since it has no numeric address"
+        )
+        yield f"{member.name} {shut}; the daemon stops etcd and the control plane there as soon as SSH answers"
+
+
+def describe_open_nodes(names: Collection[str]) -> str:
+    return f" except {', '.join(names)}, where Quorate loads no firewall rule" if names else ""
+
+
+def format_disable_command(settings: Cluster) -> str:
+    """Format the commands to type on a console; a later restore or replacement starts these processes again."""
+    processes = (settings.etcd.process, *(each.process for each in settings.control_plane))
+    return f"`{NodeServices(tuple(map(get_process, processes))).format_disable_command()}`"
+
+
+def list_removed_node_followups(
+    settings: Cluster,
+    cluster: str,
+    gone: tuple[Member, ...],
+    staying: Mapping[str, tuple[TextSearch, ...]],
+    open_nodes: Collection[str] = (),
+) -> Iterator[str]:
+    """List what is left to do by hand, for the report.
+
+    `staying`: by member, the URLs removed from its API server's files.
+    """
+    if len(gone) >= compute_quorum(len(settings.members)):
+        yield from list(list_return_risks(settings, gone))[:1]
+    blocking = ", ".join(name for name in staying if name not in open_nodes)
+    block = f"is blocked by {BLOCK_RULES_FILE} on {blocking}" if blocking else "is not blocked"
+    block += f", but can reach {', '.join(open_nodes)}" if blocking and open_nodes else ""
+    for member in gone:
+        yield (
+            f"{member.name} ({member.host}) is no longer a member and {block}. "
+            f"When its node answers again, `quorate replace-member {cluster} "
+            f"{member.name}` makes it a member and removes the block"
+        )
+        for url in member.remote_client_urls if settings.control_plane else ():
+            out = {name: sorted(each.where for each in found if each.text == url) for name, found in staying.items()}
+            if done := [f"{name} ({', '.join(files)})" for name, files in out.items() if files]:
+                yield (
+                    f"{url} was removed from --etcd-servers on {', '.join(done)}; add it there again when the "
+                    "member is back"
+                )
+            if left := [name for name, files in out.items() if not files]:
+                yield f"{url} may still be in --etcd-servers on {', '.join(left)}: these nodes were not changed"

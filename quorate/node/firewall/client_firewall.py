@@ -1,0 +1,133 @@
+"""Firewall rule that lets only Quorate reach etcd's client port, from the fence until etcd is verified.
+
+An API server elsewhere, Cilium or Vault must not write into a cluster that may still be undone. systemd loads the
+rule before etcd starts, so a reboot in between does not open the port. Connections from the node itself are accepted:
+Quorate reaches etcd through SSH. Where sshd forwards no port, Quorate's own address is accepted too.
+
+Where the API server starts together with etcd, its ports are among the client ports.
+"""
+
+from dataclasses import dataclass
+
+from quorate.converge import RemainingActs
+from quorate.errors import Failed
+from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.node.supervision.systemd import FENCE_DIRECTORY
+from quorate.remote.command import Command
+from quorate.remote.disk_sync import build_file_sync, build_synced_removal
+
+NFT_PATH = "/usr/sbin/nft"
+CLIENT_TABLE = "inet quorate"
+PEER_TABLE = "inet quorate-peers"  # see peer_firewall.py
+
+
+@dataclass(frozen=True, slots=True)
+class ClientFirewall:
+    """The client ports of one etcd process. Without nft on the node the port stays open."""
+
+    unit: str
+    ports: tuple[int, ...]
+    firewall: bool = True
+    loaded_by_unit: bool = True  # False for a static pod: its unit is the kubelet's, which is not restarted
+    lets_in: tuple[str, ...] = ()  # addresses that verification connects from, if not from the node
+    outgoing: tuple[int, ...] = ()  # ports of other machines that the node must not reach: it would ask them for keys
+
+    @property
+    def rules(self) -> str:
+        return f"{FENCE_DIRECTORY}/{self.unit}.nft"
+
+    @property
+    def drop_in(self) -> str:
+        return f"/etc/systemd/system/{self.unit}.d/01-quorate-clients.conf"
+
+    def look(self) -> Probe:
+        return Probe(paths=(self.rules, self.drop_in), units=(self.unit,), tables=True)
+
+    def close(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        """Block other clients from etcd's next start on; a running etcd is left alone."""
+        unit = seen.units.get(self.unit, UnitState(self.unit))
+        laid = all(seen.has(self.rules, self.drop_in)) and self.drop_in in unit.drop_ins and not unit.stale
+        return () if laid or not self.firewall else self._close()
+
+    def admit(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        """Delete the rule first, so that clients get in at once; then the files that would load it again."""
+        unit = seen.units.get(self.unit, UnitState(self.unit))
+        shut = build_table_removal(seen, CLIENT_TABLE, PEER_TABLE)
+        lifted = not any(seen.has(self.rules, self.drop_in)) and self.drop_in not in unit.drop_ins
+        return (
+            shut
+            if lifted
+            else (*shut, *build_synced_removal(self.drop_in, self.rules), Command(("systemctl", "daemon-reload")))
+        )
+
+    def admit_soon(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+        """Admit the clients during an outage. The kubelet's unit is reloaded later, by `admit`.
+
+        Until then that unit still tries to load the removed rule when it starts, and ignores the failure.
+        """
+        if self.loaded_by_unit:
+            return self.admit(seen, waited_s)
+        removal = build_synced_removal(self.drop_in, self.rules) if any(seen.has(self.rules, self.drop_in)) else ()
+        return *build_table_removal(seen, CLIENT_TABLE, PEER_TABLE), *removal
+
+    def load(self, seen: NodeState) -> tuple[Command, ...]:
+        """Load the rule if no start of a unit does it; nothing when it is loaded."""
+        there = self.loaded_by_unit or not self.firewall or CLIENT_TABLE in seen.tables
+        return () if there else (build_rule_load(self.rules),)
+
+    def shut(self, seen: NodeState) -> None:
+        """Raise Failed if etcd runs and its port is open to every client."""
+        if self.firewall and CLIENT_TABLE not in seen.tables:
+            raise Failed(f"{self.unit} runs, but the rule that blocks its clients is not loaded")
+
+    def _exceptions(self, ports: str) -> str:
+        """Build one line per address: nft has different keywords for IPv4 and IPv6."""
+        families = {each: "ip6" if ":" in each else "ip" for each in self.lets_in}
+        lines = (f"    {family} saddr {each} tcp dport {{ {ports} }} accept\n" for each, family in families.items())
+        return "".join(lines)
+
+    def _build_output_chain(self) -> str:
+        """Reject only new connections: an open one, such as a tunnel that carries SSH, is not the server's."""
+        if not self.outgoing:
+            return ""
+        ports = ", ".join(map(str, self.outgoing))
+        return (
+            "  chain servers {\n    type filter hook output priority -10; policy accept;\n"
+            f'    oifname != "lo" tcp dport {{ {ports} }} tcp flags & (syn|ack) == syn reject with tcp reset\n  }}\n'
+        )
+
+    def format_rules(self) -> str:
+        ports = ", ".join(map(str, self.ports))
+        return (
+            f"table {CLIENT_TABLE}\ndelete table {CLIENT_TABLE}\ntable {CLIENT_TABLE} {{\n  chain clients {{\n"
+            "    type filter hook input priority -10; policy accept;\n"
+            f"{self._exceptions(ports)}"
+            f'    iifname != "lo" tcp dport {{ {ports} }} reject with tcp reset\n  }}\n'
+            f"{self._build_output_chain()}}}\n"
+        )
+
+    def _close(self) -> tuple[Command, ...]:
+        text = f"[Service]\nExecStartPre={'' if self.loaded_by_unit else '-'}+{build_rule_load(self.rules)}\n"
+        return (
+            Command(("install", "-D", "-m", "0644", "/dev/stdin", self.rules), stdin=self.format_rules()),
+            build_rule_trial(self.rules),
+            Command(("install", "-D", "-m", "0644", "/dev/stdin", self.drop_in), stdin=text),
+            build_file_sync(self.drop_in, self.rules),
+            Command(("systemctl", "daemon-reload")),
+        )
+
+
+def build_rule_load(path: str) -> Command:
+    """Give nft the rules of a file as an argument. SELinux confines nft, which then may not read below /var/lib."""
+    return Command(("/usr/bin/xargs", "-0", "-a", path, NFT_PATH))
+
+
+def build_rule_trial(path: str, *rules: str) -> Command:
+    """Let systemd run the command of a drop-in, in a form that changes nothing. The journal has any error."""
+    run = ("systemd-run", "--quiet", "--collect", "--service-type=oneshot", "--property=SyslogIdentifier=quorate-nft")
+    return Command((*run, *build_rule_load(path).argv, "--check", *rules))
+
+
+def build_table_removal(seen: NodeState, *tables: str) -> tuple[Command, ...]:
+    """Build the commands that delete those of the tables which are loaded."""
+    return tuple(Command((NFT_PATH, "delete", "table", *table.split())) for table in tables if table in seen.tables)

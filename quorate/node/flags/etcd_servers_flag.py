@@ -1,0 +1,118 @@
+"""Remove lost members from `--etcd-servers` of the API servers while these are stopped.
+
+An API server connects to any of the listed members. A lost one causes a timeout now and then. One that comes back
+with its old data would be used again if no firewall rule blocked it.
+"""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+
+from quorate.converge import RemainingActs
+from quorate.inventory.machines import Member
+from quorate.inventory.models import Cluster
+from quorate.node.facts.effective_flags import parse_arguments
+from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.node.facts.text_search import TextSearch
+from quorate.node.supervision.supervised_processes import get_process
+from quorate.remote.command import Command
+
+ETCD_SERVERS_FLAG = "etcd-servers"
+API_SERVER_ROLE = "kube-apiserver"
+
+
+def list_url_searches(settings: Cluster, gone: tuple[Member, ...]) -> tuple[TextSearch, ...]:
+    """List the URLs to search for in the files of the API servers' units, or in their manifests."""
+    keepers = [each.process for each in settings.control_plane if each.role == API_SERVER_ROLE]
+    return tuple(TextSearch(keeper, url) for keeper in keepers for url in list_removed_urls(gone))
+
+
+def list_removed_urls(gone: tuple[Member, ...]) -> tuple[str, ...]:
+    return tuple(url for member in gone for url in member.remote_client_urls)
+
+
+def find_listed_urls(settings: Cluster, node: NodeState, gone: tuple[Member, ...]) -> tuple[TextSearch, ...]:
+    """List what to remove on a node; nothing if no other server would be left, or if the flag is unknown."""
+    keeper = next((each.process for each in settings.control_plane if each.role == API_SERVER_ROLE), "")
+    left = set(get_etcd_servers(node.units.get(keeper, UnitState(keeper)))) - set(list_removed_urls(gone))
+    if not left:
+        return ()
+    process = get_process(keeper)
+    mentions = (TextSearch(process.locate_while_fenced(each.where), each.text) for each in node.mentions)
+    return tuple(sorted(each for each in mentions if each.text in list_removed_urls(gone)))
+
+
+def get_etcd_servers(unit: UnitState) -> tuple[str, ...]:
+    return tuple(filter(None, parse_arguments(unit.written_argv).get(ETCD_SERVERS_FLAG, "").split(",")))
+
+
+@dataclass(frozen=True, slots=True)
+class EtcdServersEdit:
+    """The edit on one node; the original files are kept at the operation's home."""
+
+    mentions: tuple[TextSearch, ...]
+    home: str
+
+    @property
+    def files(self) -> tuple[str, ...]:
+        return tuple(dict.fromkeys(each.where for each in self.mentions))
+
+    def original(self, file: str) -> str:
+        """Path of the original.
+
+        It has the whole path in its name: a unit and an environment file may have the same name.
+        """
+        return f"{self.home}/before{file.replace('-', '--').replace('/', '-')}"
+
+    def look(self) -> Probe:
+        return Probe(paths=(*self.files, *map(self.original, self.files)), mentions=self.mentions)
+
+    def take_out(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        """Remove the URLs.
+
+        If one is still listed afterwards it was not part of a list: the step reports that and fails.
+        """
+        left = [each for each in self.mentions if each in seen.mentions]
+        if not left:
+            return ()
+        files = dict.fromkeys(each.where for each in left)
+        kept = tuple(self._keep(file) for file in files if self.original(file) not in seen.paths)
+        edits = tuple(self._edit(file, [each.text for each in left if each.where == file]) for file in files)
+        return (*kept, *edits, *self._reread())
+
+    def put_back(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        """Restore the original bytes by a rename."""
+        there = [file for file in self.files if self.original(file) in seen.paths]
+        acts = tuple(act for file in there for act in self._back(file))
+        return (*acts, *self._reread()) if acts else ()
+
+    def _keep(self, file: str) -> Command:
+        original = self.original(file)
+        script = 'cp -a -- "$0" "$1.part" && sync "$1.part" && mv -T "$1.part" "$1"'
+        return Command(("sh", "-c", script, file, original), given=(file, f"!{original}"))
+
+    def _edit(self, file: str, texts: list[str]) -> Command:
+        program = ";".join(edit for text in texts for edit in build_sed_edits(text))
+        return Command(("sed", "-i", program, file), given=(file, self.original(file)))
+
+    def _back(self, file: str) -> tuple[Command, ...]:
+        original = self.original(file)
+        folder = str(PurePosixPath(file).parent)
+        script = 'cp -a -- "$1" "$0.quorate.part" && sync "$0.quorate.part" && mv -T "$0.quorate.part" "$0"'
+        return (
+            Command(("sh", "-c", script, file, original), given=(original,)),
+            Command(("sync", folder)),
+            Command(("rm", "-f", original), given=(original,)),
+        )
+
+    def _reread(self) -> tuple[Command, ...]:
+        folders = dict.fromkeys(str(PurePosixPath(file).parent) for file in self.files)
+        return Command(("sync", *self.files, *folders)), Command(("systemctl", "daemon-reload"))
+
+
+def build_sed_edits(text: str) -> Iterator[str]:
+    """Build sed expressions: one removes a URL in the middle or at the end of a list, one at its beginning."""
+    quoted = re.sub(r"([.\[\]*^$#\\])", r"\\\1", text)
+    yield rf"s#,{quoted}\([^0-9A-Za-z]\|$\)#\1#g"
+    yield f"s#{quoted},##g"

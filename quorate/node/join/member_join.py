@@ -1,0 +1,184 @@
+"""Run a new member's etcd once on an empty directory beside the live data, until it has joined the cluster.
+
+An etcd without a WAL reads the members of the cluster from its flags; one with a WAL does not. So the flags for this
+one start go to a transient unit, and the operator's unit or manifest is never edited. This etcd listens for peers at
+the member's usual address and for clients on loopback only, so that no client reads half a database.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from quorate.converge import RemainingActs, Wait
+from quorate.errors import BadInput, CommandFailed, Refusal
+from quorate.inventory.machines import Member
+from quorate.inventory.models import Cluster
+from quorate.node.data.data_directory import DataDir
+from quorate.node.data.directory_swap import DirectoryOwnership
+from quorate.node.data.free_space import build_space_check, compute_staging_bytes
+from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.node.join.member_join_trial import MemberJoinTrial
+from quorate.node.programs.temporary_etcd import CLIENT_PORT, find_etcd_program, list_client_tls_flags
+from quorate.node.supervision.supervised_processes import build_process_probe
+from quorate.remote.command import Command
+from quorate.remote.disk_sync import get_parent
+
+POLL_S = 0.2
+COPIED_FLAGS = (
+    "listen-peer-urls",
+    "advertise-client-urls",
+    "quota-backend-bytes",
+    "heartbeat-interval",
+    "election-timeout",
+    "cipher-suites",
+    "tls-min-version",
+    "tls-max-version",
+)
+PEER_TLS_FLAGS = (
+    "cert-file",
+    "key-file",
+    "trusted-ca-file",
+    "client-cert-auth",
+    "auto-tls",
+    "crl-file",
+    "allowed-cn",
+    "allowed-hostname",
+    "client-cert-file",
+    "client-key-file",
+)
+PEER_TLS_SECTION = "peer-transport-security"  # the section with the same settings in a configuration file
+PEER_FLAG_NAMES = {"allowed-cn": "peer-cert-allowed-cn", "allowed-hostname": "peer-cert-allowed-hostname"}
+
+
+@dataclass(frozen=True, slots=True)
+class JoiningEtcd:
+    """Program, account and flags of the joining etcd; `process` is the member's usual one, which must not run."""
+
+    process: str
+    binary: str  # a path; or ETCD, which is copied out of its image
+    user: str
+    flags: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class MemberJoin:
+    """One join by one operation. The data that it creates gets the name of staged data."""
+
+    joiner: JoiningEtcd
+    operation: str
+    data: DataDir
+    db: DirectoryOwnership
+    wal: DirectoryOwnership | None
+    size_bytes: int  # of the database that the other members send
+
+    @property
+    def unit(self) -> str:
+        return f"quorate-join-{self.operation}.service"
+
+    @property
+    def trial(self) -> MemberJoinTrial:
+        joiner, directory = self.joiner, f"{self.data.staged}.trial.part"
+        return MemberJoinTrial(joiner.binary, joiner.user, joiner.flags, self.operation, directory, self.db)
+
+    def look(self) -> Probe:
+        return self.data.look() | Probe(units=(self.unit,)) | build_process_probe(self.joiner.process)
+
+    def join(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        """Run etcd until it has published itself in the cluster, stop it, and give its data the staged name."""
+        data, unit = self.data, seen.units.get(self.unit, UnitState(self.unit))
+        if data.kept in seen.paths or all(seen.has(*(each.staged for each in data.swapped))):
+            return ()
+        if not seen.units.get(self.joiner.process, UnitState(self.joiner.process)).gone:
+            raise Refusal(f"{self.joiner.process} runs, and would write to the directory of the new member")
+        if data.wal and data.wal.staged in seen.paths:
+            return data.finished(self.db, self.wal, seen)
+        if unit.state == "failed":
+            raise CommandFailed(f"{self.joiner.binary} could not join the cluster with an empty directory")
+        if unit.gone:
+            return (*self._rooms(), *self._empty(seen), self._run())
+        if unit.state != "active":
+            return Wait("etcd joins the cluster and receives its data", POLL_S)
+        return Command(("systemctl", "stop", self.unit)), *data.finished(self.db, self.wal, seen)
+
+    def undo(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+        """Stop the joining etcd, and remove its copy of the data."""
+        if not seen.units.get(self.unit, UnitState(self.unit)).gone:
+            return (Command(("systemctl", "stop", self.unit)),)
+        return self.forget(seen) or self.data.discard(seen, waited_s)
+
+    def checks(self) -> tuple[Command, ...]:
+        """Check, before anything is stopped, that there is room for database and WAL and that the program runs."""
+        return (*self._rooms(), Command((self.joiner.binary, "--version")))
+
+    def forget(self, seen: NodeState) -> tuple[Command, ...]:
+        """Reset the failed unit of an earlier attempt, so that the next one can start."""
+        failed = seen.units.get(self.unit, UnitState(self.unit)).state == "failed"
+        return (Command(("systemctl", "reset-failed", self.unit)),) if failed else ()
+
+    def journal(self) -> Command:
+        return Command(("journalctl", "--no-pager", "-o", "cat", "-n", "6", "-u", self.unit))
+
+    def _rooms(self) -> Iterator[Command]:
+        needed = compute_staging_bytes(self.size_bytes, arrived=True)
+        yield from (
+            build_space_check(needed, get_parent(each.live), given=(f"!{each.staged}",)) for each in self.data.swapped
+        )
+
+    def _empty(self, seen: NodeState) -> Iterator[Command]:
+        """Create the directories. One that an earlier attempt has used is continued: its WAL knows the cluster."""
+        for each, looks in zip(self.data.swapped, (self.wal, self.db) if self.wal else (self.db,), strict=True):
+            if each.part not in seen.paths and looks:
+                user, _, group = looks.owner.partition(":")
+                make = ("install", "-d", "-m", "0700", "-o", user, "-g", group, each.part)
+                yield Command(make, given=(f"!{each.staged}",))
+
+    def _run(self) -> Command:
+        """Start etcd without waiting and without systemd's start timeout: a large database takes long to transfer."""
+        log = self.data.wal_part()
+        where = (f"--data-dir={self.data.part}", *((f"--wal-dir={log}",) if log else ()))
+        properties = ("--property=Type=notify", "--property=TimeoutStartSec=infinity")
+        run = ("systemd-run", "--quiet", "--no-block", f"--unit={self.unit}", *properties)
+        user = (f"--uid={self.joiner.user}",) if self.joiner.user else ()
+        return Command((*run, *user, self.joiner.binary, *where, *self.joiner.flags), given=(self.data.part,))
+
+
+def build_joining_etcd(
+    settings: Cluster, member: Member, node: NodeState, others: Mapping[str, tuple[str, ...]]
+) -> JoiningEtcd:
+    """Build it from unit or manifest; raise BadInput if the program is neither on the node nor in an image there.
+
+    `others` are the peer URLs of the present members, by name.
+    """
+    unit = node.units.get(settings.etcd.process, UnitState(settings.etcd.process))
+    binary = find_etcd_program(settings, node)
+    if not binary:
+        raise BadInput(
+            f"the node of {member.name} has no etcd program ({settings.etcd.process}), neither installed nor in "
+            "an image, so it could not join"
+        )
+    flags = tuple(list_join_flags(member, unit.host_flags, others))
+    return JoiningEtcd(settings.etcd.process, binary, unit.user, flags)
+
+
+def list_join_flags(member: Member, told: Mapping[str, str], others: Mapping[str, tuple[str, ...]]) -> Iterator[str]:
+    """List the member's usual flags, with those of a first start added and with clients restricted to loopback."""
+    tls = list_client_tls_flags(told)
+    clients = f"{'https' if tls else 'http'}://127.0.0.1:{CLIENT_PORT}"
+    own = {"listen-peer-urls": member.peer_urls, "advertise-client-urls": member.client_urls}
+    known = {name: told.get(name) or ",".join(own.get(name, ())) for name in COPIED_FLAGS}
+    everybody = {**others, member.name: member.peer_urls}
+    yield f"--name={member.name}"
+    yield f"--initial-cluster={','.join(f'{name}={url}' for name, urls in everybody.items() for url in urls)}"
+    yield "--initial-cluster-state=existing"
+    yield f"--initial-advertise-peer-urls={','.join(member.peer_urls)}"
+    yield f"--listen-client-urls={clients}"
+    yield from (f"--{name}={value}" for name, value in known.items() if value)
+    yield from tls
+    yield from list_peer_tls_flags(told)
+
+
+def list_peer_tls_flags(told: Mapping[str, str]) -> Iterator[str]:
+    """List the flags with the member's peer certificate, from its command line or its configuration file."""
+    for name in PEER_TLS_FLAGS:
+        flag = PEER_FLAG_NAMES.get(name, f"peer-{name}")
+        if value := told.get(flag) or told.get(f"{PEER_TLS_SECTION}.{name}", ""):
+            yield f"--{flag}={value}"

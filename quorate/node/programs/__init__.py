@@ -1,0 +1,1 @@
+"""The programs of etcd that Quorate brings to a node or runs there."""

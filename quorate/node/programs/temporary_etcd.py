@@ -1,0 +1,267 @@
+"""Run etcd on a copy of a stopped member's data, to replay its WAL; the original data is not touched.
+
+This etcd listens only on loopback, on its own ports, with the member's certificates. `--force-new-cluster` makes it a
+cluster of one, so that it never connects to its peers. The database alone is not enough: if the member was killed,
+acknowledged writes are only in the WAL.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+
+from quorate.converge import RemainingActs, Wait
+from quorate.errors import BadInput, CommandFailed, Refusal
+from quorate.etcd.members import get_minor_version
+from quorate.inventory.machines import Member
+from quorate.inventory.models import Cluster
+from quorate.node.data.free_space import build_copy_space_check
+from quorate.node.facts.effective_flags import CONFIG_FILE_FLAG, UNREADABLE_FLAG_KEY
+from quorate.node.facts.etcd_config import add_usual_etcd
+from quorate.node.facts.probe import DirectoryState, NodeState, Probe, UnitState
+from quorate.node.facts.tls_files import get_tls_setting
+from quorate.node.programs.etcd_release import parse_program_version
+from quorate.node.programs.restore_tool import IMAGE_ETCD, find_local_image, find_restore_tool
+from quorate.node.supervision.supervised_processes import build_process_probe, get_etcd_process
+from quorate.remote.command import Command
+from quorate.remote.disk_sync import get_parent
+
+CLIENT_PORT, PEER_PORT = 12379, 12380
+POLL_S = 0.2
+CLIENT_TLS_FLAGS = (
+    "cert-file",
+    "key-file",
+    "trusted-ca-file",
+    "client-cert-auth",
+    "client-cert-file",
+    "client-key-file",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class TemporaryEtcd:
+    """Program, account and data of the temporary etcd; `process` is the member's usual one, which must not run."""
+
+    process: str
+    binary: str  # a path; or ETCD, which is copied out of its image
+    name: str
+    user: str
+    data_dir: str
+    wal_dir: str = ""  # if it is not inside the data directory
+    tls: tuple[str, ...] = ()
+    beside: str = ""  # path beside which the copy is made, if the data directory is a mount point or a link
+    member: str = ""  # directory to copy, if it is not in the data directory: then no etcd runs on it
+    release: str = ""  # if the node has no etcd: the directory or archive on the daemon's machine that has one
+    minor_version: str = ""  # that the etcd of `release` must have
+
+    @property
+    def source(self) -> str:
+        return self.member or f"{self.data_dir}/member"
+
+    @property
+    def port(self) -> int:
+        return CLIENT_PORT
+
+    def check_version(self, printed: str) -> None:
+        """Raise Refusal unless the etcd of the release has printed the minor version of the data.
+
+        An older one misreads the log. A newer one upgrades the copy, and the members would not start on it.
+        """
+        version = parse_program_version(printed)
+        if not version:
+            raise Refusal(f"the etcd in {self.release} does not run on {self.name}: {printed.strip()}")
+        if self.minor_version not in {"", get_minor_version(version)}:
+            raise Refusal(
+                f"the etcd in {self.release} has version {version}, but the data of {self.name} needs etcd "
+                f"{self.minor_version}; set etcd.programs to a release of that version"
+            )
+
+    def copy(self, operation: str) -> str:
+        return f"{self.beside or self.data_dir}.quorate-{operation}-copy"
+
+    def unit(self, operation: str) -> str:
+        return f"quorate-scratch-{operation}.service"
+
+    def argv(self, operation: str) -> tuple[str, ...]:
+        client = f"{'https' if self.tls else 'http'}://127.0.0.1:{CLIENT_PORT}"
+        peer = f"http://127.0.0.1:{PEER_PORT}"
+        return (
+            self.binary,
+            f"--name={self.name}",
+            f"--data-dir={self.copy(operation)}",
+            "--force-new-cluster",
+            f"--listen-client-urls={client}",
+            f"--advertise-client-urls={client}",
+            f"--listen-peer-urls={peer}",
+            *self.tls,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class DataReplay:
+    """One temporary etcd of one operation.
+
+    With `tool` it runs on a restore of the database alone, without the WAL.
+    """
+
+    scratch: TemporaryEtcd
+    operation: str
+    tool: str = ""
+
+    @property
+    def copy(self) -> str:
+        return self.scratch.copy(self.operation)
+
+    @property
+    def part(self) -> str:
+        return f"{self.copy}.part"
+
+    @property
+    def unit(self) -> str:
+        return self.scratch.unit(self.operation)
+
+    @property
+    def uploads(self) -> tuple[str, ...]:
+        """The program and its unfinished transfers, if it is sent to the node only for this replay."""
+        return (self.scratch.binary, f"{self.scratch.binary}.part") if self.scratch.release else ()
+
+    def look(self) -> Probe:
+        paths = (self.scratch.data_dir, self.scratch.source, self.copy, self.part, *self.uploads)
+        return Probe(paths=paths, units=(self.unit,)) | build_process_probe(self.scratch.process)
+
+    def start(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        """Copy the data, then run etcd. An unfinished copy has another name and is made again."""
+        running = not seen.units.get(self.scratch.process, UnitState(self.scratch.process)).gone
+        if running and not self.scratch.member:
+            raise Refusal(
+                f"{self.scratch.process} runs by now, so its data is streamed instead of copied; make a new plan"
+            )
+        unit = seen.units.get(self.unit, UnitState(self.unit))
+        if self.copy not in seen.paths:
+            return self._restore() if self.tool else self._copy()
+        if unit.state == "failed":
+            raise CommandFailed(f"{self.scratch.binary} does not run on a copy of {self.scratch.source}")
+        if unit.gone:
+            return (self._run(),)
+        up = unit.state == "active" and self.scratch.port in seen.listening
+        return () if up else Wait(f"etcd replays the copy of {self.scratch.source}", POLL_S)
+
+    def forget(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        """Stop etcd and remove the copy; only this operation's own names are removed."""
+        unit = seen.units.get(self.unit, UnitState(self.unit))
+        left = tuple(path for path in (self.copy, self.part, *self.uploads) if path in seen.paths)
+        stop = () if unit.gone else (Command(("systemctl", "stop", self.unit)),)
+        reset = (Command(("systemctl", "reset-failed", self.unit)),) if unit.state == "failed" else ()
+        remove = (Command(("rm", "-rf", *left)),) if left else ()
+        return (*stop, *reset, *remove)
+
+    def journal(self) -> Command:
+        return Command(("journalctl", "--no-pager", "-o", "cat", "-n", "6", "-u", self.unit))
+
+    def _copy(self) -> tuple[Command, ...]:
+        """Copy without symbolic links: through a link to the WAL etcd would write into the original."""
+        source, log = self.scratch.source, self.scratch.wal_dir
+        member = f"{self.part}/member"
+        logs = (Command(("cp", "-aL", "--reflink=auto", log, f"{member}/wal")),) if log else ()
+        return (
+            Command(("rm", "-rf", self.part)),
+            build_copy_space_check(get_parent(self.part), source, *((log,) if log else ())),
+            Command(("mkdir", "-m", "0700", self.part), given=(f"!{self.copy}",)),
+            Command(("chown", f"--reference={source}", self.part)),
+            Command(("cp", "-aL", "--reflink=auto", source, member), given=(source,)),
+            *logs,
+            Command(("mv", "-T", self.part, self.copy), given=(self.part, f"!{self.copy}")),
+        )
+
+    def _restore(self) -> tuple[Command, ...]:
+        """Restore the database into the copy, since etcd does not serve a database without a WAL.
+
+        The hash is not checked: only snapshots have one.
+        """
+        data, peer = self.scratch.data_dir, f"http://127.0.0.1:{PEER_PORT}"
+        db = f"{data}/member/snap/db"
+        as_new = (
+            f"--name={self.scratch.name}",
+            f"--initial-cluster={self.scratch.name}={peer}",
+            f"--initial-advertise-peer-urls={peer}",
+        )
+        restore = (self.tool, "snapshot", "restore", db, "--skip-hash-check", *as_new, f"--data-dir={self.part}")
+        return (
+            Command(("rm", "-rf", self.part)),
+            build_copy_space_check(get_parent(self.part), db),
+            Command(restore, given=(db, f"!{self.copy}")),
+            Command(("chown", "-R", f"--reference={data}", self.part)),
+            Command(("mv", "-T", self.part, self.copy), given=(self.part, f"!{self.copy}")),
+        )
+
+    def _run(self) -> Command:
+        """Start etcd without waiting and without systemd's start timeout.
+
+        A large WAL on a slow disk takes long to replay.
+        """
+        properties = ("--property=Type=notify", "--property=TimeoutStartSec=infinity")
+        run = ("systemd-run", "--quiet", "--no-block", f"--unit={self.unit}", *properties)
+        user = (f"--uid={self.scratch.user}",) if self.scratch.user else ()
+        return Command((*run, *user, *self.scratch.argv(self.operation)), given=(self.copy,))
+
+
+def build_temporary_etcd(settings: Cluster, member: Member, node: NodeState) -> TemporaryEtcd:
+    """Build it from unit or manifest; raise BadInput if the program is neither on the node nor in an image there."""
+    node = add_usual_etcd(settings, node)
+    unit = node.units.get(settings.etcd.process, UnitState(settings.etcd.process))
+    binary = find_etcd_program(settings, node)
+    release = (settings.etcd.programs or "") if settings.distribution and not binary else ""
+    if settings.distribution and not (binary or release):
+        raise BadInput(
+            f"{member.name} has no etcd program to replay the data with, since {settings.etcd.process} has it built "
+            "in; set etcd.programs to a release of etcd on the daemon's machine"
+        )
+    if not (binary or release):
+        raise BadInput(
+            f"{member.name} does not run, and its node has no etcd program ({settings.etcd.process}) to replay "
+            "its data; start etcd there, then its data can be streamed even without a quorum"
+        )
+    flags = unit.host_flags
+    if settings.distribution and not list_client_tls_flags(flags):
+        raise BadInput(
+            f"the certificates of etcd on {member.name} are unknown, so a copy of its data would be served without "
+            f"TLS; start {settings.etcd.process} there, or restore a backup"
+        )
+    tool_version = find_restore_tool(settings.etcd, node).version  # a gate compares it with that of the cluster
+    return TemporaryEtcd(
+        process=unit.unit,
+        binary=binary or IMAGE_ETCD,
+        name=member.name,
+        user=unit.user,
+        data_dir=settings.etcd.data_dir,
+        wal_dir=flags.get("wal-dir", ""),
+        tls=list_client_tls_flags(flags),
+        beside=get_copy_location(settings.etcd.data_dir, node.directories.get(settings.etcd.data_dir)),
+        release=release,
+        minor_version=get_minor_version(tool_version) if release and tool_version else "",
+    )
+
+
+def find_etcd_program(settings: Cluster, node: NodeState) -> str:
+    """Find the member's etcd: a path, or ETCD if it is in an image.
+
+    Return "" for a wrapper, which does not take etcd's flags.
+    """
+    unit = node.units.get(settings.etcd.process, UnitState(settings.etcd.process))
+    if find_local_image(settings.etcd, node):
+        return IMAGE_ETCD
+    program = PurePosixPath(unit.argv[0] if unit.argv and not get_etcd_process(settings).runs_from_image else "")
+    wrapped = UNREADABLE_FLAG_KEY in unit.flags and CONFIG_FILE_FLAG not in unit.flags
+    return str(program) if program.is_absolute() and program.name.startswith(IMAGE_ETCD) and not wrapped else ""
+
+
+def get_copy_location(data_dir: str, where: DirectoryState | None) -> str:
+    """Return the path beside which to make the copy; "" if that is the data directory as in the inventory."""
+    if where is None or (where.real == data_dir and not where.mounted):
+        return ""
+    return f"{where.real}/member" if where.mounted else where.real
+
+
+def list_client_tls_flags(flags: Mapping[str, str]) -> tuple[str, ...]:
+    """List the flags with the member's certificate for clients, from its command line or its configuration file."""
+    known = {name: get_tls_setting(flags, name) for name in CLIENT_TLS_FLAGS}
+    return tuple(f"--{name}={value}" for name, value in known.items() if value) if known["cert-file"] else ()

@@ -1,0 +1,94 @@
+"""Restart one process gracefully with other files, and undo that. Names in one directory tell how far it has come."""
+
+import base64
+import hashlib
+from dataclasses import dataclass, replace
+
+from quorate.converge import RemainingActs
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.facts.processes import ETCD_PROGRAM
+from quorate.node.supervision.supervised_processes import SupervisedProcess
+from quorate.remote.command import Command
+
+ETCD_GRACE_S = 30.0  # etcd waits up to 7 s for open streams
+
+# The temporary name begins with a dot, because a kubelet runs every other file beside a manifest.
+_PLACE = 'set -e; f=$1; p="${f%/*}/.${f##*/}.quorate"; rm -f "$p"; FILL; sync "$p"; mv -T "$p" "$f"; sync "${f%/*}/"'
+_WRITE = _PLACE.replace("FILL", 'cp -a "$2" "$p"; base64 -d >"$p"; [ "$(sha256sum <"$p" | cut -c1-64)" = "$3" ]')
+_INSTALL = _PLACE.replace("FILL", 'install -m 0755 "$2" "$p"') + '; restorecon "$f" 2>/dev/null || true'
+_KEEP = r"""set -e; k="$1/kept$2"; a="$1/added$2"
+if [ -e "$k" ] || [ -L "$k" ] || [ -e "$a" ]; then exit 0; fi
+mkdir -p "${k%/*}" "${a%/*}"
+if [ -e "$2" ]; then rm -f "$1/part"; cp -a "$2" "$1/part"; [ -L "$2" ] || sync "$1/part"; mv -T "$1/part" "$k"
+else : >"$a"; fi
+sync "${k%/*}" "${a%/*}" """
+_PUT_BACK = r"""set -e; [ -d "$1/kept" ] || exit 0
+find "$1/added" -type f -printf '/%P\n' | while read -r f; do rm -f "$f"; done
+find "$1/kept" ! -type d -printf '/%P\n' | while read -r f; do
+  p="${f%/*}/.${f##*/}.quorate"; rm -f "$p"; cp -a "$1/kept$f" "$p"; sync "$p"; mv -T "$p" "$f"; sync "${f%/*}/"
+done"""
+
+
+@dataclass(frozen=True, slots=True)
+class ProcessRestart:
+    """One restart. `folder` exists once it has begun; `kept` in it has the former files under their own paths.
+
+    systemd restarts a unit, and with it those that require it. A static pod is stopped before its files change.
+    """
+
+    process: SupervisedProcess
+    folder: str
+    undoes: bool = False
+
+    @property
+    def mark(self) -> str:
+        """A file that says that the process cannot go on with the former files."""
+        return f"{self.folder}/{'undone' if self.undoes else 'done'}"
+
+    @property
+    def grace_s(self) -> float:
+        return max(self.process.grace_s, ETCD_GRACE_S if self.process.role == ETCD_PROGRAM else 0.0)
+
+    def look(self) -> Probe:
+        return self.process.look() | Probe(paths=(self.folder, self.mark))
+
+    def locate(self, path: str) -> str:
+        """Return where a file is while it may be changed."""
+        return self.process.locate_while_fenced(path)
+
+    def prepare(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+        if self.folder not in seen.paths:
+            return (Command(("install", "-d", "-m", "0700", self.folder)),)
+        return self._graceful_process.prepare_restart(seen, waited_s)
+
+    def write(self, path: str, text: str) -> tuple[Command, ...]:
+        """Replace the text of a file; owner, mode and label stay."""
+        return self._keep(path), build_file_write(path, text.encode("latin-1"), like=path)
+
+    def install(self, path: str, program: str) -> tuple[Command, ...]:
+        """Put a copy of a program in place. A link there is replaced, and what it leads to stays."""
+        return self._keep(path), Command(("sh", "-c", _INSTALL, "install", path, program))
+
+    def put_back(self) -> tuple[Command, ...]:
+        return (Command(("sh", "-c", _PUT_BACK, "put-back", self.folder)),)
+
+    def finish(self) -> tuple[Command, ...]:
+        """Return the commands that follow those which change the files."""
+        return *self.process.build_restart_commands(), Command(("touch", self.mark))
+
+    def start(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+        """Wait until the process listens again. DidNotConverge as soon as systemd says that it has failed."""
+        return self._graceful_process.finish_restart(seen, waited_s)
+
+    @property
+    def _graceful_process(self) -> SupervisedProcess:
+        return replace(self.process, grace_s=self.grace_s)
+
+    def _keep(self, path: str) -> Command:
+        return Command(("sh", "-c", _KEEP, "keep", self.folder, path))
+
+
+def build_file_write(path: str, data: bytes, *, like: str) -> Command:
+    """Write a file from standard input, with owner and mode of another one. Half of it never gets its name."""
+    argv = ("sh", "-c", _WRITE, "write", path, like, hashlib.sha256(data).hexdigest())
+    return Command(argv, stdin=base64.b64encode(data).decode())

@@ -1,0 +1,1 @@
+"""Renew the certificates of a node, and replace their authority."""

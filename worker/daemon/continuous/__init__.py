@@ -1,0 +1,1 @@
+"""The followers that store the change log, and the backups that they ask for."""

@@ -1,0 +1,199 @@
+"""Run a follower for each cluster with `backup.continuous`, on one event loop in a thread of its own."""
+
+import asyncio
+import random
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field, replace
+from functools import cache
+from threading import Event
+
+import structlog
+
+from activities.continuous.follower import Follower
+from activities.continuous.outbox import Outbox
+from activities.continuous.spool import Spool
+from activities.continuous.tasks import run_until_first_ends
+from quorate.backup.request import list_etcd_targets
+from quorate.continuous.follower_state import FollowerState
+from quorate.inventory.models import Inventory
+from worker.daemon.process.task_threads import ThreadPerTask
+from worker.runtime.wiring import Wiring
+from worker.state.follower_states import forget_follower_states, read_follower_states, write_follower_states
+
+SPOOL_FOLDER = "spool"
+TICK_S = 0.25  # how soon a stop is noticed
+PUBLISH_S = 1.0
+CLOSING_S = 1.0
+RESTART_S = 10.0
+UPKEEP_S = 60.0
+UPKEEPS_AT_ONCE = 2
+log = structlog.get_logger("quorate.daemon")
+
+
+@dataclass(slots=True)
+class RunningFollower:
+    """A follower and its task. `settings` are the parts of the inventory with which it was built."""
+
+    settings: object
+    follower: Follower
+    task: "asyncio.Task[None]"
+
+
+@dataclass(slots=True)
+class Followers:
+    """The followers for the inventory of `wiring`. `take_backup` takes a full backup of a cluster."""
+
+    wiring: Wiring
+    take_backup: Callable[[str], Awaitable[None]]
+    stop: Event = field(default_factory=Event)
+    running: dict[str, RunningFollower] = field(default_factory=dict)
+    upkeep_places: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(UPKEEPS_AT_ONCE))
+
+    async def follow_clusters(self) -> None:
+        """Run until `stop` is set. Then every follower stores what it has."""
+        applied: Inventory | None = None
+        published_at = 0.0
+        try:
+            while not self.stop.is_set():
+                if (inventory := self.wiring.settings.inventory) is not applied or self._has_ended_follower():
+                    self._apply_inventory(applied := inventory)
+                if time.monotonic() - published_at >= PUBLISH_S:
+                    published_at = time.monotonic()
+                    self._publish_states()
+                await asyncio.sleep(TICK_S)
+        finally:
+            for each in self.running.values():
+                cancel_once(each.task)
+            await asyncio.gather(*(each.task for each in self.running.values()), return_exceptions=True)
+            self._publish_states()
+            if closing := asyncio.all_tasks() - {asyncio.current_task()}:  # those of grpc, for cancelled calls
+                await asyncio.wait(closing, timeout=CLOSING_S)
+
+    def _has_ended_follower(self) -> bool:
+        return any(each.task.done() for each in self.running.values())
+
+    def _apply_inventory(self, inventory: Inventory) -> None:
+        """Stop the followers whose settings have changed. Each is started again when it has stored what it has."""
+        wanted = {
+            name: (list_etcd_targets(cluster), cluster.backup, cluster.trust, inventory.stores[cluster.backup.store])
+            for name, cluster in inventory.clusters.items()
+            if cluster.backup.continuous
+        }
+        earlier_states = read_follower_states(self.wiring.settings.state)
+        for name, each in tuple(self.running.items()):
+            if each.task.done():
+                earlier_states[name] = self.running.pop(name).follower.read_state()
+            elif each.settings != wanted.get(name):
+                cancel_once(each.task)
+        for name in wanted.keys() - self.running.keys():
+            follower = self._build_follower(inventory, earlier_states.get(name, FollowerState(name)))
+            task = asyncio.create_task(self._run_follower(name, follower))
+            self.running[name] = RunningFollower(wanted[name], follower, task)
+
+    def _build_follower(self, inventory: Inventory, state: FollowerState) -> Follower:
+        name, wiring = state.cluster, self.wiring
+        cluster = inventory.clusters[name]
+        policy = cluster.backup.continuous
+        assert policy
+
+        async def take_backup(reason: str) -> None:
+            log.info("the change log needs a full backup", cluster=name, reason=reason)
+            await self.take_backup(name)
+
+        open_first_log, store = cache(lambda: wiring.open_change_log(name)), inventory.stores[cluster.backup.store]
+        spool_bytes = (
+            policy.spool_mib << 20 if cluster.backup.recipients else 0
+        )  # no value reaches a disk unencrypted
+        outbox = Outbox(
+            lambda: replace(open_first_log(), store=wiring.stores.at(store)),  # credentials may have changed
+            Spool(wiring.settings.state / SPOOL_FOLDER / name, spool_bytes),
+            lambda warning: log.warning("change log", cluster=name, warning=warning),
+        )
+        targets = list_etcd_targets(cluster)
+        return Follower(
+            targets,
+            wiring.watched_members,
+            outbox,
+            policy.every,
+            take_backup,
+            time,
+            state,
+            lambda: wiring.restored_states.get(name),
+            wiring.fold_directory,
+        )
+
+    async def _run_follower(self, name: str, follower: Follower) -> None:
+        try:
+            await run_until_first_ends(follower.follow(), self._maintain_log(name, follower))
+        except Exception as error:
+            log.exception("the follower has failed, and is started again", cluster=name)
+            follower.problem = f"the follower has failed: {type(error).__name__}; the daemon's log has the details"
+            await asyncio.sleep(RESTART_S)
+
+    async def _maintain_log(self, name: str, follower: Follower) -> None:
+        await asyncio.sleep(UPKEEP_S * random.random())  # noqa: S311 - only spreads the clusters
+        reported: tuple[str, ...] = ()
+        while True:
+            try:
+                async with self.upkeep_places:
+                    findings = (await asyncio.to_thread(self.wiring.maintain_change_log, name)).findings
+            except Exception:
+                log.exception("the upkeep of the change log has failed", cluster=name)
+            else:
+                for finding in set(findings) - set(reported):
+                    log.warning("change log", cluster=name, warning=finding)
+                reported = findings
+                follower.state = replace(follower.state, upkeep_findings=findings)
+            await asyncio.sleep(UPKEEP_S)
+
+    def _publish_states(self) -> None:
+        published, directory = self.wiring.follower_states, self.wiring.settings.state
+        for name in published.keys() - self.running.keys():
+            del published[name]
+        for name, each in self.running.items():
+            before = published.get(name, each.follower.state)
+            published[name] = each.follower.read_state()
+            log_state_change(before, published[name])
+        with suppress(OSError):  # a full state disk has its own finding, and must not stop the log
+            if published:
+                write_follower_states(directory, published.values())
+            else:
+                forget_follower_states(directory)
+
+
+def cancel_once(task: "asyncio.Task[None]") -> None:
+    """Cancel a task. A second cancellation would interrupt it while it stores what it has."""
+    if not task.cancelling():
+        task.cancel()
+
+
+def log_state_change(before: FollowerState, now: FollowerState) -> None:
+    if now.gaps and (not before.gaps or before.gaps[-1].chain != now.gaps[-1].chain):
+        log.warning("the change log has a gap", cluster=now.cluster, reason=now.gaps[-1].reason)
+    if now.stuck_reason and not before.stuck_reason:
+        log.warning("the change log does not advance", cluster=now.cluster, reason=now.stuck_reason)
+    elif now.member and not now.stuck_reason and (before.stuck_reason or before.member != now.member):
+        log.info("following", cluster=now.cluster, member=now.member, chain=now.chain)
+
+
+@asynccontextmanager
+async def run_followers(wiring: Wiring, take_backup: Callable[[str], Awaitable[None]]) -> AsyncIterator[None]:
+    """Run the followers beside the caller's event loop, until the block ends."""
+    followers = Followers(wiring, take_backup)
+
+    def run_loop() -> None:
+        loop = asyncio.new_event_loop()  # `asyncio.run` would wait at its end for a store that hangs
+        loop.set_default_executor(ThreadPerTask("follower"))
+        try:
+            loop.run_until_complete(followers.follow_clusters())
+        finally:
+            loop.close()
+
+    thread = asyncio.create_task(asyncio.to_thread(run_loop))
+    try:
+        yield
+    finally:
+        followers.stop.set()
+        await thread

@@ -1,0 +1,304 @@
+"""Keep the fleet up to date: collect what the monitoring observes, survey clusters, and publish the result."""
+
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from quorate.backup.catalogue import BackupIndex
+from quorate.diagnosis.finding import Finding
+from quorate.diagnosis.member_polls import MemberStatuses, fingerprint_members
+from quorate.drill.coverage import DrillCoverage
+from quorate.engine.runbook import Lock, get_lock
+from quorate.errors import Failed, QuorateError
+from quorate.etcd.data_loss import LossEstimate
+from quorate.monitoring.obstacles import BackupObstacle
+from worker.daemon.monitoring.fleet_observations import (
+    AgeLimits,
+    ClusterObservations,
+    reduce_catalogue,
+    reduce_survey,
+)
+from worker.daemon.monitoring.fleet_publisher import FleetPublisher, list_changed_keys
+from worker.daemon.monitoring.fleet_schedules import ScheduleFindings
+from worker.daemon.monitoring.fleet_surveys import (
+    SURVEYS_AT_ONCE,
+    PackedSurveys,
+    SurveyQueue,
+    compute_survey_interval_s,
+    pack_survey,
+    run_survey,
+)
+from worker.daemon.monitoring.pacing import is_large_fleet, stretch_interval
+from worker.daemon.monitoring.periodic_checks import PeriodicCheck, run_and_describe_failure, start_thread
+from worker.runtime.health_file import read_daemon_obstacles
+from worker.runtime.operation_status import OperationStatus
+from worker.runtime.wiring import Wiring
+from worker.service.health.cluster_summary import ClusterSummary
+from worker.service.health.fleet import FEW_CLUSTERS, Fleet
+from worker.service.health.fleet_file import read_fleet_file, write_fleet_file
+from worker.service.health.overview import add_daemon_findings, find_machine_findings
+from worker.service.operations.open_operation import get_awaited_answer
+from worker.service.records.operation_history import FinishedOperation
+from worker.service.schedules.schedule_status import SchedulesById
+
+PUBLISH_S = 0.5
+QUEUE_S = 0.25  # between two looks at a queue
+FILES_S = 5.0
+SUMMARY_S = 60.0  # a summary is built again at this age, even if nothing has changed
+TEMPORAL_SILENT_S = 25.0  # two queries for the open operations have failed
+CATALOGUE_STALE_S = 180.0  # in a small fleet
+STALE_INTERVALS = 3  # a survey counts for so many of its intervals
+
+
+class FleetWatch:
+    """The daemon's FleetSource. It has no thread while there are few clusters and no console.
+
+    `query_server` asks Temporal for the open operations and for the schedules of a cluster, and records them here.
+    The lock guards the observations and the queues. It is never held while anything is asked or read.
+    """
+
+    def __init__(self, wiring: Wiring, query_server: Callable[[str], None]) -> None:
+        self.wiring, self.query_server = wiring, query_server
+        self.lock = threading.RLock()
+        self.stop_event: threading.Event | None = None  # None while no thread runs
+        self.started_at, self.stores = time.time(), wiring.settings.inventory.stores
+        self.publisher, self.queue, self.schedule_rules = FleetPublisher(), SurveyQueue(), ScheduleFindings()
+        self.draft = Fleet()  # the next fleet, without its clusters
+        self.obstacles: tuple[BackupObstacle, ...] = ()
+        self.server_queries: set[str] = set()
+        # All of these are by cluster.
+        self.clusters: dict[str, ClusterObservations] = {}
+        self.packed_surveys: dict[str, bytes] = {}
+        self.drills: dict[str, tuple[DrillCoverage, ...]] = {}
+        self.schedule_findings: dict[str, tuple[Finding, ...]] = {}
+        self.summary_due_at: dict[str, float] = {}  # by `time.monotonic()`; missing if it is due at once
+
+    def get_fleet(self) -> Fleet:
+        return self.publisher.get_fleet()
+
+    def get_version(self, cluster: str = "") -> int:
+        return self.publisher.get_version(cluster)
+
+    def request_survey(self, cluster: str) -> None:
+        with self.lock:
+            if cluster in self.clusters:
+                self.queue.request_survey(cluster, time.monotonic())
+
+    def request_server_query(self, cluster: str = "") -> None:
+        with self.lock:
+            self.server_queries.add(cluster)
+
+    def follow_inventory(self) -> None:
+        """Watch the clusters of the inventory in force, and start or end the threads."""
+        inventory = self.wiring.settings.inventory
+        self.watch_clusters()
+        if not inventory.console and len(inventory.clusters) <= FEW_CLUSTERS:
+            self.close()
+        elif self.stop_event is None:
+            self.stop_event = threading.Event()
+            if is_large_fleet(self.wiring.settings):
+                self.queue.postpone_routine(time.monotonic())
+            self.publish_fleet()
+            for check in self._list_checks():
+                start_thread(check, self.stop_event)
+
+    def close(self) -> None:
+        if self.stop_event:
+            self.stop_event.set()
+        self.stop_event = None
+
+    def _list_checks(self) -> Iterator[PeriodicCheck]:
+        yield PeriodicCheck("fleet", self.publish_fleet, PUBLISH_S)
+        yield PeriodicCheck("fleet file", self.exchange_files, FILES_S)
+        yield PeriodicCheck("requested queries", self.run_server_queries, QUEUE_S)
+        for number in range(SURVEYS_AT_ONCE):
+            yield PeriodicCheck(f"surveys-{number}", self.run_next_survey, QUEUE_S)
+
+    def watch_clusters(self) -> None:
+        """Begin anew with each cluster whose settings or whose first store have changed."""
+        settings, now = self.wiring.settings, time.time()
+        clusters, stores = settings.inventory.clusters, settings.inventory.stores
+        changed_stores, self.stores = set(list_changed_keys(self.stores, stores)), stores
+        last_file = None if self.clusters else read_fleet_file(settings.state)
+        summaries = {each.name: each for each in last_file.clusters} if last_file else self.publisher.fleet.clusters
+        with self.lock:
+            self.queue.interval_s = compute_survey_interval_s(sum(len(each.members) for each in clusters.values()))
+            max_age_s = STALE_INTERVALS * self.queue.interval_s
+            kept = {
+                name: each
+                for name, each in self.clusters.items()
+                if each.settings == clusters.get(name) and each.settings.backup.store not in changed_stores
+            }
+            self.clusters = {
+                name: kept.get(name)
+                or ClusterObservations(name, each, now).inherit_survey(summaries.get(name), max_age_s)
+                for name, each in clusters.items()
+            }
+            self.packed_surveys = {name: each for name, each in self.packed_surveys.items() if name in kept}
+            self.queue.forget_clusters(self.queue.started_at.keys() - kept.keys())
+            self._follow_node_operations()
+            self.summary_due_at.clear()
+
+    def record_members(self, name: str, statuses: MemberStatuses, loss: LossEstimate | None) -> None:
+        """Record a poll. Most only confirm that the quorum holds, and then the summary needs no new diagnosis."""
+        fingerprint, now = fingerprint_members(statuses), time.time()
+        summary = self.publisher.fleet.clusters.get(name)
+        is_calm = summary and summary.quorum.holds and not summary.change_log and bool(summary.loss) == bool(loss)
+        with self.lock:
+            cluster = self.clusters.get(name)
+            if is_calm and cluster and fingerprint == cluster.fingerprint == (cluster.survey or cluster).fingerprint:
+                self.clusters[name] = replace(cluster, statuses=statuses, loss=loss, polled_at=now)
+            else:
+                since = cluster.fingerprint_since if cluster and cluster.fingerprint == fingerprint else now
+                self._update_cluster(
+                    name,
+                    statuses=statuses,
+                    fingerprint=fingerprint,
+                    fingerprint_since=since,
+                    loss=loss,
+                    polled_at=now,
+                )
+
+    def record_catalogue(self, name: str, index: BackupIndex, doubts: Mapping[str, str]) -> None:
+        self._update_cluster(name, catalogue=reduce_catalogue(index, doubts, time.time()), store_error="")
+
+    def record_store_error(self, name: str, error: QuorateError) -> None:
+        self._update_cluster(name, store_error=str(error))
+
+    def record_operations(self, running: Iterable[OperationStatus]) -> None:
+        with self.lock:
+            statuses = tuple(each for each in running if not each.is_closed)
+            self.draft = replace(self.draft, open_operations=statuses, operations_observed_at=time.time())
+            self._follow_node_operations()
+
+    def _follow_node_operations(self) -> None:
+        """Outdate the survey when an operation on the nodes begins or ends, and when a restore stops or goes on."""
+        statuses = {each.run.cluster: each for each in self.draft.open_operations if each.run.changes_nodes}
+        for name, cluster in self.clusters.items():
+            status = statuses.get(name)
+            operation = status.run.operation if status else ""
+            is_restoring = bool(status and status.run.kind == "restore" and not get_awaited_answer(status))
+            if (operation, is_restoring) != (cluster.node_operation, cluster.is_restoring):
+                self._update_cluster(
+                    name, node_operation=operation, is_restoring=is_restoring, outdated_at=time.time()
+                )
+
+    def record_schedules(
+        self, schedules: SchedulesById, unread_ids: Iterable[str] = (), oldest_read_at: float = 0.0
+    ) -> None:
+        with self.lock:
+            findings = self.schedule_rules.collect_by_cluster(schedules, time.monotonic())
+            self._outdate_summaries(list_changed_keys(self.schedule_findings, findings))
+            self.schedule_findings = findings
+            self.draft = replace(
+                self.draft,
+                schedules=dict(schedules),
+                schedules_observed_at=time.time(),
+                unread_schedule_ids=frozenset(unread_ids),
+                oldest_schedule_read_at=oldest_read_at,
+            )
+
+    def record_history(self, operations: Mapping[str, FinishedOperation], drills: tuple[DrillCoverage, ...]) -> None:
+        """Record the finished operations. A short one may have begun and ended between two queries of Temporal."""
+        by_cluster: dict[str, tuple[DrillCoverage, ...]] = {}
+        for each in drills:
+            by_cluster[each.cluster] = (*by_cluster.get(each.cluster, ()), each)
+        changed = list_changed_keys(self.draft.finished_operations, operations)
+        runs = [
+            run for key in changed if key in operations for run in operations[key].runs if run.ended > self.started_at
+        ]
+        with self.lock:
+            self._outdate_summaries([*(by_cluster.keys() ^ self.drills.keys()), *(run.cluster for run in runs)])
+            self.drills = by_cluster
+            self.draft = replace(
+                self.draft, finished_operations=operations, drills=drills, records_observed_at=time.time()
+            )
+            for run in runs:
+                if get_lock(run.kind) is Lock.NODES and (cluster := self.clusters.get(run.cluster)):
+                    self._update_cluster(
+                        run.cluster, outdated_at=max(cluster.outdated_at, min(run.ended, time.time()))
+                    )
+
+    def _outdate_summaries(self, names: Iterable[str]) -> None:
+        for name in names:
+            self.summary_due_at.pop(name, None)
+
+    def _update_cluster(self, name: str, **observations: Any) -> None:
+        with self.lock:
+            if name not in self.clusters:  # a check may end after a reload has removed its cluster
+                return
+            self.clusters[name] = cluster = replace(self.clusters[name], **observations)
+            self.summary_due_at.pop(name, None)
+            if self.queue.follow_cluster(cluster, time.monotonic()) and not cluster.may_hang:
+                self.server_queries.add("")  # a restore may have stopped the members
+
+    def run_server_queries(self) -> None:
+        with self.lock:
+            clusters, self.server_queries = self.server_queries, set()
+        for cluster in clusters - {""} or clusters:
+            self.query_server(cluster)
+
+    def run_next_survey(self) -> None:
+        with self.lock:
+            if (choice := self.queue.start_next_survey(self.clusters, time.monotonic())) is None:
+                return
+            name, is_requested = choice
+            cluster, is_detailed = self.clusters[name], is_requested or len(self.clusters) <= FEW_CLUSTERS
+        error = run_and_describe_failure(partial(self._survey_cluster, cluster, is_detailed=is_detailed))
+        with self.lock:
+            survey = self.clusters.get(name, cluster).survey
+            self.queue.end_survey(
+                name, has_findings=bool(error or not survey or survey.findings or survey.store_error)
+            )
+            self._update_cluster(name, survey_error=error)
+
+    def _survey_cluster(self, cluster: ClusterObservations, *, is_detailed: bool) -> None:
+        started_at = time.time()
+        health = run_survey(self.wiring, cluster, is_detailed=is_detailed)
+        result, packed = reduce_survey(health, started_at), pack_survey(health)
+        with self.lock:
+            if (present := self.clusters.get(cluster.name)) and present.watched_since == cluster.watched_since:
+                self.packed_surveys[cluster.name] = packed
+                self._update_cluster(
+                    cluster.name, survey=result, catalogue=present.choose_catalogue(health.survey, started_at)
+                )
+
+    def publish_fleet(self) -> None:
+        """Build the summaries that are due, and publish them with all others."""
+        previous, now, tick = self.publisher.fleet.clusters, time.time(), time.monotonic()
+        with self.lock:
+            fleet, clusters, surveys = self.draft, dict(self.clusters), PackedSurveys(dict(self.packed_surveys))
+            due = {name for name in clusters if name not in previous or self.summary_due_at.get(name, tick) <= tick}
+            self.summary_due_at |= dict.fromkeys(due, tick + SUMMARY_S)
+        limits = AgeLimits(
+            stretch_interval(CATALOGUE_STALE_S, len(clusters)), STALE_INTERVALS * self.queue.interval_s
+        )
+        summaries = {
+            name: (None if name in due else each.renew_summary(previous[name], now))
+            or self._summarize_cluster(each, now, limits)
+            for name, each in clusters.items()
+        }
+        if now - (answered_at := fleet.operations_observed_at or self.started_at) > TEMPORAL_SILENT_S:
+            fleet = replace(fleet, open_operations=(), temporal_silent_since=answered_at)
+        self.publisher.publish_fleet(replace(fleet, clusters=summaries, surveys=surveys, published_at=now))
+
+    def _summarize_cluster(self, cluster: ClusterObservations, now: float, limits: AgeLimits) -> ClusterSummary:
+        name = cluster.name
+        summary = cluster.build_summary(now, limits, self.drills.get(name, ()), self.wiring.follower_states.get(name))
+        return add_daemon_findings(summary, self.schedule_findings.get(name, ()), self.obstacles)
+
+    def exchange_files(self) -> None:
+        """Read what `quorate` reads about the daemon and its machine, and write the file of the fleet."""
+        settings = self.wiring.settings
+        try:
+            obstacles, findings = read_daemon_obstacles(settings), find_machine_findings(settings)
+            with self.lock:
+                for each in {*obstacles} ^ {*self.obstacles}:
+                    self._outdate_summaries([each.cluster] if each.cluster else self.clusters)
+                self.obstacles, self.draft = obstacles, replace(self.draft, machine_findings=findings)
+            write_fleet_file(settings.state, self.publisher.fleet)
+        except OSError as error:
+            raise Failed(f"the state directory: {error}") from error

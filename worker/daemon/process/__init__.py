@@ -1,0 +1,1 @@
+"""The daemon's own process: its health, its logs and its threads."""

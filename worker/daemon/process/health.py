@@ -1,0 +1,123 @@
+"""The daemon's own health: `/healthz` (its process works), `/readyz` (it can take backups now), and the watchdog."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from quorate.advice import advise
+from quorate.errors import Unreachable
+from quorate.monitoring.obstacles import BackupObstacle
+from worker.daemon.process.log_rotation import rotate_logs
+from worker.daemon.process.machine_checks import find_machine_obstacle
+from worker.daemon.process.systemd_notify import feed_watchdog
+from worker.inventory_file import Settings
+from worker.runtime.health_file import STUCK_S, build_stuck_obstacle, open_health_file
+
+if TYPE_CHECKING:
+    from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
+
+POLL_S = 5.0
+TEMPORAL_SILENT_S = 30.0  # after this time without an answer, the daemon is not ready
+TEMPORAL_AWAY_S = 90.0  # after this time, webhooks are notified
+TEMPORAL_HUNG_S = 300.0  # after this time, the daemon asks for a restart if its server is embedded
+
+
+@dataclass(slots=True)
+class DaemonReadiness:
+    """The daemon's own state; times are those of `time.monotonic()`."""
+
+    is_active: bool = True  # False while another daemon is the active one
+    loop_ran_at: float = field(default_factory=time.monotonic)  # time of the last turn of the daemon's event loop
+    temporal_answered_at: float = field(default_factory=time.monotonic)  # time of Temporal's last answer
+    has_embedded_server: bool = False  # whether the Temporal server is the daemon's own
+    machine_obstacle: BackupObstacle | None = None
+    cluster_obstacles: tuple[BackupObstacle, ...] = ()  # set by the monitor
+
+    def find_own_obstacle(self) -> BackupObstacle | None:
+        """Return what prevents the backups of all clusters. A full disk comes first: it silences Temporal."""
+        now = time.monotonic()
+        if now - self.loop_ran_at > STUCK_S:
+            return build_stuck_obstacle(now - self.loop_ran_at)
+        if self.machine_obstacle or (silent_s := now - self.temporal_answered_at) <= TEMPORAL_AWAY_S:
+            return self.machine_obstacle
+        is_hung = self.has_embedded_server and silent_s > TEMPORAL_HUNG_S
+        return BackupObstacle("temporal", describe_silence(silent_s), advise("doctor"), restart_helps=is_hung)
+
+    def explain_not_working(self) -> str:
+        """Return why the process needs a restart; empty if it works. A restart mends no store and frees no disk."""
+        own_obstacle = self.find_own_obstacle()
+        return own_obstacle.message if own_obstacle and own_obstacle.restart_helps else ""
+
+    def explain_not_ready(self) -> str:
+        """Return why the daemon cannot take a backup of every cluster; empty if it can."""
+        if not self.is_active:
+            return "another daemon is active, this one is on standby"
+        if own_obstacle := self.find_own_obstacle():
+            return own_obstacle.message
+        if (silent_s := time.monotonic() - self.temporal_answered_at) > TEMPORAL_SILENT_S:
+            return describe_silence(silent_s)
+        return "; ".join(" ".join(each.message.split()) for each in self.cluster_obstacles)
+
+
+def describe_silence(silent_s: float) -> str:
+    return f"Temporal did not answer for {silent_s:.0f} s"
+
+
+@contextmanager
+def watch_health(settings: Settings, query_temporal: Callable[[], Awaitable[object]]) -> Iterator[DaemonReadiness]:
+    """Check the daemon for as long as it lives, also on standby. The monitor sets `is_active`."""
+    readiness = DaemonReadiness(is_active=False, has_embedded_server=not settings.inventory.temporal.address)
+    with open_health_file(settings) as write_obstacles:
+
+        async def check_machine() -> None:
+            while True:
+                rotate_logs(settings.state)
+                readiness.machine_obstacle = find_machine_obstacle(settings.state)
+                own_obstacle = readiness.find_own_obstacle()
+                write_obstacles(
+                    (own_obstacle,)
+                    if own_obstacle
+                    else (each for each in readiness.cluster_obstacles if not each.operation)
+                )
+                if not readiness.explain_not_working():
+                    feed_watchdog()
+                await asyncio.sleep(POLL_S)
+
+        tasks = asyncio.create_task(poll_temporal(query_temporal, readiness)), asyncio.create_task(check_machine())
+        try:
+            yield readiness
+        finally:
+            for task in tasks:
+                task.cancel()
+
+
+async def poll_temporal(query_temporal: Callable[[], Awaitable[object]], readiness: DaemonReadiness) -> None:
+    """Record the time of each turn of the event loop and of each answer of Temporal, until cancelled."""
+    while True:
+        readiness.loop_ran_at = time.monotonic()
+        try:
+            await query_temporal()
+            readiness.temporal_answered_at = time.monotonic()
+        except Unreachable:
+            pass  # `/readyz` reports the age of the last answer
+        await asyncio.sleep(POLL_S)
+
+
+def add_health_paths(metrics_app: "WSGIApplication", readiness: DaemonReadiness) -> "WSGIApplication":
+    """Answer `/healthz` and `/readyz` with 200, or with 503 and the reason. `metrics_app` serves all other paths."""
+    checks = {"/healthz": readiness.explain_not_working, "/readyz": readiness.explain_not_ready}
+
+    def serve_request(request: "WSGIEnvironment", start_response: "StartResponse") -> Iterable[bytes]:
+        check = checks.get(request["PATH_INFO"])
+        if check is None or request["REQUEST_METHOD"] not in {"GET", "HEAD"}:
+            return metrics_app(request, start_response)
+        problem = check()
+        body = f"{problem or 'ok'}\n".encode()
+        headers = [("Content-Type", "text/plain; charset=utf-8"), ("Content-Length", str(len(body)))]
+        start_response("503 Service Unavailable" if problem else "200 OK", headers)
+        return [body] if request["REQUEST_METHOD"] == "GET" else []
+
+    return serve_request

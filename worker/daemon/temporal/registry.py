@@ -1,0 +1,148 @@
+"""The workflows of the daemon, and the activities of runbook queue."""
+
+import importlib
+
+from activities.backup.bundle_upload import BundleActivities
+from activities.backup.preflight import PreflightActivities
+from activities.backup.snapshot_copy import CopyActivities
+from activities.backup.snapshot_upload import SnapshotActivities
+from activities.cluster.before_and_after import ComparisonActivities
+from activities.cluster.cluster_observer import ClusterObserver
+from activities.cluster.tunnels import ForwardedApis, ForwardedDisks
+from activities.drill.availability_probe import ProbeActivities
+from activities.drill.damaged_backup import DamagedBackupActivities
+from activities.drill.drill_activities import DrillActivities
+from activities.drill.mistaken_deletion import MistakenDeletionActivities
+from activities.drill.removable_files import RemovableFilesActivities
+from activities.drill.sandbox_api_server import ApiServerActivities
+from activities.drill.sandbox_restore import SandboxActivities
+from activities.drill.site_proof import SiteProofActivities
+from activities.engine.approvals import ApprovalActivities, PreapprovalActivities
+from activities.engine.decisions import DecisionActivities
+from activities.engine.registration import Activities, collect_activities
+from activities.restore.bootstrap_activities import BootstrapActivities
+from activities.restore.cluster_verification import ClusterActivities
+from activities.restore.control_plane_check import ControlPlaneActivities
+from activities.restore.key_lists import KeyListActivities
+from activities.restore.kubernetes_corrections import CorrectionActivities
+from activities.restore.lost_node_files import LostFilesActivities
+from activities.restore.member_rejoin import MemberRejoinActivities
+from activities.restore.member_replacement import MemberReplacementActivities
+from activities.restore.member_snapshot import MemberSnapshotActivities
+from activities.restore.moment_fold import MomentActivities
+from activities.restore.node_activities import NodeActivities
+from activities.rolling.authority_rotation import AuthorityActivities
+from activities.rolling.certificate_rotation import CertificateActivities
+from activities.rolling.kubeadm_steps import KubeadmActivities
+from activities.rolling.member_maintenance import MaintenanceActivities
+from activities.rolling.member_restart import RestartActivities
+from activities.rolling.membership_changes import MembershipActivities
+from activities.rolling.new_node_proof import NewNodeActivities
+from activities.rolling.rolling_cluster import RollingServices
+from activities.rolling.version_change import UpgradeActivities
+from activities.site.kubernetes_records import SiteRecordActivities
+from activities.site.node_preparation import NodePreparationActivities
+from activities.site.server_steps import ServerActivities
+from quorate.engine.runbook import Runbook
+from quorate.runbooks import list_runbooks
+from worker.runtime.temporal_connection import order_search_attributes
+from worker.runtime.wiring import Wiring
+from worker.service.kit.archive import read_kit_settings
+from workflows.scheduled_backup import ScheduledBackup
+from workflows.scheduled_drill import ScheduledDrill
+from workflows.scheduled_maintenance import ScheduledMaintenance
+
+
+def load_workflow(runbook: Runbook) -> type:
+    """Return the workflow of a runbook: `replace-member` is `ReplaceMember` in `workflows/replace_member.py`."""
+    words = runbook.name.split("-")
+    workflow_class = getattr(
+        importlib.import_module(f"workflows.{'_'.join(words)}"), "".join(map(str.capitalize, words))
+    )
+    assert isinstance(workflow_class, type)
+    return workflow_class
+
+
+WORKFLOWS = (*map(load_workflow, list_runbooks()), ScheduledBackup, ScheduledDrill, ScheduledMaintenance)
+BACKUP_WORKFLOWS = tuple(load_workflow(runbook) for runbook in list_runbooks() if runbook.moves_backups)
+
+
+def list_step_activities(wiring: Wiring) -> Activities:
+    """List the activities of the queue for steps."""
+    services = wiring.services
+    apis = ForwardedApis(wiring.kube_apis, wiring.hosts)
+    short_timeout_apis = ForwardedApis(wiring.short_timeout_apis, wiring.hosts)
+    rolling = RollingServices(services, wiring.etcd_metrics, wiring.hosts)
+    certificates = CertificateActivities(
+        services, wiring.certificate_composer, wiring.credential_files, wiring.secrets
+    )
+    restarts = RestartActivities(rolling, apis)
+    return collect_activities(
+        # Around every operation.
+        *(wiring.plan_activities.make_activity(runbook) for runbook in list_runbooks() if runbook.changes_nodes),
+        PreflightActivities(order_search_attributes).situation,  # its other activity has a queue of its own
+        ApprovalActivities(services, lambda: wiring.settings.console_url),
+        DecisionActivities(services.journals),
+        ComparisonActivities(ClusterObserver(wiring.hosts, apis, wiring.certificate_reader)),
+        wiring.record_writer,
+        # Restores and replacements.
+        NodeActivities(services, restored_states=wiring.restored_states),
+        BootstrapActivities(services),
+        LostFilesActivities(services),
+        ClusterActivities(services, wiring.hosts),
+        MemberReplacementActivities(services),
+        MemberRejoinActivities(services),
+        MemberSnapshotActivities(
+            services, wiring.hosts, SnapshotActivities(services, wiring.signing_key, wiring.uploads)
+        ),
+        MomentActivities(services),
+        KeyListActivities(services, wiring.revision_samples.since),
+        ControlPlaneActivities(services, apis),
+        CorrectionActivities(services, apis),
+        # A restore onto new machines.
+        NodePreparationActivities(services, wiring.bundle_opener, wiring.credential_files),
+        ServerActivities(services, wiring.bundle_opener, wiring.credential_files),
+        SiteRecordActivities(services, apis, wiring.kube_apis),
+        # Work on one member after another.
+        MaintenanceActivities(rolling, wiring.revision_samples, wiring.follower_states.get),
+        certificates,
+        restarts,
+        MembershipActivities(rolling),
+        KubeadmActivities(rolling, apis),
+        NewNodeActivities(rolling, apis),
+        UpgradeActivities(rolling, wiring.releases),
+        AuthorityActivities(rolling, certificates, restarts),
+        # Deleted and overwritten objects.
+        wiring.undelete_activities,
+        wiring.exact_activities,
+        wiring.prefix_activities,
+        wiring.revert_activities,
+        # Drills.
+        DrillActivities(
+            services, wiring.short_timeout_etcds, short_timeout_apis, wiring.revision_samples, wiring.follower_states
+        ),
+        ProbeActivities(services, wiring.short_timeout_etcds, short_timeout_apis),
+        RemovableFilesActivities(services),
+        MistakenDeletionActivities(services),
+        PreapprovalActivities(),
+    )
+
+
+def list_stream_activities(wiring: Wiring) -> Activities:
+    """List the activities of the queues for bulk streams."""
+    services = wiring.services
+    disks = ForwardedDisks(wiring.etcd_metrics, wiring.hosts)
+    return collect_activities(
+        SnapshotActivities(services, wiring.signing_key, wiring.uploads, disks, wiring.patient_clients.etcds),
+        BundleActivities(services),
+        CopyActivities(services, wiring.uploads),
+        wiring.prune_activities,
+        wiring.verify_activities,
+        DamagedBackupActivities(services, wiring.signing_key),
+        SandboxActivities(services),
+        ApiServerActivities(services),
+        SiteProofActivities(services, wiring.bundle_opener, read_kit_settings),
+        ProbeActivities(services, wiring.short_timeout_etcds, ForwardedApis(wiring.short_timeout_apis, wiring.hosts)),
+        DecisionActivities(services.journals),
+        wiring.record_writer.seal_record,  # these operations write only their outcome
+    )

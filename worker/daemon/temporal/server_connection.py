@@ -1,0 +1,87 @@
+"""Connect the daemon to its Temporal server: an external one, or an embedded one that is kept alive."""
+
+import asyncio
+from contextlib import AsyncExitStack
+
+import structlog
+from temporalio.api.workflowservice.v1 import UpdateNamespaceRequest
+from temporalio.client import Client
+
+from quorate.errors import Denied, Unreachable
+from worker.daemon.temporal.database_trial import try_server
+from worker.inventory_file import Settings
+from worker.runtime import temporal_connection, temporal_server
+
+CONNECT_TIMEOUT_S = 5.0  # for a server that is just starting; after that the supervisor restarts the daemon
+RETENTION_S = 90 * 86400
+log = structlog.get_logger("quorate.daemon")
+
+
+async def connect_to_server(settings: Settings, stack: AsyncExitStack) -> Client:
+    """Connect to the address in the inventory, or to an embedded server that is kept alive."""
+    if settings.inventory.temporal.address:
+        client = await wait_for_connection(settings, settings.inventory.temporal.address)
+        await check_namespace(settings, client)
+        return client
+    server = await asyncio.to_thread(temporal_server.ensure_server, settings, try_server)
+    log.info("temporal", pid=server.pid, address=server.address, version=server.version)
+    keep_alive_task = asyncio.create_task(keep_server_alive(settings))
+    stack.callback(stop_own_server, settings, keep_alive_task)
+    client = await wait_for_connection(settings, server.address)
+    await set_retention(client, settings.inventory.temporal.keep_history or RETENTION_S)
+    return client
+
+
+async def keep_server_alive(settings: Settings) -> None:
+    """Restart a server that has died, with the same database and port."""
+    while True:
+        await asyncio.sleep(0.5)
+        server = temporal_server.read_last_server(settings.state)
+        if server:
+            temporal_server.reap_child(server.pid)
+        if server is None or not await asyncio.to_thread(temporal_server.is_healthy, settings.state, server):
+            log.warning("temporal is gone and is started again")
+            try:
+                await asyncio.to_thread(temporal_server.ensure_server, settings, try_server)
+            except Unreachable as error:
+                log.error("temporal did not start", error=str(error))  # noqa: TRY400 - the reason, not our stack
+
+
+def stop_own_server(settings: Settings, keep_alive_task: asyncio.Task[None]) -> None:
+    keep_alive_task.cancel()
+    server = temporal_server.read_last_server(settings.state)
+    if server:
+        temporal_server.stop_server(server)
+
+
+async def wait_for_connection(settings: Settings, address: str) -> Client:
+    """Wait until the server accepts connections. Raise permanent errors at once."""
+    deadline = asyncio.get_running_loop().time() + CONNECT_TIMEOUT_S
+    while True:
+        try:
+            return await temporal_connection.connect_temporal(settings, address)
+        except Denied:
+            raise
+        except Unreachable as error:
+            if asyncio.get_running_loop().time() > deadline:
+                raise
+            log.info("temporal is waited for", error=str(error))
+            await asyncio.sleep(0.5)
+
+
+async def set_retention(client: Client, retention_s: float) -> None:
+    """Set how long the embedded server keeps closed runs; the dev server's default is one day."""
+    request = UpdateNamespaceRequest(namespace=client.namespace)
+    request.config.workflow_execution_retention_ttl.FromSeconds(int(retention_s))
+    await client.workflow_service.update_namespace(request)
+
+
+async def check_namespace(settings: Settings, client: Client) -> None:
+    """Check an external server. Nothing is changed there; what is missing is logged."""
+    retention_s = await temporal_connection.read_retention_s(settings, client)
+    if retention_s < RETENTION_S:
+        log.warning("temporal keeps closed runs shorter than advised", kept_s=retention_s, advised_s=RETENTION_S)
+    if missing := sorted(
+        set(temporal_server.SEARCH_ATTRIBUTES) - await temporal_connection.read_search_attributes(client)
+    ):
+        log.warning("temporal lacks search attributes, runs cannot be filtered by them", missing=missing)

@@ -1,0 +1,161 @@
+"""The Temporal workers of the daemon: the queue that each polls, and how much each runs at once."""
+
+import threading
+from collections.abc import Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from dataclasses import dataclass, field
+from datetime import timedelta
+from functools import cached_property, partial
+from typing import Any
+
+from temporalio.client import Client
+from temporalio.worker import Interceptor, Worker
+
+from activities.adapters.local.audit_files import FileJournals
+from activities.backup.preflight import BEAT_S, PreflightActivities
+from activities.engine.chain_heads import ChainHeads
+from activities.engine.error_mapping import ErrorInterceptor
+from activities.engine.registration import Activities
+from activities.engine.step_counter import StepCounter
+from quorate.schedule.temporal_names import ServerNames
+from worker.daemon.inventory_reload import InventoryInForce
+from worker.daemon.monitoring.pacing import is_large_fleet
+from worker.daemon.monitoring.periodic_checks import PeriodicCheck, start_thread
+from worker.daemon.process.task_threads import ThreadPerTask
+from worker.daemon.temporal.admission import AdmissionActivity
+from worker.daemon.temporal.namespace import build_worker_identity
+from worker.daemon.temporal.registry import (
+    BACKUP_WORKFLOWS,
+    WORKFLOWS,
+    list_step_activities,
+    list_stream_activities,
+)
+from worker.daemon.temporal.worker_group import OwnLoopWorker, WorkerGroup
+from worker.runtime.namespace_ownership import NamespaceOwnership
+from worker.runtime.temporal_connection import order_search_attributes
+from worker.runtime.wiring import Wiring
+from worker.runtime.workflow_sandbox import WORKFLOW_SANDBOX
+from workflows.admission import AdmissionInterceptor
+from workflows.scheduled_backup import ScheduledBackup
+
+STEP_SLOTS = 32  # nine nodes, several steps at once, and room for a second cluster
+STREAM_SLOTS = 4
+LARGE_FLEET_STREAM_SLOTS = 8  # for scheduled runs: at any time, some clusters of a large fleet hang
+WORKFLOW_SLOTS = 16
+BACKUP_WORKFLOW_SLOTS = 2
+SCHEDULED_BACKUPS, LARGE_FLEET_BACKUPS = 2, 3  # that make progress at once
+NODE_IDLE_S = 3600.0  # longer than a step takes, because a new login would prolong an outage
+GRACE = timedelta(seconds=20)
+
+
+def build_workers(
+    client: Client, wiring: Wiring, inventory: InventoryInForce, ownership: NamespaceOwnership, stack: AsyncExitStack
+) -> list[AbstractAsyncContextManager[Any]]:
+    """Build all workers. Operations that change nodes share no queue, thread, connection or event loop with backups.
+
+    The queue for steps accepts every workflow, because version 0.1.0 started all of them there.
+    """
+    node_wiring = NodeWiring(
+        wiring.settings,
+        wiring.chain,
+        read_remote_heads=wiring.read_remote_heads,
+        follower_states=wiring.follower_states,
+        restored_states=wiring.restored_states,
+        main_wiring=wiring,
+    )
+    stack.enter_context(inventory.keep_current(node_wiring))
+    stack.callback(node_wiring.hosts.close)
+    stack.callback((stop_event := threading.Event()).set)
+    close_idle = partial(node_wiring.hosts.close_idle, keep=0, idle_s=NODE_IDLE_S)
+    start_thread(PeriodicCheck("idle connections of steps", close_idle, NODE_IDLE_S / 10), stop_event)
+    stack.enter_context(node_wiring.object_handover.accept_objects())
+    identity = build_worker_identity(wiring.settings, ownership)
+    heads = ChainHeads(wiring.journals.head)
+    admit = AdmissionActivity(inventory, node_wiring.claim_scan.found).admit
+    step_activities, stream_activities = (
+        [*list_step_activities(node_wiring), admit],
+        [*list_stream_activities(wiring), admit],
+    )
+    return [
+        build_queue_workers(
+            client,
+            ownership.names,
+            identity,
+            step_activities,
+            stream_activities,
+            stack,
+            heads,
+            AdmissionInterceptor(),
+            is_large=is_large_fleet(wiring.settings),
+        )
+    ]
+
+
+def build_queue_workers(
+    client: Client,
+    names: ServerNames,
+    identity: str,
+    step_activities: Activities,
+    stream_activities: Activities,
+    stack: AsyncExitStack,
+    *interceptors: Interceptor,
+    is_large: bool = False,
+) -> WorkerGroup:
+    """Build one worker for each queue. Those that run workflows get `interceptors`."""
+    step_counter = StepCounter()
+
+    def build_worker(
+        queue: str, workflows: Sequence[type], workflow_slots: int, activities: Activities, slots: int
+    ) -> Worker:
+        return Worker(
+            client,
+            task_queue=queue,
+            identity=identity,
+            workflows=workflows,
+            activities=activities,
+            activity_executor=stack.enter_context(ThreadPerTask(queue, slots)),
+            workflow_task_executor=ThreadPerTask("workflow"),
+            max_concurrent_activities=slots,
+            max_concurrent_workflow_tasks=workflow_slots,
+            max_cached_workflows=50,
+            max_heartbeat_throttle_interval=timedelta(seconds=1),
+            graceful_shutdown_timeout=GRACE,
+            interceptors=[ErrorInterceptor(), *interceptors, *([step_counter] if queue == names.steps_queue else [])],
+            workflow_runner=WORKFLOW_SANDBOX,
+        )
+
+    steps_worker = build_worker(names.steps_queue, WORKFLOWS, WORKFLOW_SLOTS, step_activities, STEP_SLOTS)
+    streams_worker = build_worker(
+        names.streams_queue, BACKUP_WORKFLOWS, BACKUP_WORKFLOW_SLOTS, stream_activities, STREAM_SLOTS
+    )
+    scheduled_worker = build_worker(
+        names.scheduled_queue,
+        (*BACKUP_WORKFLOWS, ScheduledBackup),
+        BACKUP_WORKFLOW_SLOTS,
+        stream_activities,
+        LARGE_FLEET_STREAM_SLOTS if is_large else STREAM_SLOTS,
+    )
+    places_worker = Worker(
+        client,
+        task_queue=names.places_queue,
+        identity=identity,
+        activities=[PreflightActivities(order_search_attributes, step_counter.is_busy).place],
+        max_concurrent_activities=LARGE_FLEET_BACKUPS if is_large else SCHEDULED_BACKUPS,
+        max_heartbeat_throttle_interval=timedelta(seconds=BEAT_S),
+        graceful_shutdown_timeout=GRACE,
+        interceptors=[ErrorInterceptor()],
+    )
+    return WorkerGroup(
+        [OwnLoopWorker(steps_worker, names.steps_queue), streams_worker, scheduled_worker, places_worker]
+    )
+
+
+@dataclass(eq=False)
+class NodeWiring(Wiring):
+    """The wiring for steps on nodes. It shares the audit trails of `main_wiring`: each may have only one writer."""
+
+    main_wiring: Wiring = field(kw_only=True)
+
+    @cached_property
+    def journals(self) -> FileJournals:
+        return self.main_wiring.journals

@@ -1,0 +1,1 @@
+"""What a browser may do, and what only the console reads."""

@@ -1,0 +1,111 @@
+"""Select recorded operations by period, cluster and kind, from what the daemon has in memory."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, timedelta
+
+from quorate.engine.runbook import Judgement
+from quorate.errors import BadInput, StillRunning
+from quorate.inventory.models import Inventory
+from quorate.operation_ids import format_operation_id
+from quorate.report.objectives import judge_outcome
+from quorate.report.recovery_months import MeasuredRecovery
+from worker.service.health.fleet import Fleet
+from worker.service.records.operation_history import FinishedOperation
+from worker.service.records.report_input import sort_newest_first
+from worker.service.records.results import get_operation_kind
+from worker.state.operation_record import parse_turn
+
+ALL_KINDS = "all"
+FREQUENT_KINDS = ("backup", "verify", "prune")  # a schedule starts them every hour, so they would hide the others
+FIRST_DAY, LAST_DAY = date(1970, 1, 1), date(9000, 1, 1)
+
+
+@dataclass(frozen=True, slots=True)
+class RecordFilter:
+    """Which operations to select. Both days are included, in UTC. Without `kind`, the frequent kinds are left out."""
+
+    first_day: date = FIRST_DAY
+    last_day: date = LAST_DAY
+    cluster: str = ""
+    kind: str = ""
+    only_damaged: bool = False
+
+    def __post_init__(self) -> None:
+        if self.last_day < self.first_day:
+            raise BadInput(f"the period ends on {self.last_day}, before it begins on {self.first_day}")
+
+    def has_kind(self, kind: str) -> bool:
+        return self.kind in {kind, ALL_KINDS} if self.kind else self.only_damaged or kind not in FREQUENT_KINDS
+
+
+@dataclass(frozen=True, slots=True)
+class RecordSelection:
+    """`operations` are the selected ids, the newest first. The other fields cover all kinds of the period."""
+
+    operations: list[str]
+    kinds: list[str]
+    whole_count: int
+    unsealed_count: int
+    damaged_count: int
+    recoveries: list[MeasuredRecovery]
+
+
+def require_records(fleet: Fleet) -> Mapping[str, FinishedOperation]:
+    """Return the records. StillRunning before their first reading, so that nobody concludes that there are none."""
+    if not fleet.records_observed_at:
+        raise StillRunning("this daemon has not read the records of operations yet")
+    return fleet.finished_operations
+
+
+def parse_day(text: str, *, field: str) -> date:
+    try:
+        return min(max(date.fromisoformat(text), FIRST_DAY), LAST_DAY)
+    except ValueError as error:
+        raise BadInput(f"{field} {text!r}: expected a day such as 2026-03-01") from error
+
+
+def select_records(
+    records: Mapping[str, FinishedOperation], wanted: RecordFilter, inventory: Inventory
+) -> RecordSelection:
+    """Select operations without reading a file. A cluster that has left the inventory still has its records."""
+    start, end = format_first_ulid(wanted.first_day), format_first_ulid(wanted.last_day + timedelta(days=1))
+    period = {
+        name: each
+        for name, each in records.items()
+        if (not wanted.cluster or each.cluster == wanted.cluster) and start <= name.rpartition("-")[2] < end
+    }
+    kinds = set(map(get_operation_kind, period))
+    wanted_kinds = set(filter(wanted.has_kind, kinds))
+    damaged = [name for name, each in period.items() if each.broken]
+    whole_count = sum(1 for each in period.values() if each.sealed_at and not each.broken)
+    names = damaged if wanted.only_damaged else period
+    return RecordSelection(
+        operations=sort_newest_first(name for name in names if get_operation_kind(name) in wanted_kinds),
+        kinds=sorted(kinds),
+        whole_count=whole_count,
+        unsealed_count=len(period) - whole_count - len(damaged),
+        damaged_count=len(damaged),
+        recoveries=list(list_recoveries(period, inventory)),
+    )
+
+
+def format_first_ulid(day: date) -> str:
+    """Return the lowest ULID of a day. Comparing ids with it is much faster than parsing their times."""
+    midnight = datetime(day.year, day.month, day.day, tzinfo=UTC)
+    return format_operation_id("", int(midnight.timestamp()) * 1000, 0).removeprefix("-")
+
+
+def list_recoveries(records: Mapping[str, FinishedOperation], inventory: Inventory) -> Iterator[MeasuredRecovery]:
+    """List the drills and restores that were measured or that failed. A restore within a drill is left out."""
+    ended = {name: each for name, each in records.items() if name.startswith(("drill-", "restore-")) and each.runs}
+    within_drills = {name for each in ended.values() for run in each.runs for name in run.started}
+    for name, each in ended.items():
+        run = max(each.runs, key=lambda run: parse_turn(run.file))
+        if name not in within_drills and (
+            each.recovery_s is not None
+            or judge_outcome(run.kind, run.result, ()) in {Judgement.FAILED, Judgement.STOPPED}
+        ):
+            cluster = inventory.clusters.get(run.cluster)
+            objective_s = cluster.objectives.rto if cluster and cluster.objectives else None
+            yield MeasuredRecovery(name, run.kind, run.cluster, run.began, each.recovery_s, objective_s)

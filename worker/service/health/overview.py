@@ -1,0 +1,129 @@
+"""The overview of all clusters: their health, what runs on them, and what keeps the daemon from taking backups."""
+
+import time
+from collections.abc import Iterable
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from quorate.advice import advise
+from quorate.diagnosis.finding import Finding
+from quorate.errors import QuorateError, Unreachable
+from quorate.text.quantities import format_size
+from worker.inventory_file import Settings
+from worker.runtime.inventory_status import find_inventory_findings
+from worker.runtime.operation_status import OperationRun, OperationStatus
+from worker.service.health.cluster_summary import ClusterSummary
+from worker.service.health.fleet import NO_FILTER, Fleet, FleetFilter
+from worker.service.operations.open_operation import get_awaited_answer
+from worker.state import state_disk
+
+if TYPE_CHECKING:
+    from quorate.monitoring.obstacles import BackupObstacle
+
+
+@dataclass(frozen=True, slots=True)
+class ServerState:
+    """What the Temporal server knows. Each mapping is by the name of the cluster."""
+
+    runs: dict[str, str] | None = None  # the id of the running operation; None if no server answered
+    schedule_findings: dict[str, tuple[Finding, ...]] = field(default_factory=dict)
+    statuses: dict[str, OperationStatus] = field(default_factory=dict)  # of operations that may wait for a person
+    error: QuorateError | None = None  # names the part that is silent, slow or missing
+
+    def get_running_operation(self, cluster: str) -> str | None:
+        return (self.runs or {}).get(cluster)
+
+    def can_back_up(self, cluster: ClusterSummary) -> bool:
+        """Whether a backup of the cluster could start now."""
+        return cluster.state != "FAIL" and not self.error and self.get_running_operation(cluster.name) is None
+
+
+@dataclass(frozen=True, slots=True)
+class Overview:
+    """Everything that `quorate` shows."""
+
+    clusters: tuple[ClusterSummary, ...]  # those that the filter selects, by name
+    server: ServerState
+    machine_findings: tuple[Finding, ...] = ()  # about Quorate's own machine and its inventory
+    has_daemon: bool = True
+    hidden_count: int = 0  # of the clusters that the filter leaves out
+    recalled_at: float = 0.0  # when the daemon's knowledge was read; 0 if the nodes were asked
+
+    def get_time(self, cluster: ClusterSummary) -> float:
+        """Return the time from which the ages of the cluster's figures count."""
+        return self.recalled_at or cluster.surveyed_at
+
+    @property
+    def cluster_findings(self) -> tuple[Finding, ...]:
+        return tuple(finding for cluster in self.clusters for finding in cluster.findings)
+
+    @property
+    def has_findings(self) -> bool:
+        """Whether anything is wrong or unknown."""
+        return bool(self.machine_findings) or any(each.state != "OK" for each in self.clusters)
+
+
+def build_fleet_overview(fleet: Fleet, fleet_filter: FleetFilter = NO_FILTER) -> Overview:
+    """Build the overview from what the daemon knows."""
+    clusters = fleet_filter.select_clusters(fleet.clusters[name] for name in sorted(fleet.clusters))
+    return Overview(
+        clusters,
+        build_server_state(fleet),
+        fleet.machine_findings,
+        hidden_count=len(fleet.clusters) - len(clusters),
+        recalled_at=time.time(),
+    )
+
+
+def build_server_state(fleet: Fleet) -> ServerState:
+    if fleet.temporal_silent_since is not None:
+        since = datetime.fromtimestamp(fleet.temporal_silent_since, UTC)
+        message = f"the Temporal server has not answered the daemon since {since:%Y-%m-%d %H:%M:%S} UTC"
+        return ServerState(error=Unreachable(message, next=advise("doctor")))
+    if not fleet.are_operations_known:
+        return ServerState()
+    return ServerState(
+        choose_shown_operations(each.run for each in fleet.open_operations),
+        statuses=choose_shown_statuses(each for each in fleet.open_operations if each.run.is_cancellable),
+    )
+
+
+def choose_shown_operations(running: Iterable[OperationRun]) -> dict[str, str]:
+    """Choose one operation for each cluster: one that changes nodes hides one that does not."""
+    by_weight = sorted(running, key=lambda each: each.changes_nodes)
+    return {each.cluster: each.operation for each in by_weight}
+
+
+def choose_shown_statuses(statuses: Iterable[OperationStatus]) -> dict[str, OperationStatus]:
+    """Choose one status for each cluster: an operation that waits for a person hides one that does not."""
+    return {each.run.cluster: each for each in sorted(statuses, key=lambda each: bool(get_awaited_answer(each)))}
+
+
+def add_daemon_findings(
+    cluster: ClusterSummary, schedule_findings: Iterable[Finding], obstacles: "Iterable[BackupObstacle]"
+) -> ClusterSummary:
+    """Add what keeps the daemon from taking backups. A store that cannot be read has a finding already."""
+    blocked = (
+        Finding("daemon-blocked", "WARN", "the daemon cannot take a backup", each.message, each.advice)
+        for each in obstacles
+        if not each.cluster or (each.cluster == cluster.name and cluster.store.is_known)
+    )
+    findings = (*schedule_findings, *blocked)
+    return replace(cluster, findings=(*cluster.findings, *findings)) if findings else cluster
+
+
+def find_machine_findings(settings: Settings) -> tuple[Finding, ...]:
+    return (*find_disk_findings(settings), *find_inventory_findings(settings))
+
+
+def find_disk_findings(settings: Settings) -> tuple[Finding, ...]:
+    """Return findings about Quorate's own machine: without space for its records no backup starts."""
+    if (free_bytes := state_disk.get_free_bytes(settings.state)) >= state_disk.LOW_BYTES:
+        return ()
+    message = (
+        state_disk.explain_full_disk(settings.state)
+        or f"the disk of {settings.state} is nearly full: {format_size(free_bytes)} free"
+    )
+    evidence = "when it is full, no backup and no restore can start, since neither could be recorded"
+    return (Finding("state-disk", "WARN", message, evidence, state_disk.advise_freeing_disk(settings.state)),)

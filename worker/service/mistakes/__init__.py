@@ -1,0 +1,1 @@
+"""Take back a mistake without a restore: undelete and revert."""

@@ -1,0 +1,136 @@
+"""Plan an undelete from the best state that the search finds."""
+
+import time
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass, field, replace
+from itertools import chain
+
+from activities.drill.sandbox_session import SESSION_TITLES
+from quorate.continuous.moment_choice import MomentChoice
+from quorate.continuous.object_keys import decode_key
+from quorate.engine.operation import OperationRequest
+from quorate.engine.options import UndeleteOptions
+from quorate.engine.plan import Plan
+from quorate.engine.undeletion import UndeleteChoice
+from quorate.kubernetes.recreation import Recreation
+from quorate.restore.untried_distributions import add_untried_gate
+from quorate.runbooks.prove import build_reading_request
+from quorate.runbooks.undelete import RUNBOOK, check_choice, get_choice
+from quorate.undelete.comparison import index_objects
+from quorate.undelete.targets import was_terminating
+from worker.inventory_file import Settings
+from worker.runtime.wiring import Wiring
+from worker.service.backups.progress import Progress
+from worker.service.mistakes.undelete_sources import Source, SourceSearch
+from worker.service.operations.requests import build_request
+from worker.service.requester import Requester
+
+PLANNING_TITLES = {
+    "find": "Find the last state before the deletion",
+    **{key: title for key, title in SESSION_TITLES.items() if key != "remove"},
+    "read": "Read the objects",
+    "remove": SESSION_TITLES["remove"],
+    "compare": "Compare them with the cluster",
+}
+EXACT_PLANNING_TITLES = {"find": PLANNING_TITLES["find"], "compare": "Compare its records with the cluster"}
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedUndelete:
+    """A plan, its objects, and the request that names their source, so that the daemon uses the same state."""
+
+    request: OperationRequest
+    plan: Plan
+    recreation: Recreation = field(repr=False)
+
+
+def build_undelete_request(
+    settings: Settings, cluster: str, requester: Requester, choice: UndeleteChoice, *, store: str = ""
+) -> OperationRequest:
+    """Build the request. BadInput if a name is invalid, or if the cluster has no API server or no sandbox."""
+    request = build_request(settings, RUNBOOK.name, cluster, requester, UndeleteOptions(choice), store=store)
+    check_choice(choice, cluster, request.settings)
+    if not choice.is_exact:
+        build_reading_request(
+            settings.inventory, cluster, request.operation, request.actor, on_member=choice.on_member
+        )
+    return request
+
+
+def plan_undelete(
+    wiring: Wiring, request: OperationRequest, wanted: MomentChoice | None, progress: Progress, *, store: str = ""
+) -> PlannedUndelete:
+    """Find the source, read its objects, and compare them with the cluster."""
+    began, choice = time.monotonic(), get_choice(request)
+    with progress.track_step("find"):
+        if not choice.prefix:
+            wiring.undelete_activities.require_api_server(request)
+        sources = SourceSearch(wiring, request.cluster, store, progress).iterate_sources(choice, wanted)
+        first = next(sources)
+    for source in chain((first,), sources):
+        request = use_source(request, source)
+        plan, recreation = plan_from_source(wiring, request, source, progress)
+        if not (was_terminating(recreation) or is_outdated(source, plan, recreation)):
+            break
+    plan = add_untried_gate(plan, request, wiring.list_tried_distributions)
+    choice = replace(get_choice(request), planning_s=round(time.monotonic() - began, 3))
+    return PlannedUndelete(replace(request, options=UndeleteOptions(choice)), plan, recreation)
+
+
+def plan_from_source(
+    wiring: Wiring, request: OperationRequest, source: Source, progress: Progress
+) -> tuple[Plan, Recreation]:
+    choice, tick = get_choice(request), progress.report_activity
+    recreation = Recreation() if choice.is_exact else read_objects(wiring, request, progress)
+    with progress.track_step("compare"):
+        if choice.prefix:
+            return wiring.prefix_activities.plan(request, tick), recreation
+        if choice.is_exact:
+            return wiring.exact_activities.plan(request, tick)
+        return wiring.undelete_activities.plan_from_objects(request, source.manifest, recreation), recreation
+
+
+def is_outdated(source: Source, plan: Plan, recreation: Recreation) -> bool:
+    """Tell whether the cluster lacks something that exists by the log. The log then lacks the last deletion."""
+    undeletion, objects = plan.chosen.undeletion, index_objects(recreation)
+    assert undeletion
+    missing = (objects[name].key for name in undeletion.creates if not objects[name].is_default_account)
+    return not {*undeletion.keys, *missing}.isdisjoint(map(decode_key, source.existing))
+
+
+def list_source_options(planned: PlannedUndelete) -> tuple[str, ...]:
+    """List the options that choose the same state again. No option names several deletions."""
+    choice = get_choice(planned.request)
+    if choice.moment is None:
+        return "--snapshot", choice.snapshot
+    if choice.states:
+        return ("--deletion", str(choice.moment.revision + 1)) if len(choice.states) == 1 else ()
+    return "--revision", str(choice.moment.revision)
+
+
+def offer_objects(wiring: Wiring, planned: PlannedUndelete) -> AbstractContextManager[None]:
+    """Offer the objects to a daemon on this machine, so that it need not start the sandbox again."""
+    if get_choice(planned.request).is_exact:
+        return nullcontext()
+    return wiring.object_handover.offer_objects(planned.request, planned.recreation)
+
+
+def use_source(request: OperationRequest, source: Source) -> OperationRequest:
+    choice = replace(
+        get_choice(request),
+        snapshot=source.manifest.id,
+        moment=source.moment,
+        origin=source.origin,
+        states=source.states,
+    )
+    return replace(request, options=UndeleteOptions(choice))
+
+
+def read_objects(wiring: Wiring, request: OperationRequest, progress: Progress) -> Recreation:
+    session = wiring.open_sandbox_session(
+        warn=progress.show_note, track_step=progress.track_step, tick=progress.report_activity
+    )
+    recreation = wiring.undelete_activities.deleted.read_in_session(session, request)
+    if session.left:
+        progress.show_note(session.left)
+    return recreation

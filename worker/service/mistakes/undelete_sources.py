@@ -1,0 +1,260 @@
+"""Find the state from which an undelete takes its objects, in the change log and the backups of one store."""
+
+import math
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
+from itertools import islice
+
+from activities.continuous.change_log import ChangeLog
+from activities.undelete.former_records import open_state_fold
+from quorate.backup.catalogue import LATEST, Manifest
+from quorate.continuous.burst_text import describe_burst
+from quorate.continuous.bursts import Burst
+from quorate.continuous.changes import Moment
+from quorate.continuous.log_index import LogIndex
+from quorate.continuous.moment_choice import MomentChoice
+from quorate.continuous.object_keys import NAMESPACES, format_object_key
+from quorate.engine.operation_records import get_type_adapter
+from quorate.engine.plan import Plan
+from quorate.engine.runbook import Outcome
+from quorate.engine.undeletion import FormerState, UndeleteChoice
+from quorate.errors import BadInput, Corrupt
+from quorate.text.times import format_utc_time
+from quorate.undelete.targets import (
+    choose_deletion,
+    has_targets,
+    list_deleted_keys,
+    list_earlier_claim_deletions,
+    list_open_deletions,
+    list_wanted_keys,
+)
+from worker.runtime.wiring import Wiring
+from worker.service.backups.lookup import find_discount_reasons, find_snapshot, read_backup_index
+from worker.service.backups.moment_lookup import find_snapshot_at
+from worker.service.backups.progress import Progress
+from worker.service.changes import LEAD_S, iterate_search_spans, read_deletion, read_deletions
+from worker.service.records.record_lookup import read_last_outcome
+
+OTHER_DELETIONS_SHOWN = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """A state that has the objects. `origin` says why it is chosen."""
+
+    manifest: Manifest
+    moment: Moment | None = None
+    origin: str = ""
+    states: tuple[FormerState, ...] = ()  # as in `UndeleteChoice`
+    existing: frozenset[bytes] = frozenset()  # by the log; if the cluster lacks one of these, this state is outdated
+
+
+@dataclass(frozen=True)
+class SourceSearch:
+    """The search needs neither a sandbox nor the cluster."""
+
+    wiring: Wiring
+    cluster: str
+    store: str
+    progress: Progress
+
+    @cached_property
+    def log(self) -> ChangeLog:
+        return self.wiring.open_change_log(self.cluster, self.store)
+
+    @cached_property
+    def index(self) -> LogIndex:
+        return self.log.read_index()
+
+    @cached_property
+    def backups(self) -> tuple[Manifest, ...]:
+        return self.log.read_backups()
+
+    def iterate_sources(self, choice: UndeleteChoice, wanted: MomentChoice | None) -> Iterator[Source]:
+        """Yield the state that a person names; else the states that have the targets, the best one first."""
+        if wanted or choice.snapshot:
+            snapshot = choice.snapshot if choice.snapshot not in {"", LATEST} else f"{self.cluster}/{LATEST}"
+            if snapshot.partition("/")[0] != self.cluster:
+                raise BadInput(f"{snapshot!r} is not the id of a backup of {self.cluster}")
+            yield self._resolve_source(snapshot, wanted)
+        elif choice.deletion:
+            burst = read_deletion(
+                self.log, self.index, choice.deletion, lambda each: bool(list_wanted_keys(each, choice))
+            )
+            yield self._resolve_deletions({burst: choice.selectors})
+        else:
+            yield from self._search_sources(choice)
+
+    def _search_sources(self, choice: UndeleteChoice) -> Iterator[Source]:
+        log_note = "No change log has the deletion."
+        try:
+            bursts, chosen = self._find_deletions(choice)
+            yield from self._iterate_interrupted(choice, bursts, max((each.began_at for each in chosen), default=0.0))
+            if chosen:
+                yield from self._iterate_from_deletions(choice, bursts, chosen)
+                log_note = "The change log does not have the last deletion."
+        except (BadInput, Corrupt) as error:
+            log_note = f"The moment before the deletion cannot be used: {error}."
+        is_found = False
+        for source in self._iterate_states(partial(has_targets, choice=choice), log_note):
+            is_found = True
+            yield source
+        if not is_found:  # reading it names what is similar
+            yield from islice(self._iterate_states(lambda _keys: True, log_note), 1)
+            newest = find_snapshot(self.wiring, f"{self.cluster}/{LATEST}", self.store, warn=self.progress.show_note)
+            yield Source(newest, origin=f"{log_note} This is the newest backup.")
+
+    def _find_deletions(self, choice: UndeleteChoice) -> tuple[list[Burst], dict[Burst, tuple[str, ...]]]:
+        """Return the deletions that were read, and the chosen ones with their selectors, the newest first."""
+        bursts, found = list[Burst](), dict[str, Burst | None]()
+        for since in iterate_search_spans(self.index):
+            bursts = read_deletions(self.log, self.index, since)
+            found = {each: choose_deletion(bursts, choice, each) for each in choice.selectors or ("",)}
+            if all(each and each.is_exact and each.began_at > since + LEAD_S for each in found.values()):
+                break
+        chosen = [each for each in reversed(bursts) if each in found.values()]
+        return bursts, {
+            burst: tuple(each for each in choice.selectors if (found[each] or chosen[-1]) is burst)
+            for burst in chosen
+        }
+
+    def _iterate_interrupted(
+        self, choice: UndeleteChoice, bursts: Sequence[Burst], deleted_at: float
+    ) -> Iterator[Source]:
+        """Yield the state of the last undelete of the same objects, if it stopped after their last deletion."""
+        for path in sorted(self.wiring.settings.operations.glob("undelete-*/plan.json"), reverse=True):
+            try:
+                chosen, ended_at = (
+                    get_type_adapter(Plan).validate_json(path.read_bytes()).chosen,
+                    path.parent.stat().st_mtime,
+                )
+            except (OSError, ValueError):
+                continue
+            last, outcome = chosen.undeletion, read_last_outcome(path.parent) or {}
+            scope = last and (chosen.cluster, last.namespace, last.selectors, last.prefix)
+            if (
+                not last
+                or scope != (self.cluster, choice.namespace, choice.selectors, choice.prefix)
+                or outcome.get("outcome") == Outcome.REFUSED
+            ):
+                continue
+            is_interrupted = outcome.get("outcome", Outcome.HELD) in {Outcome.HELD, Outcome.UNDONE} or outcome.get(
+                "undeleted", {}
+            ).get("failed")
+            if is_interrupted and ended_at > deleted_at and not last.later_revisions:
+                revision = last.moment.revision if last.moment else 0
+                if burst := next((each for each in bursts if each.revision_before == revision), None):
+                    source = self._resolve_deletions({burst: choice.selectors})
+                else:
+                    source = self._resolve_source(
+                        chosen.snapshot.id, MomentChoice(revision=revision) if revision else None
+                    )
+                yield replace(
+                    source, origin=f"{path.parent.name} did not finish, and this is its state.\n{source.origin}"
+                )
+            return
+
+    def _iterate_from_deletions(
+        self, choice: UndeleteChoice, bursts: Sequence[Burst], chosen: dict[Burst, tuple[str, ...]]
+    ) -> Iterator[Source]:
+        """Yield the state before the deletions. After a gap, newer states with the objects come first."""
+        newest, notes = next(iter(chosen)), list[str]()
+        if gap := self.index.find_gap_after(newest.began_at):
+            keys = {key for each in chosen[newest] or ("",) for key in list_wanted_keys(newest, choice, each)}
+            note = (
+                f"The objects existed again after their deletion at {format_utc_time(newest.began_at)}. "
+                f"For the state before that deletion, add --deletion {newest.first_revision}."
+            )
+            yield from self._iterate_states(lambda found: not keys.isdisjoint(found), note, after=newest.ended_at)
+            notes.append(f"warning: later changes of the objects are unknown, because {gap.describe()}.")
+        others = dict.fromkeys(
+            burst
+            for each in choice.selectors or ("",)
+            for burst in list_open_deletions(bursts, choice, each)
+            if burst not in chosen
+        )
+        notes += (
+            f"warning: another deletion stays ({describe_burst(each)}, at {format_utc_time(each.began_at)}). "
+            f"To undo that one, add --deletion {each.first_revision}."
+            for each in list(others)[:OTHER_DELETIONS_SHOWN]
+        )
+        notes += (
+            f"warning: an earlier {claim} was deleted at {format_utc_time(earlier.began_at)}, and may have had "
+            f"another volume. For that one, add --deletion {earlier.first_revision} while no claim has this name."
+            for burst, selectors in chosen.items()
+            for selector in selectors
+            for claim, earlier in list_earlier_claim_deletions(bursts, burst, choice, selector)
+        )
+        last_deletions = {key: burst for burst in bursts for key in burst.targets}
+        recreated = frozenset(key for burst in chosen for key in burst.recreated if last_deletions.get(key) is burst)
+        home = format_object_key(NAMESPACES, "", choice.namespace)
+        is_home_deleted = home in last_deletions and home not in last_deletions[home].recreated
+        if not is_home_deleted and not any("/" in each for each in choice.selectors):
+            recreated |= {home}
+        yield replace(self._resolve_deletions(chosen, *notes), existing=recreated)
+
+    def _resolve_deletions(self, chosen: dict[Burst, tuple[str, ...]], *notes: str) -> Source:
+        states, origin = list[FormerState](), list[str]()
+        for burst, selectors in chosen.items():
+            found = self.log.resolve_moment(
+                MomentChoice(revision=burst.revision_before), self.backups, index=self.index
+            )
+            states.append(FormerState(found.manifest.id, found.moment, selectors, list_deleted_keys(burst)))
+            subject = f"{', '.join(selectors)}: revision {burst.revision_before}" if len(chosen) > 1 else "This"
+            origin.append(
+                f"{subject} is the last revision before the deletion began, at {format_utc_time(burst.began_at)}."
+            )
+            origin += (f"warning: {each}" for each in found.notes)
+            if not burst.is_exact:
+                origin.append("The deletion may have begun earlier. If objects are missing, add --at TIME.")
+        return Source(found.manifest, found.moment, "\n".join((*origin, *notes)), tuple(states))
+
+    def _resolve_source(self, snapshot: str, wanted: MomentChoice | None, *origin: str) -> Source:
+        """Find a backup or a moment. Warnings about it go into the plan, where the approver reads them too."""
+        sentences = list(origin)
+        manifest, moment = find_snapshot_at(self.wiring, snapshot, wanted, self.store, warn=sentences.append)
+        return Source(manifest, moment, "\n".join(sentences))
+
+    def _iterate_states(
+        self, fits: Callable[[Iterable[bytes]], bool], log_note: str, *, after: float = -math.inf
+    ) -> Iterator[Source]:
+        """Yield the backups and the last moments of the log whose keys fit, from the newest on."""
+        backup_index = read_backup_index(self.wiring, self.cluster, self.store)
+        discounted = find_discount_reasons(self.wiring, self.cluster, backup_index)
+        backups = [each for each in backup_index.manifests if each.counts and each.id not in discounted]
+        ends = [
+            each
+            for each in self.index.list_ranges(backups)
+            if each.last > each.backups[-1].revision and each.until > after
+        ]
+        for backup in reversed(backups):
+            for end in (each for each in reversed(ends) if each.backups[-1].id == backup.id):
+                origin = (
+                    "This is the newest state that has the objects: the last moment before the change log ends or "
+                    f"has a gap. Changes after {format_utc_time(end.until)} do not come back."
+                )
+                try:
+                    source = self._resolve_source(backup.id, MomentChoice(revision=end.last), log_note, origin)
+                except (BadInput, Corrupt) as error:
+                    log_note += f" Revision {end.last} cannot be used: {error}."
+                else:
+                    if self._has_fitting_keys(backup, source.moment, fits):
+                        yield source
+            taken_at = backup.created_at.timestamp()
+            if taken_at > after and self._has_fitting_keys(backup, None, fits):
+                taken = format_utc_time(taken_at)
+                origin = f"This is the newest backup that has the objects. Changes after {taken} do not come back."
+                yield Source(backup, origin=f"{log_note}\n{origin}")
+
+    def _has_fitting_keys(
+        self, manifest: Manifest, moment: Moment | None, fits: Callable[[Iterable[bytes]], bool]
+    ) -> bool:
+        state, tick = f"revision {moment.revision}" if moment else manifest.id, self.progress.report_activity
+        tick(f"reading the names in {state}")
+        try:
+            with open_state_fold(self.log, manifest, moment, self.wiring.fold_directory, tick) as fold:
+                return fits(fold.list_keys())
+        except Corrupt as error:
+            self.progress.show_note(f"{state} is damaged, and is skipped: {error}")
+            return False

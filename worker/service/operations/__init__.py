@@ -1,0 +1,1 @@
+"""Request, plan, start, follow, approve and steer operations."""

@@ -1,0 +1,108 @@
+"""Plan an operation that changes nodes, and run it with the approval of the plan that was shown."""
+
+import asyncio
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from quorate.advice import advise
+from quorate.engine.operation import AdoptedOperation, OperationRequest
+from quorate.engine.options import TidyOptions
+from quorate.engine.plan import Plan
+from quorate.engine.runbook import RunbookResult
+from quorate.errors import Busy, QuorateError
+from quorate.restore.untried_distributions import add_untried_gate
+from quorate.runbooks import get_runbook
+from worker.inventory_file import Settings
+from worker.runtime import daemon_status
+from worker.runtime.wiring import Wiring
+from worker.service.operations.changed_members import complete_member_change
+from worker.service.operations.requests import approve_shown_plan, build_adoption_request
+from worker.service.operations.waiting import Waiting, run_operation
+from worker.service.server_query import list_open_operations
+from worker.service.threads import start_thread
+
+if TYPE_CHECKING:
+    from activities.cluster.plan_activities import TidySurvey
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedRequest:
+    """A request, and the plan that a person has to see before it runs."""
+
+    request: OperationRequest
+    plan: Plan
+    has_daemon: bool  # whether a daemon could run it now
+    timeout_s: float = 0.0  # how long the planning waited for each answer; the daemon plans again with the same
+
+
+def make_plan(wiring: Wiring, runbook: str, request: OperationRequest[Any]) -> Plan:
+    """Survey the cluster and make the plan. The Temporal server is not asked."""
+    if runbook == "restore":  # `wiring.plan_activities` loads Temporal's library, which `plan restore` does not need
+        return add_untried_gate(wiring.surveyor.plan(request), request, wiring.list_tried_distributions)
+    return wiring.plan_activities.plan(get_runbook(runbook), request)
+
+
+async def plan_operation(wiring: Wiring, runbook: str, request: OperationRequest[Any]) -> PlannedRequest:
+    """Make the plan, and ask the server meanwhile whether a daemon is free.
+
+    Busy if an operation runs on the cluster. It is the reason even if the plan failed too.
+    """
+    # This loads Temporal's library first, because two threads that do so at once can wait for each other.
+    planning = await start_thread(lambda: wiring.plan_activities)
+    daemon_query = asyncio.create_task(has_free_daemon(wiring.settings, request.cluster))
+    try:
+        plan = await start_thread(lambda: planning.plan(get_runbook(runbook), request))
+    except QuorateError:
+        await daemon_query
+        raise
+    else:
+        return PlannedRequest(request, plan, await daemon_query, wiring.timeout_s)
+    finally:
+        daemon_query.cancel()
+
+
+async def run_planned_operation(settings: Settings, planned: PlannedRequest, waiting: Waiting) -> RunbookResult:
+    """Start the operation with the requester's approval of exactly this plan, and wait for its end.
+
+    If it has removed members, they are deleted from the inventory.
+    """
+    request = approve_shown_plan(planned.request, planned.plan, planned.timeout_s)
+    result = await run_operation(settings, planned.plan.chosen.runbook, request, waiting)
+    return await complete_member_change(result, settings, planned.plan)
+
+
+def survey_kept_data(wiring: Wiring, request: OperationRequest[TidyOptions]) -> "TidySurvey":
+    """List the data that operations have kept on the nodes, and plan the removal of what is no longer needed."""
+    return wiring.plan_activities.tidy(request)
+
+
+def find_adoptable_operation(wiring: Wiring, cluster: str) -> AdoptedOperation:
+    """Read from the nodes which operation has claimed them, and where it has stopped."""
+    from quorate.runbooks.adopt import find_adoption_point  # other operations load only their own runbook
+
+    return find_adoption_point(wiring.claim_scan.found(cluster, wiring.settings.get_cluster(cluster)), cluster)
+
+
+async def adopt_operation(
+    settings: Settings, cluster: str, adopted: AdoptedOperation, actor: str, waiting: Waiting
+) -> RunbookResult:
+    """Give the operation to the daemon, which holds it where it has stopped, and wait for that."""
+    request = build_adoption_request(settings, cluster, adopted, actor)
+    return await run_operation(settings, adopted.plan.chosen.runbook, request, waiting)
+
+
+async def has_free_daemon(settings: Settings, cluster: str, *, kinds: tuple[str, ...] = ()) -> bool:
+    """Tell whether a daemon could run an operation. Busy if one changes this cluster's nodes, or is of `kinds`."""
+    runs = await list_open_operations(settings)
+    for run in runs or ():
+        if run.cluster == cluster and (run.changes_nodes or run.kind in kinds):
+            raise Busy(f"{run.operation} runs on {cluster}", next=advise("watch", run.operation))
+    return runs is not None or daemon_status.is_daemon_running(settings)  # a slow server is a running one
+
+
+def check_daemon_runs(settings: Settings, *, has_daemon: bool) -> None:
+    """Raise NoDaemon if `has_free_daemon` has found none."""
+    if not has_daemon:
+        from worker.runtime.operations_client import build_no_daemon_error  # it loads Temporal's library
+
+        raise build_no_daemon_error(settings)

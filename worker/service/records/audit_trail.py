@@ -1,0 +1,60 @@
+"""Read the audit trail of an operation, and verify that it is complete."""
+
+from dataclasses import dataclass
+from typing import Any
+
+from quorate.advice import advise
+from quorate.audit import find_broken_records, is_chain_sealed
+from quorate.errors import BadInput, Corrupt
+from quorate.report.audit_acts import read_audit_records
+from worker.runtime.wiring import Wiring
+from worker.service.records.record_lookup import add_stored_chains, find_record
+from worker.state.operation_record import OperationRecord
+
+
+@dataclass(frozen=True, slots=True)
+class TrailVerification:
+    """What the verification of an audit trail has shown."""
+
+    operation: str  # as it was asked for, so it may be `latest`
+    record: OperationRecord
+    problems: tuple[str, ...]  # records that are changed, missing or in the wrong place
+
+    @property
+    def is_sealed(self) -> bool:
+        return any(is_chain_sealed(lines) for lines in self.record.chains.values())
+
+    @property
+    def record_count(self) -> int:
+        return sum(map(len, self.record.chains.values()))
+
+    def require_intact(self) -> None:
+        """Corrupt if the trail is damaged."""
+        if self.problems:
+            raise Corrupt(
+                f"the audit trail of {self.operation} is damaged: {'; '.join(self.problems)}",
+                next=advise("audit show", self.operation, comment="and compare with the copy in the store"),
+            )
+
+
+def find_trail(wiring: Wiring, operation: str) -> OperationRecord:
+    """Find the record of an operation. BadInput if it has no audit trail."""
+    record = find_record(wiring, operation)
+    if not record.chains:
+        raise BadInput(f"there is no audit trail of {operation} in {record.location}", next=advise("operations ls"))
+    return record
+
+
+def verify_trail(wiring: Wiring, operation: str) -> TrailVerification:
+    """Verify the trail. If something is wrong, add the chains that other daemons have stored, and verify again."""
+    record = find_trail(wiring, operation)
+    if problems := find_broken_records(record.chains):
+        record = add_stored_chains(wiring, record)
+        problems = find_broken_records(record.chains)
+    return TrailVerification(operation, record, tuple(problems))
+
+
+def parse_audit_records(record: OperationRecord) -> list[dict[str, Any]]:
+    """Parse the records that are readable, and sort them by time. `verify_trail` reports the others."""
+    entries = ({"time": "", "seq": 0, **data, "chain": chain} for chain, data in read_audit_records(record.chains))
+    return sorted(entries, key=lambda each: (each["time"], each["chain"], each["seq"]))
