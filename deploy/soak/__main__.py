@@ -19,6 +19,7 @@ from deploy.soak.usage import IdleUsage, measure_idle_usage, measure_size_mib
 
 EARLY_RUN = 100
 MEMORY_GROWTH_PERCENT = 10.0
+SERVER_MEMORY_MIB, SERVER_FILES = 350, 50  # of the embedded Temporal server, at every measurement
 OUTAGE_EVERY = 23  # runs
 PROGRESS_EVERY = 50
 say = partial(print, file=sys.stderr, flush=True)
@@ -69,21 +70,24 @@ def measure_runs(lab: Lab, runs: int, idle_s: float) -> Iterator[Row]:
     """Every kind of outage happens before the early measurement, so that it sees all threads that they start."""
     early = min(EARLY_RUN, runs // 2)
     driver, pid = ScheduleDriver(lab, min(OUTAGE_EVERY, early // 4 + 1)), read_daemon_status(lab)["pid"]
-    usages, began = [], time.monotonic()
+    state = lab.folder / "state"
+    server_pid = json.loads((state / "temporal.json").read_text())["pid"]
+    usages, server_usages, began = [], [], time.monotonic()
     for stop in sorted({*range(PROGRESS_EVERY, runs, PROGRESS_EVERY), early, runs}):
         driver.run_until(stop)
         usage = measure_idle_usage(pid, idle_s if stop in {early, runs} else 1.0)
-        say(f"soak: run {stop}, {time.monotonic() - began:.0f} s, {dict(driver.outcomes)}: {describe_usage(usage)}")
+        server_usages.append(measure_idle_usage(server_pid, 1.0))
+        say(
+            f"soak: run {stop}, {time.monotonic() - began:.0f} s, {dict(driver.outcomes)}: "
+            f"daemon: {describe_usage(usage)}; Temporal server: {describe_usage(server_usages[-1])}"
+        )
         if stop in {early, runs}:
             usages.append(usage)
     for line in driver.unexplained:
         say(f"soak: {line}")
     yield Row("runs that were not verified while nothing was away", 0, "", len(driver.unexplained))
     yield from compare_usages(*usages, compared=f"run {runs} against run {early}")
-    state = lab.folder / "state"
-    server = measure_idle_usage(json.loads((state / "temporal.json").read_text())["pid"], 1.0)
-    yield Row("memory of the Temporal server", None, " MiB", server.memory_mib)
-    yield Row("open files of the Temporal server", None, "", server.files)
+    yield from judge_server_usages(server_usages)
     yield Row("state directory", None, " MiB", measure_size_mib(state))
     yield Row("of it: database of Temporal", None, " MiB", measure_size_mib(state, "temporal-*.db*"))
     yield Row("of it: logs", None, " MiB", measure_size_mib(state, "*.log*"))
@@ -97,6 +101,14 @@ def compare_usages(early: IdleUsage, last: IdleUsage, *, compared: str) -> Itera
     yield Row(f"more memory, {compared}", MEMORY_GROWTH_PERCENT, " %", growth_percent)
     yield Row("memory", None, " MiB", last.memory_mib)
     yield Row("idle, of one core", IDLE_PERCENT, " %", last.processor_percent)
+
+
+def judge_server_usages(usages: list[IdleUsage]) -> Iterator[Row]:
+    """The server's cache fills during some hundred runs, so it has fixed limits and no early run to compare with."""
+    memory_mib = [each.memory_mib for each in usages]
+    yield Row("Temporal server: most open files", SERVER_FILES, "", max(each.files for each in usages))
+    yield Row("Temporal server: most memory", SERVER_MEMORY_MIB, " MiB", max(memory_mib))
+    yield Row("Temporal server: most memory in the first half", None, " MiB", max(memory_mib[: len(usages) // 2]))
 
 
 def describe_usage(usage: IdleUsage) -> str:

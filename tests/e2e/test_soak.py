@@ -21,9 +21,11 @@ def test_scheduled_runs_with_outages_leave_no_files_and_no_threads(alone_lab: La
     with contextmanager(run_daemon)(alone_lab) as quorate:
         driver.run_until(EARLY_RUN)
         early = measure_idle_usage(quorate.pid("daemon"), 1.0)
+        early_server = measure_idle_usage(quorate.pid("temporal"), 0.5)
         driver.run_until(LAST_RUN)
         last = measure_idle_usage(quorate.pid("daemon"), 2.0)
         assert driver.unexplained == []
         assert last.files <= early.files + POOL_SLACK
         assert last.threads <= early.threads + POOL_SLACK
+        assert measure_idle_usage(quorate.pid("temporal"), 0.5).files <= early_server.files + POOL_SLACK
         assert len(quorate.json("snapshots", "ls", quorate.cluster)["snapshots"]) == 3

@@ -201,11 +201,24 @@ async def read_retention_s(settings: Settings, client: Client) -> int:
 async def read_search_attributes(client: Client) -> frozenset[str]:
     """Return which of Quorate's search attributes the namespace has; none if the server does not tell."""
     try:
+        if aliases := await read_keyword_aliases(client) & frozenset(SEARCH_ATTRIBUTES):
+            return aliases
         attributes = await read_custom_attributes(client)
     except RPCError:
         return frozenset()
     keyword = IndexedValueType.INDEXED_VALUE_TYPE_KEYWORD
     return frozenset(name for name in SEARCH_ATTRIBUTES if attributes.get(name) == keyword)
+
+
+async def read_keyword_aliases(client: Client) -> frozenset[str]:
+    """Read the custom attributes of type Keyword from a server with an SQL database, such as the embedded one.
+
+    For each ListSearchAttributes, such a server opens a connection to itself and never closes it (Temporal 1.29).
+    """
+    request = DescribeNamespaceRequest(namespace=client.namespace)
+    description = await client.workflow_service.describe_namespace(request, timeout=RPC_TIMEOUT)
+    aliases = description.config.custom_search_attribute_aliases
+    return frozenset(alias for column, alias in aliases.items() if re.fullmatch(r"Keyword\d+", column))
 
 
 async def read_custom_attributes(client: Client) -> Mapping[str, int]:

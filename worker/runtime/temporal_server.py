@@ -33,6 +33,9 @@ SOCKET_NAME = "temporal.sock"
 SOCKET_PATH_BYTES = 107
 TryServer = Callable[[Path, str, Path, str], None]  # program, its version, database, the version that wrote it
 SEARCH_ATTRIBUTES = ("QuorateCluster", "QuorateKind", "QuorateOperation")  # all of type Keyword
+# The server keeps closed workflows in memory until newer ones displace them, 8,096 by default. It reads a displaced
+# one from its database again. GOMEMLIMIT would free none of them, and would cost a large fleet processor time.
+CACHED_WORKFLOWS = 2048
 
 
 @dataclass(frozen=True, slots=True)
@@ -241,6 +244,7 @@ def build_server_command(binary: Path, database: Path, port: int, namespace: str
         str(binary), "server", "start-dev", "--headless", "--ip", "127.0.0.1", "--port", str(port),
         "--namespace", namespace, "--db-filename", str(database), "--log-level", "warn", *attributes,
         "--sqlite-pragma", "journal_mode=wal", "--sqlite-pragma", "synchronous=full",
+        "--dynamic-config-value", f"history.hostLevelCacheMaxSize={CACHED_WORKFLOWS}",
     ]  # fmt: skip
 
 
