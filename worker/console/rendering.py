@@ -1,5 +1,6 @@
 """The templates, and what they may call. Every value is escaped, and its invisible characters are shown."""
 
+import re
 import time
 from datetime import UTC, datetime
 from functools import lru_cache, partial
@@ -40,6 +41,12 @@ def prepare_value(value: object) -> object:
     if isinstance(value, SafeMarkup):
         return Markup(value)  # noqa: S704 - the reports' builder has escaped all text in it
     return show_invisible(str(value))
+
+
+def render_prose(text: str) -> Markup:
+    """Render a text that was written for the terminal: what stands between backticks becomes code."""
+    parts = re.split(r"`([^`\n]+)`", show_invisible(str(text)))
+    return Markup().join(Markup("<code>{}</code>").format(part) if at % 2 else part for at, part in enumerate(parts))
 
 
 def convert_to_utc(moment: datetime | float) -> datetime:
@@ -87,6 +94,7 @@ def build_environment() -> jinja2.Environment:
         left=partial(render_live_duration, "left"),
         clock=format_page_time,
         duration=format_seconds,
+        prose=render_prose,
         size=format_size,
         split_comment=split_comment,
     )

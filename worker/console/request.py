@@ -26,6 +26,7 @@ from worker.inventory_file import Settings
 from worker.runtime.operations_client import OperationsClient, get_version
 from worker.runtime.wiring import Wiring
 from worker.service.console.access import LINK, PROXY, ConsolePeople, Person
+from worker.service.console.named_commands import add_actor
 from worker.service.console.passkey_login import PasskeyLogins
 from worker.service.health.fleet import Fleet, FleetSource
 from worker.service.operations.sandbox_advice import complete_advice
@@ -154,6 +155,10 @@ class ConsoleRequest:
         """Format a command that works in any directory of the daemon's machine."""
         config = self.settings.source or self.settings.path
         return complete_advice(advice, lambda: self.settings.inventory, NO_ADVICE).format_line(config=str(config))
+
+    def format_own_command(self, advice: Advice) -> str:
+        """Format a command that the person copies from a page. It runs under their name, whatever the account is."""
+        return self.format_advice(add_actor(advice, self.visitor.name) if self.visitor else advice)
 
     async def read_cached(self, key: Hashable, max_age_s: float, read: Callable[[], Awaitable[T]]) -> T:
         """Share a read with all other requests. Every action empties the cache."""

@@ -39,7 +39,7 @@ async def show_drills(request: ConsoleRequest) -> Response:
     cells = {(each.cluster, each.scenario): each for each in drills if each.cluster in shown_names}
     # Completing the command of a drill reads its scenario.
     commands = await asyncio.to_thread(
-        lambda: [request.format_advice(advise_drill(request.settings, each)) for each in due_rows]
+        lambda: [request.format_own_command(advise_drill(request.settings, each)) for each in due_rows]
     )
     return request.render(
         "drills.html",

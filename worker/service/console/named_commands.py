@@ -1,0 +1,40 @@
+"""Put a person's name into the commands that they copy, so that the terminal and the console know them by one name."""
+
+from dataclasses import replace
+
+from quorate.advice import Advice
+
+# A test compares this with the command line, which the console cannot import.
+COMMANDS_WITH_ACTOR = frozenset(
+    {
+        *("init", "console", "reload", "fetch-etcd", "hosts trust", "preflight", "backup", "drill start"),
+        *("restore", "undelete", "revert", "freeze", "thaw", "replace-member", "start-member", "lay", "tidy"),
+        *("defrag", "maintain", "rotate-certificates", "rotate-authority"),
+        *("scale", "update-member", "migrate", "upgrade"),
+        *("approve", "retry", "skip", "rollback", "abort", "cancel", "adopt"),
+        *("snapshots verify", "snapshots prune", "snapshots import", "snapshots extract", "snapshots browse"),
+        *("snapshots protect", "snapshots unprotect", "schedule pause", "schedule resume", "report make"),
+    }
+)
+ROOT_OPTIONS = ("--config", "--timeout")  # each has a value, and stands before the command
+
+
+def add_actor(advice: Advice, name: str) -> Advice:
+    """Add `--as NAME` to each command of the advice that takes it and names nobody yet."""
+    if advice.then:
+        advice = replace(advice, then=add_actor(advice.then, name))
+    arguments = advice.arguments
+    end = arguments.index("--") if "--" in arguments else len(arguments)
+    words = [*advice.command.split(), *arguments[:end]]
+    if not advice.runs_quorate or "--as" in words or not takes_actor(words[1:]):
+        return advice
+    return replace(advice, arguments=(*arguments[:end], "--as", name, *arguments[end:]))
+
+
+def takes_actor(words: list[str]) -> bool:
+    match words:
+        case [option, _, *command] if option in ROOT_OPTIONS:
+            return takes_actor(command)
+        case ["report", operation, *_] if operation not in {"verify", "trend"}:  # short for `report make`
+            return True
+    return any(" ".join(words[:length]) in COMMANDS_WITH_ACTOR for length in (1, 2))
