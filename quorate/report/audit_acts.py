@@ -114,3 +114,11 @@ def group_acts_by_step(done: Iterable[RecordedAct]) -> tuple[StepSpan, ...]:
         )
         for step, own in by_step.items()
     )
+
+
+def count_attempts(acts: Iterable[RecordedAct]) -> dict[tuple[str, str], int]:
+    """Return the highest attempt by step and place."""
+    attempts: dict[tuple[str, str], int] = {}
+    for act in acts:
+        attempts[act.step, act.place] = max(attempts.get((act.step, act.place), 0), act.attempt)
+    return attempts

@@ -16,7 +16,7 @@ from quorate.engine.recovery_times import (
     select_failed_checks,
 )
 from quorate.engine.runbook import CLUSTER_SCOPE
-from quorate.report.audit_acts import RecordedAct, group_acts_by_step, read_audit_records
+from quorate.report.audit_acts import RecordedAct, count_attempts, group_acts_by_step, read_audit_records
 from quorate.report.compliance import map_controls
 from quorate.report.document import (
     ActEntry,
@@ -324,10 +324,7 @@ def list_deviations(told: ReportInput) -> Iterator[Deviation]:
         yield from (Deviation(f"left out permanently: {each}", plan.reason) for each in plan.chosen.without)
         if plan.incident:
             yield Deviation(f"break-glass was used for {plan.incident}", plan.reason)
-    attempts: dict[tuple[str, str], int] = {}
-    for act in told.acts:
-        attempts[act.step, act.place] = max(attempts.get((act.step, act.place), 0), act.attempt)
-    for (key, place), count in attempts.items():
+    for (key, place), count in count_attempts(told.acts).items():
         if count > 1:
             yield Deviation(f"step {key} at {place} needed {count} attempts")
 

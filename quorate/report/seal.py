@@ -19,6 +19,7 @@ from quorate.errors import Corrupt, NotApproved
 from quorate.ports import KeySigner, SignatureVerifier
 from quorate.report.document import REPORT_ADAPTER, Report, ReportVerdict, encode_report
 from quorate.report.formats import render_report
+from quorate.report.html_markup import build_tag
 from quorate.ssh_signatures import format_fingerprint, format_signature, parse_signature
 
 REPORT_NAMESPACE = "quorate-report"
@@ -59,9 +60,15 @@ class SealedReport:
     key: str
 
 
-def seal_report(report: Report, form: str, signing: KeySigner) -> str:
-    """Render the whole file. In HTML the seal is before the end of the body, in other formats at the end."""
+def seal_report(report: Report, form: str, signing: KeySigner, back_path: str = "") -> str:
+    """Render the whole file. In HTML the seal is before the end of the body, in other formats at the end.
+
+    A page that the console shows links to `back_path`. The seal covers that link too.
+    """
     head, tail = split_rendered_report(report, form)
+    if back_path and form == "html":
+        link = build_tag("nav", build_tag("a", "Back to the operation", href=back_path))
+        head = head.replace("<body>", f"<body>{link}", 1)
     around = hash_seal_surroundings(head, tail)
     data: dict[str, Any] = {"form": form, "around": around}
     if form in SHORT_FORMS:

@@ -51,12 +51,13 @@ def build_error_response(http: Request, request: ConsoleRequest | None, cause: E
     """Build the answer. Without `request`, a guard has refused, and the sender gets nothing but its reason."""
     status, error = classify_error(cause)
     is_viewer = bool(request and request.visitor and request.visitor.can_view)
-    fields = error_json(error, request.format_advice if request and is_viewer else str)
     if http.scope["path"].endswith(JSON_SUFFIX):
+        fields = error_json(error, request.format_advice if request and is_viewer else str)
         response = build_json_response({"error": fields})
     elif request is None:
         response = PlainTextResponse(f"{error}\n")
     else:
+        fields = error_json(error, request.format_own_command if is_viewer else str)
         title = TITLE_BY_STATUS.get(status, HTTPStatus(status).phrase)
         response = request.render("error.html", title=title, error=fields, status=status, back=find_way_back(request))
     response.status_code = status

@@ -10,6 +10,7 @@ from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import Outcome
 from quorate.errors import QuorateError
+from quorate.report.audit_acts import count_attempts, read_recorded_acts
 from quorate.report.html_elements import JUDGEMENT_SIGNS
 from quorate.report.input import get_operation_title
 from quorate.report.objectives import explain_outcome, judge_outcome
@@ -61,6 +62,15 @@ class OperationPageView:
         return next((row for row in reversed(self.steps) if row.state == "running"), None)
 
     @property
+    def failure_effect(self) -> str:
+        """What follows if the running step fails."""
+        progress = self.detail.status.progress if self.detail.status else None
+        is_past_limit = any(row.undo_limit and row.state != "pending" for row in self.steps)
+        if is_past_limit or (progress and progress.phase == "undoing"):
+            return "If a step fails now, Quorate waits for your decision."
+        return self.plan.undo if self.plan else ""
+
+    @property
     def cancelled_by(self) -> str:
         """Who has cancelled the operation, while it is still open."""
         status = self.detail.status
@@ -75,8 +85,10 @@ class OperationPageView:
 def build_page_view(detail: OperationDetail) -> OperationPageView:
     status, child = detail.status, detail.status.child if detail.status else None
     ending = build_ending_view(detail.kind, detail.outcome) if detail.outcome else None
-    records = ending.result.steps if ending and isinstance(ending.result, OperationResult) else ()
-    progress = (status and status.progress) or build_recorded_progress(detail.plan, records)
+    result = ending.result if ending and isinstance(ending.result, OperationResult) else None
+    records, decisions = (result.steps, result.decisions) if result else ((), ())
+    progress = (status and status.progress) or build_recorded_progress(detail.plan, records, decisions)
+    attempts = count_attempts(read_recorded_acts(detail.record.chains)) if detail.record else {}
     measure = ByteRates().measure_activities
     slow_steps = list_slow_steps(status) if status else []
     return OperationPageView(
@@ -84,7 +96,7 @@ def build_page_view(detail: OperationDetail) -> OperationPageView:
         title=format_operation_title(detail.kind, detail.cluster),
         plan=build_plan_view(detail.plan, detail.requested_at or time.time()) if detail.plan else None,
         ending=ending,
-        steps=list_step_rows(detail.plan, progress, measure(status) if status else ()),
+        steps=list_step_rows(detail.plan, progress, measure(status) if status else (), attempts),
         slow_steps=[(describe_slow_step(progress, each), each.advice) for each in slow_steps],
         child_steps=list_step_rows(None, child.progress, measure(child)) if child and child.progress else [],
     )

@@ -12,6 +12,7 @@ from markupsafe import Markup
 
 from quorate.advice import advise, split_comment
 from quorate.report.html_markup import SafeMarkup
+from quorate.text.actor_names import mark_decision, mark_unproved
 from quorate.text.control_characters import show_invisible
 from quorate.text.quantities import format_seconds, format_size
 
@@ -95,6 +96,8 @@ def build_environment() -> jinja2.Environment:
         clock=format_page_time,
         duration=format_seconds,
         prose=render_prose,
+        actor=mark_unproved,
+        decision=mark_decision,
         size=format_size,
         split_comment=split_comment,
     )

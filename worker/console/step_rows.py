@@ -1,10 +1,11 @@
 """The list of an operation's steps: those that are planned, with what has happened to each."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from quorate.engine.operation import OperationProgress, StepRecord
-from quorate.engine.plan import Plan
+from quorate.engine.plan import HoldChoice, Plan
+from quorate.text.actor_names import mark_decision
 from quorate.text.quantities import format_seconds
 from worker.service.operations.plans import list_step_hosts
 from worker.service.text.plan import format_estimate, mark_undo_limits
@@ -21,19 +22,26 @@ class StepRow:
     duration: str  # measured if it has ended, else expected
     started_at: float | None
     undo_limit: str  # what a failure leads to from this step on, if that changes here
-    activities: dict[str, str]  # by node, while the step runs or after it has failed
+    activities: dict[str, str]  # by node, while the step runs or after it has failed; further lines are output
+    setbacks: tuple[str, ...] = ()  # its earlier failures, and the choices of people at its holds
 
 
-def build_recorded_progress(plan: Plan | None, steps: tuple[StepRecord, ...] = ()) -> OperationProgress:
+def build_recorded_progress(
+    plan: Plan | None, steps: tuple[StepRecord, ...] = (), decisions: tuple[str, ...] = ()
+) -> OperationProgress:
     """Build the progress of an operation that cannot be asked for it."""
     titles = {step.key: step.title for step in plan.chosen.steps} if plan else {}
     unplanned = {step.id: step.id for step in steps if step.id.removeprefix("undo-") not in titles}
-    return OperationProgress("", "", "", steps, unplanned | titles)
+    return OperationProgress("", "", "", steps, unplanned | titles, decisions=decisions)
 
 
 def list_step_rows(
-    plan: Plan | None, progress: OperationProgress, activities: Sequence[PlaceActivity] = ()
+    plan: Plan | None,
+    progress: OperationProgress,
+    activities: Sequence[PlaceActivity] = (),
+    attempts: Mapping[tuple[str, str], int] | None = None,
 ) -> list[StepRow]:
+    """`attempts` counts the attempts by step and place."""
     planned = {step.key: step for step in plan.chosen.steps} if plan else {}
     numbers = {key: number for number, key in enumerate(planned or progress.titles, 1)}
     limits, rows = mark_undo_limits(plan) if plan else {}, []
@@ -51,9 +59,21 @@ def list_step_rows(
                 started_at=min((step.started for step in records if step.started), default=None),
                 undo_limit=limits.get(key, ""),
                 activities=describe_node_activities(records, activities),
+                setbacks=list_setbacks(key, progress.decisions, attempts or {}),
             )
         )
     return rows
+
+
+def list_setbacks(key: str, decisions: Sequence[str], attempts: Mapping[tuple[str, str], int]) -> tuple[str, ...]:
+    repeats = [
+        f"{count} attempts on {place}" for (step, place), count in attempts.items() if step == key and count > 1
+    ]
+    beginnings = tuple(f"{choice} at step {key} by " for choice in HoldChoice)
+    choices = [
+        mark_decision(each).replace(f" at step {key}", "", 1) for each in decisions if each.startswith(beginnings)
+    ]
+    return (*repeats, *(f"was held, then {each}" for each in choices))
 
 
 def format_step_duration(records: Sequence[StepRecord], expected_s: float) -> str:
@@ -66,5 +86,5 @@ def format_step_duration(records: Sequence[StepRecord], expected_s: float) -> st
 def describe_node_activities(records: Sequence[StepRecord], activities: Sequence[PlaceActivity]) -> dict[str, str]:
     if combine_states(records) not in {"running", "failed"}:
         return {}
-    texts = {each.host: str(each) for each in activities}
+    texts = {each.host: each.describe() for each in activities}
     return {step.host: (step.state == "running" and texts.get(step.host)) or step.state for step in records}

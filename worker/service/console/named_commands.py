@@ -1,4 +1,4 @@
-"""Put a person's name into the commands that they copy, so that the terminal and the console know them by one name."""
+"""Put a person's name into the commands that they copy, so that they have one name in terminal and console."""
 
 from dataclasses import replace
 

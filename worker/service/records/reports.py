@@ -31,7 +31,7 @@ class ClusterTrends:
 
 
 def build_sealed_report(
-    wiring: Wiring, operation: str, form: str, actor: str, *, peers: Collection[str] = ()
+    wiring: Wiring, operation: str, form: str, actor: str, *, peers: Collection[str] = (), back_path: str = ""
 ) -> tuple[Report, str]:
     """Return the report of an operation, and its sealed text. The default is the last operation that ended."""
     from worker.runtime.operations_client import get_version  # loads Temporal's client
@@ -39,7 +39,7 @@ def build_sealed_report(
     report_input = collect_report_input(wiring, find_record(wiring, operation or LATEST_OPERATION), peers)
     report = build_report(report_input, round(time.time(), 3), actor, get_version())
     report = replace(report, sealed_by=format_fingerprint(wiring.signing_key.public_key))
-    return report, seal_report(report, form, wiring.signing_key)
+    return report, seal_report(report, form, wiring.signing_key, back_path)
 
 
 def require_new_report_file(file: Path) -> None:

@@ -28,6 +28,10 @@ class PlaceActivity:
     next_try_s: float = 0.0
 
     def __str__(self) -> str:
+        return show_on_one_line(self.describe())
+
+    def describe(self) -> str:
+        """Describe it in the first line. Further lines are the output of the last error."""
         size_bytes = parse_byte_count(self.text)
         parts = [
             self.text if size_bytes is None else f"{format_size(size_bytes)} {self.text.split(' ', 2)[2]}",
@@ -37,7 +41,7 @@ class PlaceActivity:
             f"next try in {format_seconds(self.next_try_s)}" if self.next_try_s else "",
             f"last error: {self.failure}" if self.failure else "",
         ]
-        return show_on_one_line(" · ".join(part for part in parts if part))
+        return " · ".join(part for part in parts if part)
 
 
 @dataclass(slots=True)
