@@ -11,7 +11,8 @@ from temporalio import activity
 from activities.private_directory import make_private_directory
 from activities.streams.pipeline import run_with_heartbeat
 from quorate.advice import Advice
-from quorate.engine.operation_records import CLUSTER_FILE, RecordFile, get_record_directory
+from quorate.engine.operation_records import RecordFile
+from quorate.engine.record_layout import CLUSTER_FILE, get_record_directory
 from quorate.errors import AlreadyThere, Failed, QuorateError, Unreachable
 from quorate.ports import ObjectStore, ObjectStores
 

@@ -19,7 +19,7 @@ from activities.streams.compression import compress_zstd, decompress_zstd
 from activities.streams.encryption import decrypt_stream, encrypt_stream
 from activities.streams.pipeline import run_with_heartbeat
 from quorate.converge import Heartbeat, Receipt
-from quorate.engine.operation_records import get_record_directory
+from quorate.engine.record_layout import get_record_directory
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import AlreadyThere, Failed, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.data_loss import LossAccount, account_loss

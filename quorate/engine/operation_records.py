@@ -1,7 +1,6 @@
 """Operation records: request, plan and outcome, in the state directory and in the store."""
 
 import json
-import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache
@@ -14,14 +13,15 @@ from quorate.backup.catalogue import is_restore_outcome, load_manifests
 from quorate.cluster.state import Lineage
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
+from quorate.engine.record_layout import CLUSTER_FILE as CLUSTER_FILE  # noqa: PLC0414
+from quorate.engine.record_layout import OUTCOME_KEY as OUTCOME_KEY  # noqa: PLC0414
+from quorate.engine.record_layout import get_record_directory as get_record_directory  # noqa: PLC0414
 from quorate.engine.runbook import Outcome
 from quorate.errors import Archived
 from quorate.inventory.stores import Store
 from quorate.operation_ids import parse_operation_time
 from quorate.ports import ObjectStore
 
-OUTCOME_KEY = re.compile(r"/outcome(-\d+)?\.json$")  # an operation that was taken over has one more outcome
-CLUSTER_FILE = "cluster"  # file in the state directory that names the operation's cluster
 PLANNING_S = 86400.0  # a restore chooses its snapshot after it has got its id, and clocks differ
 T = TypeVar("T")
 
@@ -41,11 +41,6 @@ class RecordFile:
     store: Store
     name: str  # plan.json | outcome.json | outcome-TURN.json after a takeover at that turn
     text: str
-
-
-def get_record_directory(cluster: str, operation: str) -> str:
-    """Return the path of an operation's record, relative to a state directory or a store's prefix."""
-    return f"{cluster}/operations/{operation}"
 
 
 def encode_plan(plan: Plan) -> str:

@@ -14,7 +14,8 @@ from activities.backup.backup_removal import PruneActivities
 from quorate.backup.catalogue import Manifest, load_backup_index, load_manifests
 from quorate.backup.marks import Mark, MarkKind, write_mark
 from quorate.engine.operation import OperationResult
-from quorate.engine.operation_records import encode_result, get_record_directory
+from quorate.engine.operation_records import encode_result
+from quorate.engine.record_layout import get_record_directory
 from quorate.engine.runbook import Outcome
 from quorate.errors import Denied, Failed, QuorateError
 from quorate.inventory.backup_policy import Retention

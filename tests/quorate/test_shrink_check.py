@@ -9,7 +9,8 @@ import pytest
 from quorate.backup.catalogue import LATEST, find_backup, find_newest_backup, load_manifests
 from quorate.backup.request import build_backup_request
 from quorate.engine.operation import OperationResult
-from quorate.engine.operation_records import encode_result, get_record_directory
+from quorate.engine.operation_records import encode_result
+from quorate.engine.record_layout import get_record_directory
 from quorate.engine.runbook import Outcome
 from quorate.errors import BadInput
 from quorate.runbooks.backup_shrink_check import BackupBaseline, find_backup_baseline, list_shrink_suspicions

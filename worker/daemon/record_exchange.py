@@ -21,7 +21,7 @@ from temporalio.service import RPCError
 from activities.engine.chain_heads import collect_heads
 from activities.private_directory import make_private_directory
 from quorate.audit import find_broken_records, is_chain_sealed
-from quorate.engine.operation_records import OUTCOME_KEY, get_record_directory
+from quorate.engine.record_layout import OUTCOME_KEY, get_record_directory
 from quorate.errors import AlreadyThere, QuorateError, Unreachable
 from quorate.operation_ids import is_operation_id
 from quorate.ports import ObjectStore

@@ -3,13 +3,15 @@
 import json
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pydantic import ValidationError
 
-from quorate.engine.operation_records import CLUSTER_FILE, OUTCOME_KEY, get_type_adapter
-from quorate.engine.plan import Plan
+from quorate.engine.record_layout import CLUSTER_FILE, OUTCOME_KEY
 from quorate.operation_ids import parse_operation_time
+
+if TYPE_CHECKING:
+    from quorate.engine.plan import Plan
 
 TIME_LETTERS = 10  # time part of a ULID
 
@@ -49,8 +51,11 @@ class OperationRecord:
         return data if isinstance(data, dict) else None
 
 
-def read_plan(record: OperationRecord) -> Plan | None:
+def read_plan(record: OperationRecord) -> "Plan | None":
     """Read the plan; None if there is none that this version can read."""
+    from quorate.engine.operation_records import get_type_adapter  # these would delay a listing
+    from quorate.engine.plan import Plan
+
     try:
         return get_type_adapter(Plan).validate_python(record.plan) if record.plan else None
     except ValidationError:

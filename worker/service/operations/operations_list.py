@@ -74,7 +74,7 @@ def choose_operations(
 ) -> tuple[set[str], int]:
     """Return the ids of the newest operations and of all that run, and the number of the others. 0 means no limit."""
     all_names = (*record_names, *(each.operation for each in runs))
-    names = {name for name in all_names if kind in {"", get_operation_kind(name)}}
+    names = {name for name in all_names if not kind or get_operation_kind(name) == kind}
     oldest_first = sorted(names, key=lambda name: name.rpartition("-")[2])
     choice = {*oldest_first[-limit:], *(each.operation for each in runs if each.is_open and each.operation in names)}
     return choice, len(names) - len(choice)
@@ -121,10 +121,9 @@ async def read_final_result(settings: "Settings", operation: str) -> "RunbookRes
 
 def read_time_span(record: OperationRecord) -> tuple[float, float, str | None]:
     """Return start, end and requester from the operation's id and audit trail; 0 for an unknown time."""
-    last_entries = [parse_audit_entry(lines[-1]) for lines in record.chains.values() if lines]
-    actor_entries = [
-        parse_audit_entry(line) for lines in record.chains.values() for line in lines if '"actor":"' in line
-    ]
+    chains = record.chains.values()
+    last_entries = [parse_audit_entry(lines[-1]) for lines in chains if lines]
+    actor_entries = [parse_audit_entry(line) for lines in chains for line in lines if '"actor":"' in line]
     oldest_first = sorted((entry for entry in actor_entries if "time" in entry), key=lambda entry: entry["time"])
     requester = find_requester((entry.get("step", ""), entry.get("actor", "")) for entry in oldest_first)
     ended_at = max((parse_time_or_zero(entry.get("time")) for entry in last_entries), default=0.0)

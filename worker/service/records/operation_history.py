@@ -16,7 +16,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from quorate.audit import find_broken_records, is_chain_sealed
 from quorate.drill.coverage import DrillCoverage, DrillRun, list_drill_coverage, select_drill_runs
-from quorate.engine.operation_records import OUTCOME_KEY
+from quorate.engine.record_layout import OUTCOME_KEY
 from quorate.engine.recovery_times import DrillVerdict, RecoveryTimes
 from quorate.engine.runbook import Outcome
 from quorate.errors import QuorateError

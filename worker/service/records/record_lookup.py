@@ -9,10 +9,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from quorate.advice import advise
-from quorate.engine.operation_records import get_record_directory
+from quorate.engine.record_layout import get_record_directory
 from quorate.errors import BadInput, QuorateError
 from quorate.inventory.fields import format_setting_duration
-from quorate.monitoring.record_retention import is_routine_before
 from worker.runtime.own_outcome import seal_outcome
 from worker.state.operation_record import OperationRecord, read_plan
 
@@ -58,6 +57,8 @@ def compute_plan_digest(record: OperationRecord) -> str | None:
 
 def explain_expiry(settings: "Settings", operation: str) -> str:
     """Return a remark if the retention would have removed the record of this operation."""
+    from quorate.monitoring.record_retention import is_routine_before  # it would delay a listing
+
     records = settings.inventory.records
     if not records or not is_routine_before(operation, time.time() - records.keep_routine):
         return ""
