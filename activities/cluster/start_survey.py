@@ -31,10 +31,11 @@ from quorate.distributions.bootstrap_data import (
 from quorate.distributions.old_token import assume_token
 from quorate.distributions.server_state import ServerState
 from quorate.distributions.server_token import compute_bootstrap_key
-from quorate.distributions.start_checks import ExaminedServer, StartFindings, StartSituation, judge_start
+from quorate.distributions.start_checks import ExaminedServer, StartFindings, StartSituation
 from quorate.errors import NoAnswer, QuorateError, Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.remote.command import Command, build_node
+from quorate.restore.distribution_gates import judge_start
 from quorate.runbooks.restore import RestoreContext
 from quorate.text.quantities import format_size
 

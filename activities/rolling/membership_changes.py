@@ -14,8 +14,8 @@ from quorate.etcd.membership import find_new_member
 from quorate.etcd.readiness import SETTLED_S
 from quorate.node.speed_test import build_disk_test, build_network_test, parse_disk_test, parse_network_test
 from quorate.ports import EtcdClient
-from quorate.rolling.membership_gates import DISK_GATE
-from quorate.rolling.speed_limits import format_ms, judge_sync
+from quorate.rolling.membership_gates import DISK_RULE
+from quorate.rolling.speed_limits import judge_sync
 
 DISK_TEST_S = 10.0
 
@@ -68,13 +68,13 @@ def measure_disk(cluster: RollingCluster) -> dict[str, str]:
     )
     figure, override = (
         judge_sync(share.member, parse_disk_test(printed)),
-        f"--override-gate {DISK_GATE} leaves out this step",
+        f"--override-gate {DISK_RULE.id} leaves out this step",
     )
     if figure.p99_s is None:
         raise CommandFailed(f"its disk could not be measured: {printed.strip()[-200:]}; {override}")
-    if figure.verdict == "unfit":
+    if evidence := DISK_RULE.check(figure):
         raise Refusal(
-            f"{DISK_GATE}: a sync takes {format_ms(figure.p99_s)} (99th percentile); {figure.advice}; {override}",
+            f"{DISK_RULE.id}: {evidence}; {override}",
             next=advise("preflight", cluster.task.cluster, share.member),
         )
     return {"sync_p99_s": f"{figure.p99_s:.4f}"}

@@ -42,7 +42,7 @@ from quorate.runbooks.undelete import (
     plan_undelete,
 )
 from quorate.undelete.comparison import is_terminating, select_lasting
-from quorate.undelete.exact_gates import CONTROLLERS_GATE, RECORDS_GATE, list_node_gates, list_record_gates
+from quorate.undelete.exact_gates import CONTROLLERS_RULE, RECORDS_RULE
 from quorate.undelete.rights import Right
 
 POLL_S, ORPHAN_S = 0.5, 5.0
@@ -75,7 +75,7 @@ class ExactActivities:
                 lambda: self.planes.survey_nodes(request), lambda: list(self._list_cluster_gates(request, past))
             )
             manifest = past.find_manifest(choice.snapshot)
-            gates += list_node_gates(nodes)
+            gates += CONTROLLERS_RULE.judge_case(nodes)
             if not all(gate.overridable for gate in gates):
                 nothing = Undeletion(choice.namespace, choice.selectors, choice.moment, (), (), ())
                 return plan_undelete(request, manifest, nothing, Untouched(), gates), Recreation()
@@ -83,7 +83,7 @@ class ExactActivities:
             deleted = self._read_records(request, past)
             undeletion, untouched, present = deleted.compare_with_etcd(choice, past.etcd)
             with self.clusters.open_cluster(request.cluster, request.settings) as live:
-                gates += list_record_gates(deleted.list_problems(undeletion, present, past.etcd, live))
+                gates += RECORDS_RULE.judge_case(deleted.list_problems(undeletion, present, past.etcd, live))
                 gates += list_undelete_gates(find_missing_rights(undeletion, deleted, live), ())
                 check = ObjectCheck(
                     request.cluster, undeletion, deleted.recreation, manifest.revision, live, live.read_objects
@@ -123,10 +123,10 @@ class ExactActivities:
 
         assert request.settings.kubernetes
         if find_controller_manager(request.settings) is None:
-            yield Gate(CONTROLLERS_GATE, NO_CONTROLLER_MANAGER, overridable=False)
+            yield CONTROLLERS_RULE.close_gate(NO_CONTROLLER_MANAGER)
         if not past.etcd.read_records([SYSTEM_NAMESPACE_KEY]):
-            yield Gate(RECORDS_GATE, OTHER_PREFIX, overridable=False)
-        yield from list_node_gates(ask_all(request.settings.kubernetes.api_urls, require_api_server))
+            yield RECORDS_RULE.close_gate(OTHER_PREFIX)
+        yield from CONTROLLERS_RULE.judge_case(ask_all(request.settings.kubernetes.api_urls, require_api_server))
         yield from past.list_source_gates(each.snapshot for each in get_choice(request).list_states())
 
     def _read_nodes(self, request: OperationRequest) -> ControlNodes:
@@ -183,7 +183,9 @@ class ExactActivities:
             audit = open_audit(self.services, ticket, servers[0].url)
             # The keys may have changed while the daemon was down.
             present = deleted.read_present(past.etcd, deleted.objects)
-            for gate in list_record_gates(deleted.list_problems(task.undeletion, present, past.etcd, servers[0])):
+            for gate in RECORDS_RULE.judge_case(
+                deleted.list_problems(task.undeletion, present, past.etcd, servers[0])
+            ):
                 raise Failed(gate.evidence)
             free_leader_lease(servers[0].client, audit)
             write = RecordWrite(task.undeletion, deleted, past.etcd, audit, tick)

@@ -26,7 +26,7 @@ from quorate.etcd.members import build_etcd_target
 from quorate.etcd.transactions import StoredRecord
 from quorate.ports import EtcdClient, EtcdClients
 from quorate.remote.command import Ticket
-from quorate.undelete.exact_gates import SOURCE_GATE, list_ancestor_ids
+from quorate.undelete.exact_gates import SOURCE_RULE, RecordSource, list_ancestor_ids
 
 T = TypeVar("T")
 Records = dict[bytes, StoredRecord]
@@ -71,16 +71,8 @@ class FormerRecords:
 
     def list_source_gates(self, snapshots: Iterable[str]) -> Iterator[Gate]:
         for manifest in map(self.find_manifest, dict.fromkeys(snapshots)):
-            if manifest not in self.backups:
-                yield Gate(
-                    SOURCE_GATE,
-                    f"the backup {manifest.id} is suspect, quarantined, or not signed by a key in `trust`",
-                )
-            elif manifest.cluster_id != self.cluster_id and manifest.cluster_id not in self._list_own_ids():
-                yield Gate(
-                    SOURCE_GATE,
-                    f"{manifest.id} is from the cluster {manifest.cluster_id}, and this is {self.cluster_id}",
-                )
+            source = RecordSource(manifest, manifest in self.backups, lambda: self.cluster_id, self._list_own_ids)
+            yield from SOURCE_RULE.judge_case(source)
 
     def read_state(self, snapshot: str, moment: Moment | None, read: Callable[[RecordState], T]) -> T:
         """Call `read` with a backup or a moment. etcd has a moment itself until it compacts it."""

@@ -6,12 +6,12 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Remedy
 from quorate.diagnosis.membership import list_learners
 from quorate.diagnosis.rules import diagnose_backups
+from quorate.engine.gates import GateRule, GateTable, Override
 from quorate.etcd.defragmentation import list_nospace_members
 from quorate.etcd.membership import count_votes, find_member_row, get_member_list
 from quorate.inventory.remedy_policy import FaultKind
 from quorate.node.facts.probe import NodeState
 from quorate.restore.environment_gates import get_quota_bytes
-from quorate.rolling.rolling_gates import GateTable
 
 HOUR_S, DAY_S = 3600.0, 86400.0
 SIGHTINGS_MIN, SEEN_MIN_S = 3, 120.0
@@ -161,13 +161,13 @@ def is_stopped_by_person(case: DiagnosisContext, name: str) -> bool:
 
 
 REMEDY_GUARDS: GateTable[RemedyContext] = (
-    ("seen-thrice", check_sightings, False),
-    ("quorum-after", check_quorum_after, False),
-    ("others-agree", check_others_agree, False),
-    ("alone", check_alone, False),
-    ("budget", check_budget, False),
-    ("recent-backup", check_backup, False),
-    ("other-owner", check_owner, False),
-    ("approval", check_approval, False),
-    ("fault", check_fault, False),
+    GateRule("seen-thrice", check_sightings, Override.NEVER),
+    GateRule("quorum-after", check_quorum_after, Override.NEVER),
+    GateRule("others-agree", check_others_agree, Override.NEVER),
+    GateRule("alone", check_alone, Override.NEVER),
+    GateRule("budget", check_budget, Override.NEVER),
+    GateRule("recent-backup", check_backup, Override.NEVER),
+    GateRule("other-owner", check_owner, Override.NEVER),
+    GateRule("approval", check_approval, Override.NEVER),
+    GateRule("fault", check_fault, Override.NEVER),
 )

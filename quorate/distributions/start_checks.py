@@ -1,6 +1,6 @@
 """Decide whether the servers of K3s or RKE2 would start on the data that is restored, and stay members."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from quorate.distributions.bootstrap_data import StoredData
@@ -146,31 +146,3 @@ def list_restore_obstacles(server: ServerState) -> Iterator[str]:
             f"runs {RANCHER_AGENT_UNIT}, and Quorate restores no cluster that Rancher manages; "
             "`quorate page rancher-agent` says how to restore a backup by hand"
         )
-
-
-# The id, the check, and whether a person may override the gate.
-SERVER_GATES: tuple[tuple[str, Callable[[StartSituation], Iterator[str]], bool], ...] = (
-    ("rancher-agent", check_rancher_agent, False),
-    ("etcd-only-server", check_etcd_only_servers, False),
-    ("tombstone", check_tombstones, False),
-    ("server-settings", check_server_settings, True),
-    ("token-differs", check_tokens, False),
-    ("authority-differs", check_authorities, True),
-    ("member-removal", check_member_removals, True),
-    ("node-address", check_node_addresses, True),
-    ("server-without-etcd", check_servers_without_etcd, True),
-)
-
-
-def judge_start(situation: StartSituation) -> StartFindings:
-    evidence = {gate: "; ".join(check(situation)) for gate, check, _ in SERVER_GATES}
-    unreadable = situation.data.unreadable_nodes if situation.data else 0
-    return StartFindings(
-        program=situation.program,
-        evidence={gate: text for gate, text in evidence.items() if text},
-        differing={name: server.differing_files for name, server in situation.servers.items()},
-        join_ports=tuple(sorted({each.state.settings.join_port for each in situation.servers.values()} - {0})),
-        has_changed_token=any(server.state.has_changed_token for server in situation.servers.values()),
-        agents=tuple(node.name for node in situation.nodes if not node.labels & {ETCD_ROLE, CONTROL_PLANE_ROLE}),
-        unknown=(f"{unreadable} Nodes in the data are encrypted, and are not checked",) if unreadable else (),
-    )

@@ -25,7 +25,10 @@ class HoldChoice(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Gate:
-    """A reason to refuse, with its evidence. One that cannot be overridden says what to do instead."""
+    """A reason to refuse, with its evidence. One that cannot be overridden says what to do instead.
+
+    This is the stored form. Only a `GateRule` builds it (`quorate/engine/gates.py`).
+    """
 
     id: str
     evidence: str

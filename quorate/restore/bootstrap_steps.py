@@ -3,10 +3,11 @@
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
-from quorate.distributions.start_checks import AUTHORITY_FILES, SERVER_GATES, StartFindings
+from quorate.distributions.start_checks import AUTHORITY_FILES, StartFindings
 from quorate.engine.approved_plan import Step
 from quorate.engine.step_detail import StepDetail
 from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES
+from quorate.restore.distribution_gates import SERVER_GATES
 
 NAMES_MAX = 10
 BOOTSTRAP_STEP = Step(
@@ -35,7 +36,7 @@ OLD_TOKEN_NOTICE = (
 
 def add_bootstrap_steps(steps: tuple[Step, ...], overrides: Collection[str]) -> tuple[Step, ...]:
     """Check right before `stage`, when every source is a snapshot in the store. Rename right after `swap`."""
-    accepted = tuple(gate for gate, _, is_overridable in SERVER_GATES if is_overridable and gate in overrides)
+    accepted = tuple(rule.id for rule in SERVER_GATES if rule.is_overridable and rule.id in overrides)
     before = {"stage": (replace(BOOTSTRAP_STEP, detail=StepDetail(accepted=accepted)),)}
     after = {"swap": (SET_ASIDE_STEP,)}
     return tuple(each for step in steps for each in (*before.get(step.key, ()), step, *after.get(step.key, ())))

@@ -3,7 +3,7 @@
 Each check describes what it found, or returns "".
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from urllib.parse import urlsplit
 
 from quorate.cluster.control_plane import (
@@ -241,7 +241,7 @@ def list_copy_members(cluster: Cluster, seen: ClusterState, origin: RestoreOrigi
         yield trial.member
 
 
-def check_crictl(cluster: Cluster, seen: ClusterState, _: RestoreOrigin | None = None) -> str:
+def check_crictl(cluster: Cluster, seen: ClusterState) -> str:
     """Refuse if crictl is missing, which stops static pods and confirms that they are gone."""
     names = [name for name, node in sorted(seen.reachable.items()) if is_crictl_missing(cluster, node)]
     return f"{', '.join(names)} has no crictl, which is needed to stop the containers of static pods" if names else ""
@@ -256,16 +256,3 @@ def list_static_pods(cluster: Cluster) -> frozenset[str]:
     """List the manifests of etcd and the control plane that run as static pods."""
     manifests = (cluster.etcd.manifest, *(each.manifest for each in cluster.control_plane))
     return frozenset(each for each in manifests if each)
-
-
-ACCESS_GATES: tuple[tuple[str, Callable[[Cluster, ClusterState, RestoreOrigin], str], bool], ...] = (
-    ("not-forwarded", check_forwarding, False),
-    ("no-crictl", check_crictl, False),
-)
-
-CONTROL_PLANE_GATES: tuple[tuple[str, Callable[[Cluster, ClusterState], str], bool], ...] = (
-    ("kubelet-stopped", check_kubelets, False),
-    ("second-manifest", check_duplicate_manifests, False),
-    ("no-kubeconfig", check_kubeconfig, True),
-    ("control-plane-certificate", check_control_plane_certificates, True),
-)

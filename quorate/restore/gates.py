@@ -1,6 +1,7 @@
 """The gates of a restore: reasons to refuse it, each with its evidence, checked before anything is stopped."""
 
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
 
 from quorate.backup.catalogue import Manifest
 from quorate.cluster import history, unreadable_members
@@ -9,7 +10,7 @@ from quorate.cluster.deleted_data import is_quorum_ending
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.power import find_power_doubts
 from quorate.cluster.state import ClusterState
-from quorate.distributions.start_checks import SERVER_GATES
+from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids, list_gates
 from quorate.engine.plan import Gate
 from quorate.errors import LoginRefused
 from quorate.etcd.members import can_bump_revision, get_minor_version, parse_vendor_version
@@ -26,29 +27,37 @@ from quorate.node.programs.restore_tool import describe_missing_tool, find_resto
 from quorate.restore import environment_gates
 from quorate.restore.canary_writes import PUTS_MAX, count_canary_writes, is_canary_practical
 from quorate.restore.disk_space import check_disk_space
+from quorate.restore.distribution_gates import SERVER_GATES
 from quorate.restore.former_members import compare_members
 from quorate.restore.login_rehearsal import list_login_doubts
 
-GateCheck = Callable[[Cluster, ClusterState, RestoreOrigin], str]
+
+@dataclass(frozen=True, slots=True)
+class RestoreCase:
+    """What the gates of a restore judge: the cluster's entry in the inventory, its state, and the data to restore."""
+
+    settings: Cluster
+    seen: ClusterState
+    origin: RestoreOrigin
 
 
-def check_quorum_lost(settings: Cluster, seen: ClusterState, __: RestoreOrigin) -> str:
-    if not seen.has_quorum or is_quorum_ending(settings, seen):
+def check_quorum_lost(case: RestoreCase) -> str:
+    if not case.seen.has_quorum or is_quorum_ending(case.settings, case.seen):
         return ""
-    names = ", ".join(sorted(seen.reads))
+    names = ", ".join(sorted(case.seen.reads))
     instead = (
         "; to get deleted objects back, use `quorate undelete`: `quorate page undelete`"
-        if settings.kubernetes
+        if case.settings.kubernetes
         else ""
     )
-    revision = max(seen.reads.values())
+    revision = max(case.seen.reads.values())
     return f"etcd has a quorum and answers on {names} at revision {revision}: this cluster works{instead}"
 
 
-def check_unclaimed(_: Cluster, seen: ClusterState, __: RestoreOrigin) -> str:
+def check_unclaimed(case: RestoreCase) -> str:
     """Refuse if an aborted operation still claims nodes. A running one is found before planning."""
     held: dict[str, list[str]] = {}
-    for name, node in sorted(seen.reachable.items()):
+    for name, node in sorted(case.seen.reachable.items()):
         if node.holder:
             held.setdefault(node.holder, []).append(name)
     return "; ".join(f"{', '.join(names)} {choose_verb(names)} to {holder}" for holder, names in sorted(held.items()))
@@ -58,45 +67,45 @@ def choose_verb(names: list[str]) -> str:
     return "belong" if len(names) > 1 else "belongs"
 
 
-def check_impostor(_: Cluster, seen: ClusterState, __: RestoreOrigin) -> str:
-    return history.find_impostor_evidence(seen)
+def check_impostor(case: RestoreCase) -> str:
+    return history.find_impostor_evidence(case.seen)
 
 
-def check_newcomer(_: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
+def check_newcomer(case: RestoreCase) -> str:
     """Refuse a member's own data if it began as an empty cluster, which is not worth restoring."""
-    return find_newcomer_evidence(origin, seen) if isinstance(origin, MemberHoldings) else ""
+    return find_newcomer_evidence(case.origin, case.seen) if isinstance(case.origin, MemberHoldings) else ""
 
 
-def check_suspect_backup(_: Cluster, __: ClusterState, origin: RestoreOrigin) -> str:
-    return "" if not isinstance(origin, Manifest) or origin.counts else "; ".join(origin.findings)
+def check_suspect_backup(case: RestoreCase) -> str:
+    return "" if not isinstance(case.origin, Manifest) or case.origin.counts else "; ".join(case.origin.findings)
 
 
-def check_manifest_signature(_: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
-    return seen.doubted.get(origin.id, "") if isinstance(origin, Manifest) else ""
+def check_manifest_signature(case: RestoreCase) -> str:
+    return case.seen.doubted.get(case.origin.id, "") if isinstance(case.origin, Manifest) else ""
 
 
-def check_quarantine(_: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
-    return seen.quarantined.get(origin.id, "") if isinstance(origin, Manifest) else ""
+def check_quarantine(case: RestoreCase) -> str:
+    return case.seen.quarantined.get(case.origin.id, "") if isinstance(case.origin, Manifest) else ""
 
 
-def check_sealed_backup(_: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
-    return seen.sealed.get(origin.id, "") if isinstance(origin, Manifest) else ""
+def check_sealed_backup(case: RestoreCase) -> str:
+    return case.seen.sealed.get(case.origin.id, "") if isinstance(case.origin, Manifest) else ""
 
 
-def check_cluster_ids(_: Cluster, seen: ClusterState, __: RestoreOrigin) -> str:
-    if len(seen.cluster_ids) < 2:
+def check_cluster_ids(case: RestoreCase) -> str:
+    if len(case.seen.cluster_ids) < 2:
         return ""
-    listed = ", ".join(f"{name} in {etcd.cluster_id}" for name, etcd in sorted(seen.answering.items()))
+    listed = ", ".join(f"{name} in {etcd.cluster_id}" for name, etcd in sorted(case.seen.answering.items()))
     return f"the members are in different clusters: {listed}"
 
 
-def check_majority_reachable(cluster: Cluster, seen: ClusterState, _: RestoreOrigin) -> str:
+def check_majority_reachable(case: RestoreCase) -> str:
     """Refuse if an unreachable majority may still serve.
 
     The gate opens if a person vouches that each of these nodes is off and no other node contradicts it.
     """
-    silent, left = seen.unreachable, find_power_doubts(cluster, seen)
-    if not left or len(silent) < seen.quorum:
+    silent, left = case.seen.unreachable, find_power_doubts(case.settings, case.seen)
+    if not left or len(silent) < case.seen.quorum:
         return "; ".join(left)
     reasons = "; ".join((*(each.reason for _name, each in sorted(silent.items())), *left))
     return f"{', '.join(sorted(silent))} cannot be inspected, so a majority may still be serving: {reasons}"
@@ -112,28 +121,33 @@ def check_members_readable(cluster: Cluster, seen: ClusterState) -> str:
     )
 
 
-def check_nodes_reachable(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
+def check_nodes_reachable(case: RestoreCase) -> str:
     """Refuse if a node is unreachable, since it cannot be fenced, unless it is left out and blocked."""
-    silent = {name: each for name, each in seen.unreachable.items() if name not in seen.left_out}
-    if not silent or check_majority_reachable(cluster, seen, origin):
+    silent = {name: each for name, each in case.seen.unreachable.items() if name not in case.seen.left_out}
+    if not silent or check_majority_reachable(case):
         return ""
     return "; ".join(each.reason for _name, each in sorted(silent.items()))
 
 
-def check_causes_removed(cluster: Cluster, seen: ClusterState) -> str:
+def check_causes_removed(case: RestoreCase) -> str:
     """Refuse while a cause of the outage remains. It would keep the restored cluster down too."""
-    return "; ".join(f"{each} (`{each.advice}`)" for each in find_outage_causes(cluster, seen))
+    return "; ".join(f"{each} (`{each.advice}`)" for each in find_outage_causes(case.settings, case.seen))
 
 
-def check_configuration(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
-    upgraded = bool(find_upgraded_version(cluster, seen, origin))
-    moved = compare_members(origin, cluster.members).added
+def check_configuration(case: RestoreCase) -> str:
+    upgraded = bool(find_upgraded_version(case.settings, case.seen, case.origin))
+    moved = compare_members(case.origin, case.settings.members).added
     found = [
         difference
-        for member in cluster.members
-        if isinstance(node := seen.nodes.get(member.name), NodeState)
+        for member in case.settings.members
+        if isinstance(node := case.seen.nodes.get(member.name), NodeState)
         for difference in list_configuration_differences(
-            cluster, member, node, origin.flags.get(member.name, {}), upgraded=upgraded, moved=member.name in moved
+            case.settings,
+            member,
+            node,
+            case.origin.flags.get(member.name, {}),
+            upgraded=upgraded,
+            moved=member.name in moved,
         )
     ]
     return "; ".join(found)
@@ -225,12 +239,12 @@ def list_wal_differences(cluster: Cluster, unit: UnitState, node: NodeState) -> 
         yield f"--wal-dir is {describe_directory(told, said['wal-dir'])}, which the inventory does not have"
 
 
-def check_layout(cluster: Cluster, seen: ClusterState, _: RestoreOrigin) -> str:
+def check_layout(case: RestoreCase) -> str:
     """Refuse directories that cannot be swapped by renames."""
     found = (
         f"on {name} {said}"
-        for name, node in sorted(seen.reachable.items())
-        if (said := find_mount_problem(cluster, node))
+        for name, node in sorted(case.seen.reachable.items())
+        if (said := find_mount_problem(case.settings, node))
     )
     return "; ".join(found)
 
@@ -251,25 +265,26 @@ def find_mount_problem(cluster: Cluster, node: NodeState) -> str:
     return ""
 
 
-def check_lineage(_: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
-    related = seen.related()
-    if isinstance(origin, MemberHoldings) and origin.operation:
+def check_lineage(case: RestoreCase) -> str:
+    related = case.seen.related()
+    if isinstance(case.origin, MemberHoldings) and case.origin.operation:
         return ""  # kept on these very nodes; an aborted operation has not recorded how the ids are linked
-    if not related or origin.cluster_id in {"", *related}:
+    if not related or case.origin.cluster_id in {"", *related}:
         return ""
-    return f"the snapshot is from cluster {origin.cluster_id}; this one is {', '.join(sorted(related))}"
+    return f"the snapshot is from cluster {case.origin.cluster_id}; this one is {', '.join(sorted(related))}"
 
 
-def check_newest_member(_: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
+def check_newest_member(case: RestoreCase) -> str:
     """Refuse a member's own data if another member has newer data. Kept data is older on purpose."""
-    if not isinstance(origin, MemberHoldings):
+    if not isinstance(case.origin, MemberHoldings):
         return ""
-    why = "" if origin.operation else history.find_replaced_members(seen).get(origin.member, "")
-    return why or find_newer_members(origin.member, seen)
+    why = "" if case.origin.operation else history.find_replaced_members(case.seen).get(case.origin.member, "")
+    return why or find_newer_members(case.origin.member, case.seen)
 
 
-def check_wal_replay(_: Cluster, __: ClusterState, origin: RestoreOrigin) -> str:
+def check_wal_replay(case: RestoreCase) -> str:
     """Refuse a member's database without its log, which holds acknowledged writes that the database lacks."""
+    origin = case.origin
     if not isinstance(origin, MemberHoldings) or not origin.unread:
         return ""
     return (
@@ -278,20 +293,20 @@ def check_wal_replay(_: Cluster, __: ClusterState, origin: RestoreOrigin) -> str
     )
 
 
-def check_corrupt_alarm(_: Cluster, seen: ClusterState, __: RestoreOrigin) -> str:
+def check_corrupt_alarm(case: RestoreCase) -> str:
     """Refuse if a member has raised the alarm CORRUPT: its peers may have copied the damage."""
-    sick = sorted({kind for etcd in seen.answering.values() for _id, kind in etcd.alarms if kind == "CORRUPT"})
+    sick = sorted({kind for etcd in case.seen.answering.values() for _id, kind in etcd.alarms if kind == "CORRUPT"})
     return "a member has raised the alarm CORRUPT: make sure that the snapshot was taken before" if sick else ""
 
 
-def check_revision_bump(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
+def check_revision_bump(case: RestoreCase) -> str:
     """Refuse if the restore tool cannot raise the revision and canary writes would take too long."""
-    old = list_old_tools(cluster, seen)
-    if not old or is_canary_practical(seen, origin.revision):
+    old = list_old_tools(case.settings, case.seen)
+    if not old or is_canary_practical(case.seen, case.origin.revision):
         return ""
     return (
         f"the restore tool cannot raise the revision ({', '.join(old)}; 3.4.27, 3.5.10 or later can); it takes "
-        f"{count_canary_writes(seen, origin.revision)} canary writes to pass {seen.high_water()}, and "
+        f"{count_canary_writes(case.seen, case.origin.revision)} canary writes to pass {case.seen.high_water()}, and "
         f"{PUTS_MAX} are allowed: clients that watched later revisions would miss every write until the cluster "
         "reaches them again"
     )
@@ -305,35 +320,35 @@ def list_old_tools(cluster: Cluster, seen: ClusterState) -> list[str]:
     ]
 
 
-def check_restore_tools(cluster: Cluster, seen: ClusterState, _: RestoreOrigin) -> str:
+def check_restore_tools(case: RestoreCase) -> str:
     none: dict[str, list[str]] = {}
-    for name, node in sorted(seen.reachable.items()):
-        if not find_restore_tool(cluster.etcd, node).version:
-            none.setdefault(describe_missing_tool(cluster.etcd, node), []).append(name)
+    for name, node in sorted(case.seen.reachable.items()):
+        if not find_restore_tool(case.settings.etcd, node).version:
+            none.setdefault(describe_missing_tool(case.settings.etcd, node), []).append(name)
     return "; ".join(f"{reason} on {', '.join(names)}" for reason, names in none.items())
 
 
-def check_tool_signatures(cluster: Cluster, seen: ClusterState, _: RestoreOrigin) -> str:
+def check_tool_signatures(case: RestoreCase) -> str:
     """Refuse a tool of the store that no trusted key has signed: it would run as root on the nodes."""
     needing: dict[str, list[str]] = {}
-    for name, node in sorted(seen.reachable.items()):
-        if (tool := find_restore_tool(cluster.etcd, node).stored) and tool.unsigned:
+    for name, node in sorted(case.seen.reachable.items()):
+        if (tool := find_restore_tool(case.settings.etcd, node).stored) and tool.unsigned:
             needing.setdefault(tool.unsigned, []).append(name)
     return "; ".join(
         f"{', '.join(names)} would run the tool of the store, but {why}" for why, names in needing.items()
     )
 
 
-def check_tool_versions(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
-    if find_upgraded_version(cluster, seen, origin):
+def check_tool_versions(case: RestoreCase) -> str:
+    if find_upgraded_version(case.settings, case.seen, case.origin):
         return ""
-    wanted = get_minor_version(origin.version)
+    wanted = get_minor_version(case.origin.version)
     other = [
         f"{name} has {found}"
-        for name, found in list_tool_versions(cluster, seen).items()
+        for name, found in list_tool_versions(case.settings, case.seen).items()
         if found and get_minor_version(found) != wanted
     ]
-    return f"the snapshot is from etcd {origin.version}, but {', '.join(other)}" if other else ""
+    return f"the snapshot is from etcd {case.origin.version}, but {', '.join(other)}" if other else ""
 
 
 def find_upgraded_version(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
@@ -375,85 +390,100 @@ def describe_newer_etcd(cluster: Cluster, seen: ClusterState, origin: RestoreOri
         yield f"etcd was upgraded from {origin.version} to {version}; it stays at {version}, which opens this data"
 
 
-def check_login(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
+def check_login(case: RestoreCase) -> str:
     """Refuse if the login to the restored cluster cannot be tested, or if refused logins hide the cluster's state."""
-    return "; ".join(list_login_doubts(cluster, seen, origin))
+    return "; ".join(list_login_doubts(case.settings, case.seen, case.origin))
 
 
-def check_restore_quota(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
-    return environment_gates.check_quota(cluster, seen, origin.size_bytes)
+def check_restore_quota(case: RestoreCase) -> str:
+    return environment_gates.check_quota(case.settings, case.seen, case.origin.size_bytes)
 
 
-def ignore_origin(look: Callable[[Cluster, ClusterState], str]) -> GateCheck:
+def check_restore_space(case: RestoreCase) -> str:
+    return check_disk_space(case.settings, case.seen, case.origin)
+
+
+def check_restore_forwarding(case: RestoreCase) -> str:
+    return environment_gates.check_forwarding(case.settings, case.seen, case.origin)
+
+
+def ignore_origin(look: Callable[[Cluster, ClusterState], str]) -> Callable[[RestoreCase], str]:
     """Adapt a check that does not depend on the data to be restored."""
-    return lambda cluster, seen, _: look(cluster, seen)
+    return lambda case: look(case.settings, case.seen)
 
 
-def get_server_evidence(gate: str) -> GateCheck:
+def get_server_evidence(gate: str) -> Callable[[RestoreCase], str]:
     """Return the check of a gate that the survey of the servers of K3s or RKE2 has already judged."""
-    return lambda _, seen, __: seen.bootstrap.evidence.get(gate, "") if seen.bootstrap else ""
+    return lambda case: case.seen.bootstrap.evidence.get(gate, "") if case.seen.bootstrap else ""
 
 
 def list_tool_versions(cluster: Cluster, seen: ClusterState) -> dict[str, str]:
     return {name: find_restore_tool(cluster.etcd, node).version for name, node in sorted(seen.reachable.items())}
 
 
-RESTORE_GATES: tuple[tuple[str, GateCheck, bool], ...] = (
-    ("claimed", check_unclaimed, True),
-    ("quorum-healthy", check_quorum_lost, True),
-    ("impostor", check_impostor, True),
-    ("newcomer", check_newcomer, True),
-    ("mixed-ids", check_cluster_ids, True),
-    ("unreadable", ignore_origin(check_members_readable), True),
-    ("majority-unreachable", check_majority_reachable, False),
-    ("node-unreachable", check_nodes_reachable, False),
-    ("cause-not-removed", ignore_origin(check_causes_removed), True),
-    ("config-differs", check_configuration, True),
-    ("certificate", ignore_origin(environment_gates.check_certificates), True),
-    ("clock-skew", ignore_origin(environment_gates.check_clock_skew), True),
-    ("layout", check_layout, False),
-    ("no-tool", check_restore_tools, False),
-    (UNSIGNED_TOOL_GATE, check_tool_signatures, True),
-    ("manifest-unsigned", check_manifest_signature, True),
-    ("suspect", check_suspect_backup, True),
-    ("quarantined", check_quarantine, True),
-    ("sealed", check_sealed_backup, False),
-    ("version", check_tool_versions, True),
-    ("no-bump", check_revision_bump, True),
-    ("no-space", check_disk_space, False),
-    ("quota", check_restore_quota, True),
-    ("auth-unproved", check_login, True),
-    ("learner", ignore_origin(environment_gates.check_learners), True),
-    ("unknown-clients", ignore_origin(environment_gates.check_unknown_clients), True),
-    ("second-etcd", ignore_origin(environment_gates.check_second_etcd), True),
-    ("encryption-key-missing", ignore_origin(environment_gates.check_encryption_keys), True),
-    ("pki-differs", ignore_origin(environment_gates.check_service_account_keys), True),
-    ("lineage", check_lineage, True),
-    ("not-the-newest", check_newest_member, True),
-    ("wal-not-replayed", check_wal_replay, True),
-    ("corrupt", check_corrupt_alarm, True),
-    *((gate, get_server_evidence(gate), may) for gate, _, may in SERVER_GATES),
-    *environment_gates.ACCESS_GATES,
-    *((key, ignore_origin(evidence), may) for key, evidence, may in environment_gates.CONTROL_PLANE_GATES),
+CONTROL_PLANE_GATES: GateTable[RestoreCase] = (
+    GateRule("kubelet-stopped", ignore_origin(environment_gates.check_kubelets), Override.NEVER),
+    GateRule("second-manifest", ignore_origin(environment_gates.check_duplicate_manifests), Override.NEVER),
+    GateRule("no-kubeconfig", ignore_origin(environment_gates.check_kubeconfig), Override.ALLOWED),
+    GateRule(
+        "control-plane-certificate",
+        ignore_origin(environment_gates.check_control_plane_certificates),
+        Override.ALLOWED,
+    ),
 )
-RESTORE_GATE_IDS = tuple(each[0] for each in RESTORE_GATES)
+RESTORE_GATES: GateTable[RestoreCase] = (
+    GateRule("claimed", check_unclaimed, Override.ALLOWED),
+    GateRule("quorum-healthy", check_quorum_lost, Override.ALLOWED),
+    GateRule("impostor", check_impostor, Override.ALLOWED),
+    GateRule("newcomer", check_newcomer, Override.ALLOWED),
+    GateRule("mixed-ids", check_cluster_ids, Override.ALLOWED),
+    GateRule("unreadable", ignore_origin(check_members_readable), Override.ALLOWED),
+    GateRule("majority-unreachable", check_majority_reachable, Override.NEVER),
+    GateRule("node-unreachable", check_nodes_reachable, Override.NEVER),
+    GateRule("cause-not-removed", check_causes_removed, Override.ALLOWED),
+    GateRule("config-differs", check_configuration, Override.ALLOWED),
+    GateRule("certificate", ignore_origin(environment_gates.check_certificates), Override.ALLOWED),
+    GateRule("clock-skew", ignore_origin(environment_gates.check_clock_skew), Override.ALLOWED),
+    GateRule("layout", check_layout, Override.NEVER),
+    GateRule("no-tool", check_restore_tools, Override.NEVER),
+    GateRule(UNSIGNED_TOOL_GATE, check_tool_signatures, Override.ALLOWED),
+    GateRule("manifest-unsigned", check_manifest_signature, Override.ALLOWED),
+    GateRule("suspect", check_suspect_backup, Override.ALLOWED),
+    GateRule("quarantined", check_quarantine, Override.ALLOWED),
+    GateRule("sealed", check_sealed_backup, Override.NEVER),
+    GateRule("version", check_tool_versions, Override.ALLOWED),
+    GateRule("no-bump", check_revision_bump, Override.ALLOWED),
+    GateRule("no-space", check_restore_space, Override.NEVER),
+    GateRule("quota", check_restore_quota, Override.ALLOWED),
+    GateRule("auth-unproved", check_login, Override.ALLOWED),
+    GateRule("learner", ignore_origin(environment_gates.check_learners), Override.ALLOWED),
+    GateRule("unknown-clients", ignore_origin(environment_gates.check_unknown_clients), Override.ALLOWED),
+    GateRule("second-etcd", ignore_origin(environment_gates.check_second_etcd), Override.ALLOWED),
+    GateRule("encryption-key-missing", ignore_origin(environment_gates.check_encryption_keys), Override.ALLOWED),
+    GateRule("pki-differs", ignore_origin(environment_gates.check_service_account_keys), Override.ALLOWED),
+    GateRule("lineage", check_lineage, Override.ALLOWED),
+    GateRule("not-the-newest", check_newest_member, Override.ALLOWED),
+    GateRule("wal-not-replayed", check_wal_replay, Override.ALLOWED),
+    GateRule("corrupt", check_corrupt_alarm, Override.ALLOWED),
+    *(GateRule(rule.id, get_server_evidence(rule.id), rule.override) for rule in SERVER_GATES),
+    GateRule("not-forwarded", check_restore_forwarding, Override.NEVER),
+    GateRule("no-crictl", ignore_origin(environment_gates.check_crictl), Override.NEVER),
+    *CONTROL_PLANE_GATES,
+)
+RESTORE_GATE_IDS = list_gate_ids(RESTORE_GATES)
 NODE_GATE_IDS = frozenset(
     {
         *("node-unreachable", "certificate", "clock-skew", "learner", "second-etcd", "encryption-key-missing"),
-        *("pki-differs", *(each[0] for each in environment_gates.CONTROL_PLANE_GATES)),
+        *("pki-differs", *list_gate_ids(CONTROL_PLANE_GATES)),
     }
 )
 
 
 def list_restore_gates(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> tuple[Gate, ...]:
-    """List every gate that refuses, in the order of RESTORE_GATES."""
-    found = ((key, evidence(cluster, seen, origin), may) for key, evidence, may in RESTORE_GATES)
-    return tuple(Gate(key, said, may) for key, said, may in found if said)
+    return tuple(list_gates(RESTORE_GATES, RestoreCase(cluster, seen, origin)))
 
 
 def find_refusing_node_gate(cluster: Cluster, seen: ClusterState) -> str:
     """Return the first gate that refuses every source; "" if none does. The other gates need the survey of a plan."""
-    any_source = MemberHoldings("", "")
-    return next(
-        (key for key, check, _ in RESTORE_GATES if key in NODE_GATE_IDS and check(cluster, seen, any_source)), ""
-    )
+    any_source = RestoreCase(cluster, seen, MemberHoldings("", ""))
+    return next((rule.id for rule in RESTORE_GATES if rule.id in NODE_GATE_IDS and rule.check(any_source)), "")

@@ -1,6 +1,6 @@
 """The gates of a member replacement: reasons to refuse it, checked before anything is stopped."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
@@ -13,8 +13,8 @@ from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
 from quorate.distributions.rejoin import RejoinSituation, describe_differing_keys, list_join_problems
 from quorate.distributions.server_state import ServerState
+from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids
 from quorate.engine.operation import OperationRequest
-from quorate.engine.plan import Gate
 from quorate.errors import BadInput, NoAnswer
 from quorate.etcd.hash_comparison import describe_hashes, find_differing_members, has_hash_mismatch
 from quorate.etcd.members import EtcdStatus, HashKV, ListedMember, parse_version
@@ -156,13 +156,6 @@ def complete_etcd_flags(context: ReplaceContext) -> NodeState:
     model = other.units[process]
     flags = {name: value for name, value in model.flags.items() if not name.endswith("-urls")}
     return replace(node, units={**node.units, process: replace(model, told=flags)})
-
-
-def list_replace_gates(context: ReplaceContext) -> Iterator[Gate]:
-    """List every gate that refuses, in the order of REPLACE_GATES."""
-    for key, evidence, may in REPLACE_GATES:
-        if said := evidence(context):
-            yield Gate(key, said, may)
 
 
 def check_quorum(context: ReplaceContext) -> str:
@@ -378,27 +371,27 @@ def check_member_disk_space(context: ReplaceContext) -> str:
     return "; ".join(found)
 
 
-REPLACE_GATES: tuple[tuple[str, Callable[[ReplaceContext], str], bool], ...] = (
-    ("no-quorum", check_quorum, False),
-    ("mixed-ids", check_other_cluster_ids, False),
-    ("impostor", check_other_impostor, False),
-    ("quorum-at-risk", check_quorum_without_member, False),
-    ("another-down", check_other_members_up, True),
-    ("learner", check_other_learner, False),
-    ("members-differ", check_other_data, False),
-    ("corrupt", check_other_corrupt_alarm, False),
-    ("member-healthy", check_member_broken, True),
-    ("node-unreachable", check_all_nodes_reachable, False),
-    ("cause-not-removed", check_member_causes_removed, True),
-    ("config-differs", check_member_configuration, True),
-    ("quota", check_member_quota, True),
-    ("second-manifest", check_member_manifests, False),
-    ("certificate", check_member_certificates, True),
-    ("layout", check_member_layout, False),
-    ("no-program", check_etcd_program, False),
-    ("cannot-join", check_server_can_join, False),
-    ("keys-differ", check_server_keys, True),
-    ("rancher-agent", check_rancher_agent, False),
-    ("no-space", check_member_disk_space, False),
+REPLACE_GATES: GateTable[ReplaceContext] = (
+    GateRule("no-quorum", check_quorum, Override.NEVER),
+    GateRule("mixed-ids", check_other_cluster_ids, Override.NEVER),
+    GateRule("impostor", check_other_impostor, Override.NEVER),
+    GateRule("quorum-at-risk", check_quorum_without_member, Override.NEVER),
+    GateRule("another-down", check_other_members_up, Override.ALLOWED),
+    GateRule("learner", check_other_learner, Override.NEVER),
+    GateRule("members-differ", check_other_data, Override.NEVER),
+    GateRule("corrupt", check_other_corrupt_alarm, Override.NEVER),
+    GateRule("member-healthy", check_member_broken, Override.ALLOWED),
+    GateRule("node-unreachable", check_all_nodes_reachable, Override.NEVER),
+    GateRule("cause-not-removed", check_member_causes_removed, Override.ALLOWED),
+    GateRule("config-differs", check_member_configuration, Override.ALLOWED),
+    GateRule("quota", check_member_quota, Override.ALLOWED),
+    GateRule("second-manifest", check_member_manifests, Override.NEVER),
+    GateRule("certificate", check_member_certificates, Override.ALLOWED),
+    GateRule("layout", check_member_layout, Override.NEVER),
+    GateRule("no-program", check_etcd_program, Override.NEVER),
+    GateRule("cannot-join", check_server_can_join, Override.NEVER),
+    GateRule("keys-differ", check_server_keys, Override.ALLOWED),
+    GateRule("rancher-agent", check_rancher_agent, Override.NEVER),
+    GateRule("no-space", check_member_disk_space, Override.NEVER),
 )
-REPLACE_GATE_IDS = tuple(each[0] for each in REPLACE_GATES)
+REPLACE_GATE_IDS = list_gate_ids(REPLACE_GATES)

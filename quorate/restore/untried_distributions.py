@@ -1,10 +1,12 @@
 """The gate for distributions on whose real program Quorate was never run. A drill of the user's own opens it."""
 
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
+from quorate.engine.gates import GateRule, Override
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Gate, Plan, split_gates
+from quorate.inventory.distributions import Distribution
 from quorate.inventory.models import Cluster, Inventory
 
 UNTRIED_GATE = "untried-distribution"
@@ -22,18 +24,40 @@ def list_drill_overrides(settings: Cluster) -> tuple[str, ...]:
     return (UNTRIED_GATE,) if settings.distribution in UNTRIED_DISTRIBUTIONS else ()
 
 
+@dataclass(frozen=True, slots=True)
+class UntriedCase:
+    """A distribution that is tested only on a stand-in, and the ids of those on which a drill has passed."""
+
+    distribution: Distribution
+    tried_ids: Collection[str]
+
+    @property
+    def warning(self) -> str:
+        return (
+            f"{self.distribution.title} is not tried on the real thing: Quorate's own tests run on a stand-in for it"
+        )
+
+
+def check_tried(case: UntriedCase) -> str:
+    if case.distribution.id in case.tried_ids:
+        return ""
+    return (
+        f"{case.warning}. No drill with a restore has passed on a cluster of {case.distribution.title} in this "
+        "inventory. Hold one on a cluster for tests: `quorate drill start data-loss CLUSTER`"
+    )
+
+
+UNTRIED_RULE = GateRule(UNTRIED_GATE, check_tried, Override.ALLOWED)
+
+
 def add_untried_gate(plan: Plan, request: OperationRequest, list_tried: Callable[[], Collection[str]]) -> Plan:
     """Add the warning to the plan of such a cluster, and the gate unless its distribution has been tried."""
     distribution = request.settings.own_distribution
     if distribution is None or distribution.id not in UNTRIED_DISTRIBUTIONS:
         return plan
-    warning = f"{distribution.title} is not tried on the real thing: Quorate's own tests run on a stand-in for it"
-    evidence = (
-        f"{warning}. No drill with a restore has passed on a cluster of {distribution.title} in this inventory. "
-        "Hold one on a cluster for tests: `quorate drill start data-loss CLUSTER`"
-    )
-    gates = () if distribution.id in list_tried() else (Gate(UNTRIED_GATE, evidence),)
-    return add_gates(replace(plan, losses=(*plan.losses, warning)), gates, request.overrides)
+    case = UntriedCase(distribution, list_tried())
+    gates = UNTRIED_RULE.judge_case(case)
+    return add_gates(replace(plan, losses=(*plan.losses, case.warning)), gates, request.overrides)
 
 
 def add_gates(plan: Plan, gates: Iterable[Gate], overrides: Collection[str]) -> Plan:

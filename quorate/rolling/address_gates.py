@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
+from quorate.engine.gates import GateRule, GateTable, Override, omit_gates
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import MemberOptions
 from quorate.etcd.members import ListedMember
@@ -18,11 +19,9 @@ from quorate.restore.environment_gates import check_unknown_clients
 from quorate.rolling.api_servers import LOOPBACK_HOSTS, check_api_servers_listed, get_host
 from quorate.rolling.rolling_gates import (
     RESTART_GATES,
-    GateTable,
     RollingContext,
     check_nodes_reachable,
     describe_silent_members,
-    omit_gates,
 )
 
 ANY_HOSTS = frozenset({"0.0.0.0", "::"})  # noqa: S104 - only compared
@@ -260,13 +259,13 @@ def check_clients(case: AddressContext) -> str:
 
 ADDRESS_GATES: GateTable[AddressContext] = (
     *omit_gates(RESTART_GATES, "member-down", "node-unreachable"),
-    ("member-down", check_others_up, False),
-    ("node-unreachable", check_reachable, False),
-    ("no-data", check_member_data, False),
-    ("stacked", check_not_stacked, False),
-    ("address", check_addresses, False),
-    ("probes", check_probes, False),
-    ("reach", check_reach, False),
-    ("api-servers", check_api_servers_follow, True),
-    ("unknown-clients", check_clients, True),
+    GateRule("member-down", check_others_up, Override.NEVER),
+    GateRule("node-unreachable", check_reachable, Override.NEVER),
+    GateRule("no-data", check_member_data, Override.NEVER),
+    GateRule("stacked", check_not_stacked, Override.NEVER),
+    GateRule("address", check_addresses, Override.NEVER),
+    GateRule("probes", check_probes, Override.NEVER),
+    GateRule("reach", check_reach, Override.NEVER),
+    GateRule("api-servers", check_api_servers_follow, Override.ALLOWED),
+    GateRule("unknown-clients", check_clients, Override.ALLOWED),
 )

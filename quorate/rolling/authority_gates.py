@@ -3,13 +3,14 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from quorate.engine.gates import GateRule, GateTable, Override
 from quorate.node.tls.leaf_files import list_kubernetes_authorities
 from quorate.node.tls.leaf_renewal import AuthorityKey
 from quorate.remote.command import get_reference_path
 from quorate.restore.environment_gates import check_unknown_clients
 from quorate.rolling.api_servers import check_api_servers_listed, list_api_processes, list_override_urls
 from quorate.rolling.certificate_gates import ROTATION_GATES, RotationCheck, RotationContext
-from quorate.rolling.rolling_gates import RESTART_GATES, GateTable, RollingContext
+from quorate.rolling.rolling_gates import RESTART_GATES, RollingContext
 from quorate.rolling.shared_files import OtherStatuses, SharedFiles
 
 LEAF_GATES = ("no-openssl", "names", "one-file", "signer", "clock")
@@ -88,12 +89,16 @@ def on_certificates(check: RotationCheck) -> Callable[[AuthorityContext], str]:
 
 AUTHORITY_GATES: GateTable[AuthorityContext] = (
     *RESTART_GATES,
-    *((key, on_certificates(check), may) for key, check, may in ROTATION_GATES if key in LEAF_GATES),
-    ("several-authorities", check_one_authority, False),
-    ("issued-authority", check_self_signed, False),
-    ("shared-authority", check_not_shared, False),
-    ("own-files", check_own_files, False),
-    ("api-servers", check_api_servers_listed, False),
-    ("shared-files", check_shared_files, True),
-    ("unknown-clients", lambda case: check_unknown_clients(case.settings, case.seen), True),
+    *(
+        GateRule(rule.id, on_certificates(rule.check), rule.override)
+        for rule in ROTATION_GATES
+        if rule.id in LEAF_GATES
+    ),
+    GateRule("several-authorities", check_one_authority, Override.NEVER),
+    GateRule("issued-authority", check_self_signed, Override.NEVER),
+    GateRule("shared-authority", check_not_shared, Override.NEVER),
+    GateRule("own-files", check_own_files, Override.NEVER),
+    GateRule("api-servers", check_api_servers_listed, Override.NEVER),
+    GateRule("shared-files", check_shared_files, Override.ALLOWED),
+    GateRule("unknown-clients", lambda case: check_unknown_clients(case.settings, case.seen), Override.ALLOWED),
 )

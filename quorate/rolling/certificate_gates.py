@@ -10,8 +10,8 @@ from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.late_answers import explain_timed_out_reads
 from quorate.cluster.state import ClusterState
 from quorate.comparison.observations import format_time
+from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids
 from quorate.engine.operation import OperationRequest
-from quorate.engine.plan import Gate
 from quorate.node.facts.certificates import CLOCK_ALLOWANCE_S, DAY_S, EXPIRY_NOTICE_DAYS, Certificate
 from quorate.node.supervision.supervised_processes import get_etcd_process, may_any_be_from_kubeadm
 from quorate.node.tls.leaf_files import LeafCertificate, NodeLeaves
@@ -181,24 +181,17 @@ def check_backup(case: RotationContext) -> str:
     return f"there is no backup of the last 24 hours; `quorate backup {case.request.cluster}` takes one"
 
 
-# (id, check, whether it can be overridden)
-ROTATION_GATES: tuple[tuple[str, RotationCheck, bool], ...] = (
-    ("no-openssl", check_openssl, False),
-    ("names", check_old_certificates, False),
-    ("one-file", check_separate_files, False),
-    ("signer", check_signer, False),
-    ("authority-ends", check_authority_end, True),
-    ("clock", check_clocks, False),
-    ("no-quorum", check_quorum, False),
-    ("impostor", check_impostor, False),
-    ("member-down", check_members_up, False),
-    ("node-unreachable", check_nodes_reachable, True),
-    ("no-backup", check_backup, True),
+ROTATION_GATES: GateTable[RotationContext] = (
+    GateRule("no-openssl", check_openssl, Override.NEVER),
+    GateRule("names", check_old_certificates, Override.NEVER),
+    GateRule("one-file", check_separate_files, Override.NEVER),
+    GateRule("signer", check_signer, Override.NEVER),
+    GateRule("authority-ends", check_authority_end, Override.ALLOWED),
+    GateRule("clock", check_clocks, Override.NEVER),
+    GateRule("no-quorum", check_quorum, Override.NEVER),
+    GateRule("impostor", check_impostor, Override.NEVER),
+    GateRule("member-down", check_members_up, Override.NEVER),
+    GateRule("node-unreachable", check_nodes_reachable, Override.ALLOWED),
+    GateRule("no-backup", check_backup, Override.ALLOWED),
 )
-ROTATION_GATE_IDS = tuple(each[0] for each in ROTATION_GATES)
-
-
-def list_rotation_gates(case: RotationContext) -> Iterator[Gate]:
-    for key, check, may in ROTATION_GATES:
-        if said := check(case):
-            yield Gate(key, said, may)
+ROTATION_GATE_IDS = list_gate_ids(ROTATION_GATES)

@@ -1,14 +1,16 @@
 """The gates of a maintenance: reasons not to defragment, checked before anything is changed."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
+from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids
 from quorate.engine.plan import Gate
 from quorate.etcd.defragmentation import estimate_defragmentation_s, is_defragmentation_worthwhile, list_members_above
 from quorate.etcd.members import get_minor_version, parse_vendor_version
 from quorate.etcd.readiness import LAG_MAX
 from quorate.node.data.free_space import format_mib
 from quorate.restore.environment_gates import QUOTA_PART_MAX, get_quota_bytes
-from quorate.rolling.rolling_gates import ROLLING_GATES, RollingCheck, RollingContext
+from quorate.rolling.rolling_gates import ROLLING_GATES, RollingContext
 from quorate.text.quantities import format_size
 
 COPY_FACTOR = 1.1  # of the data: etcd writes it into a second file, and goes on writing meanwhile
@@ -91,15 +93,15 @@ def check_other_members(case: RollingContext) -> str:
     return "with a single member, reads and writes wait during the defragmentation"
 
 
-MAINTAIN_GATES: tuple[tuple[str, RollingCheck, bool], ...] = (
+MAINTAIN_GATES: GateTable[RollingContext] = (
     *ROLLING_GATES,
-    ("no-room", check_room, False),
-    ("defrag-unsound", check_versions, True),
-    ("probe-kills", check_liveness_probes, True),
-    ("not-worth-it", check_benefit, True),
-    ("single-member", check_other_members, True),
+    GateRule("no-room", check_room, Override.NEVER),
+    GateRule("defrag-unsound", check_versions, Override.ALLOWED),
+    GateRule("probe-kills", check_liveness_probes, Override.ALLOWED),
+    GateRule("not-worth-it", check_benefit, Override.ALLOWED),
+    GateRule("single-member", check_other_members, Override.ALLOWED),
 )
-MAINTAIN_GATE_IDS = tuple(each[0] for each in MAINTAIN_GATES)
+MAINTAIN_GATE_IDS = list_gate_ids(MAINTAIN_GATES)
 
 
 def list_maintain_gates(case: RollingContext) -> Iterator[Gate]:
@@ -107,6 +109,6 @@ def list_maintain_gates(case: RollingContext) -> Iterator[Gate]:
 
     Space comes before a lost member: the replacement of one ends with a write, which NOSPACE would refuse.
     """
-    for key, evidence, may in MAINTAIN_GATES:
-        if said := evidence(case):
-            yield Gate(key, said, may or (key == "member-down" and case.nospace))
+    for rule in MAINTAIN_GATES:
+        override = Override.ALLOWED if rule.id == "member-down" and case.nospace else rule.override
+        yield from replace(rule, override=override).judge_case(case)

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 from urllib.parse import urlsplit
 
+from quorate.engine.gates import GateRule, GateTable, Override, omit_gates
 from quorate.etcd.membership import describe_deciding_zones
 from quorate.inventory.machines import Member
 from quorate.kubernetes.kubeadm_config import read_endpoint
@@ -18,17 +19,10 @@ from quorate.rolling.api_servers import (
 )
 from quorate.rolling.membership_context import MembershipContext
 from quorate.rolling.new_node_gates import NEW_NODE_GATES
-from quorate.rolling.rolling_gates import (
-    CHANGE_GATES,
-    GateTable,
-    check_nodes_reachable,
-    describe_silent_members,
-    omit_gates,
-)
-from quorate.rolling.speed_limits import format_ms, read_timing
+from quorate.rolling.rolling_gates import CHANGE_GATES, check_nodes_reachable, describe_silent_members
+from quorate.rolling.speed_limits import SpeedFigure, format_ms, read_timing
 
 PODS_NAMED = 5
-DISK_GATE = "disk-slow"  # measured by a step, because it writes to the new node's disk
 
 
 def check_learners(case: MembershipContext) -> str:
@@ -188,21 +182,29 @@ def check_clients(case: MembershipContext) -> str:
     )
 
 
+def check_disk_speed(figure: SpeedFigure) -> str:
+    if figure.p99_s is None or figure.verdict != "unfit":
+        return ""
+    return f"a sync takes {format_ms(figure.p99_s)} (99th percentile); {figure.advice}"
+
+
+# A step judges this gate, because the measurement writes to the new node's disk. An override leaves that step out.
+DISK_RULE = GateRule("disk-slow", check_disk_speed, Override.ALLOWED)
 MEMBERSHIP_GATES: GateTable[MembershipContext] = (
     *omit_gates(CHANGE_GATES, "learner", "member-down", "node-unreachable"),
-    ("learner", check_learners, False),
-    ("member-down", check_voters_up, False),
-    ("node-unreachable", check_all_reachable, False),
-    ("inventory-differs", check_inventory, False),
-    ("even-size", check_size, False),
-    ("peer-url-local", check_peer_urls, False),
-    ("zone-majority", check_zones, True),
+    GateRule("learner", check_learners, Override.NEVER),
+    GateRule("member-down", check_voters_up, Override.NEVER),
+    GateRule("node-unreachable", check_all_reachable, Override.NEVER),
+    GateRule("inventory-differs", check_inventory, Override.NEVER),
+    GateRule("even-size", check_size, Override.NEVER),
+    GateRule("peer-url-local", check_peer_urls, Override.NEVER),
+    GateRule("zone-majority", check_zones, Override.ALLOWED),
     *NEW_NODE_GATES,
-    ("reach", check_reach, False),
-    ("far", check_distance, True),
-    ("endpoint", check_kubeadm_endpoint, False),
-    ("api-servers", check_api_servers, True),
-    ("second-etcd", check_second_etcd, True),
-    ("pods", check_dependent_pods, True),
-    ("unknown-clients", check_clients, True),
+    GateRule("reach", check_reach, Override.NEVER),
+    GateRule("far", check_distance, Override.ALLOWED),
+    GateRule("endpoint", check_kubeadm_endpoint, Override.NEVER),
+    GateRule("api-servers", check_api_servers, Override.ALLOWED),
+    GateRule("second-etcd", check_second_etcd, Override.ALLOWED),
+    GateRule("pods", check_dependent_pods, Override.ALLOWED),
+    GateRule("unknown-clients", check_clients, Override.ALLOWED),
 )

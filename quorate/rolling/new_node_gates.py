@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator
 from urllib.parse import urlsplit
 
+from quorate.engine.gates import GateRule, GateTable, Override
 from quorate.etcd.members import get_minor_version, parse_vendor_version
 from quorate.inventory.machines import Member
 from quorate.kubernetes.kubeadm_record import read_etcd_arguments, read_etcd_server_names, read_kubernetes_version
@@ -15,7 +16,6 @@ from quorate.restore.gates import list_inventory_differences
 from quorate.restore.replace_gates import ReplaceContext
 from quorate.rolling.membership_context import MembershipContext, get_address
 from quorate.rolling.node_comparison import DIFFERS_GATE
-from quorate.rolling.rolling_gates import GateTable
 
 KUBEADM_CLIENT_PORT, KUBEADM_PEER_PORT = 2379, 2380
 EDIT_CONFIG = "`kubectl -n kube-system edit configmap kubeadm-config`"
@@ -146,15 +146,15 @@ def on_prepared_nodes(check: Callable[[ReplaceContext], str]) -> Callable[[Membe
 
 
 NEW_NODE_GATES: GateTable[MembershipContext] = (
-    ("node-in-use", check_nodes_unused, False),
-    ("no-program", check_programs, False),
-    ("same-version", check_same_version, False),
-    ("kubeadm-version", check_kubernetes_versions, True),
-    ("kubeadm-urls", check_kubeadm_urls, False),
-    ("config-differs", check_configuration, False),
-    ("quota", check_quota, False),
-    (DIFFERS_GATE, check_same_setup, True),
-    ("certificate", on_prepared_nodes(replace_gates.check_member_certificates), True),
-    ("layout", on_prepared_nodes(replace_gates.check_member_layout), False),
-    ("no-space", on_prepared_nodes(replace_gates.check_member_disk_space), False),
+    GateRule("node-in-use", check_nodes_unused, Override.NEVER),
+    GateRule("no-program", check_programs, Override.NEVER),
+    GateRule("same-version", check_same_version, Override.NEVER),
+    GateRule("kubeadm-version", check_kubernetes_versions, Override.ALLOWED),
+    GateRule("kubeadm-urls", check_kubeadm_urls, Override.NEVER),
+    GateRule("config-differs", check_configuration, Override.NEVER),
+    GateRule("quota", check_quota, Override.NEVER),
+    GateRule(DIFFERS_GATE, check_same_setup, Override.ALLOWED),
+    GateRule("certificate", on_prepared_nodes(replace_gates.check_member_certificates), Override.ALLOWED),
+    GateRule("layout", on_prepared_nodes(replace_gates.check_member_layout), Override.NEVER),
+    GateRule("no-space", on_prepared_nodes(replace_gates.check_member_disk_space), Override.NEVER),
 )

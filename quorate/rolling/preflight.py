@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 from pydantic import ValidationError
 
 from quorate.cluster.state import ClusterState
+from quorate.engine.gates import GateRule, GateTable, Override
 from quorate.errors import BadInput
 from quorate.etcd.defragmentation import QUOTA_PART_TIGHT
 from quorate.etcd.space_usage import DEFAULT_QUOTA_BYTES
@@ -18,7 +19,6 @@ from quorate.node.facts.probe import NodeState
 from quorate.node.programs.temporary_etcd import find_etcd_program
 from quorate.node.speed_test import SCRATCH_BYTES, find_quantile
 from quorate.restore.environment_gates import get_quota_bytes
-from quorate.rolling.rolling_gates import GateTable
 from quorate.rolling.speed_limits import RaftTiming, SpeedFigure, format_ms, read_timing
 
 CONNECTIONS = 100
@@ -146,7 +146,7 @@ def check_room(plan: PreflightPlan) -> str:
 
 
 PREFLIGHT_GATES: GateTable[PreflightPlan] = (
-    ("production-load", check_production, True),
-    ("no-quorum", check_quorum, False),
-    ("no-room", check_room, False),
+    GateRule("production-load", check_production, Override.ALLOWED),
+    GateRule("no-quorum", check_quorum, Override.NEVER),
+    GateRule("no-room", check_room, Override.NEVER),
 )

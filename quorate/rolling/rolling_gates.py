@@ -1,15 +1,15 @@
 """The gates of all work on one member after another: reasons to refuse it before the first is touched."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
 
 from quorate.backup.catalogue import Manifest
 from quorate.cluster import history
 from quorate.cluster.late_answers import explain_timed_out_reads, list_late_members
 from quorate.cluster.state import ClusterState
+from quorate.engine.gates import GateRule, GateTable, Override
+from quorate.engine.gates import list_gates as list_gates  # noqa: PLC0414
 from quorate.engine.operation import OperationRequest
-from quorate.engine.plan import Gate
 from quorate.errors import NoAnswer
 from quorate.etcd.defragmentation import list_nospace_members
 from quorate.etcd.hash_comparison import describe_hashes, has_hash_mismatch
@@ -79,24 +79,6 @@ class RollingContext:
         return newest if newest and self.seen.asked_at - newest.created_at.timestamp() <= RECENT_BACKUP_S else None
 
 
-RollingCheck = Callable[[RollingContext], str]
-C = TypeVar("C")
-GateTable = tuple[tuple[str, Callable[[C], str], bool], ...]  # id, check, whether it can be overridden
-
-
-def list_gates(table: GateTable[C], case: C) -> Iterator[Gate]:
-    """List every gate of a table that refuses."""
-    return (Gate(key, said, may) for key, check, may in table if (said := check(case)))
-
-
-def list_gate_ids(table: GateTable[C]) -> tuple[str, ...]:
-    return tuple(key for key, _, _ in table)
-
-
-def omit_gates(table: GateTable[C], *keys: str) -> GateTable[C]:
-    return tuple(row for row in table if row[0] not in keys)
-
-
 def check_quorum(case: RollingContext) -> str:
     if case.seen.has_quorum:
         return ""
@@ -163,17 +145,16 @@ def check_backup_possible(case: RollingContext) -> str:
     return f"there is no backup of the last hour, and none can be taken: {case.seen.store}"
 
 
-# (id, check, whether it can be overridden)
-ROLLING_GATES: tuple[tuple[str, RollingCheck, bool], ...] = (
-    ("no-quorum", check_quorum, False),
-    ("mixed-ids", check_cluster_ids, False),
-    ("impostor", check_impostor, False),
-    ("corrupt", check_corrupt_alarm, False),
-    ("members-differ", check_data, False),
-    ("learner", check_learner, False),
-    ("member-down", check_voters_up, False),
-    ("node-unreachable", check_nodes_reachable, False),
-    ("no-backup", check_backup_possible, True),
+ROLLING_GATES: GateTable[RollingContext] = (
+    GateRule("no-quorum", check_quorum, Override.NEVER),
+    GateRule("mixed-ids", check_cluster_ids, Override.NEVER),
+    GateRule("impostor", check_impostor, Override.NEVER),
+    GateRule("corrupt", check_corrupt_alarm, Override.NEVER),
+    GateRule("members-differ", check_data, Override.NEVER),
+    GateRule("learner", check_learner, Override.NEVER),
+    GateRule("member-down", check_voters_up, Override.NEVER),
+    GateRule("node-unreachable", check_nodes_reachable, Override.NEVER),
+    GateRule("no-backup", check_backup_possible, Override.ALLOWED),
 )
 
 
@@ -202,8 +183,11 @@ def check_restart_keeps_quorum(case: RollingContext) -> str:
 # The gates of runbooks that change the members, or restart them.
 CHANGE_GATES: GateTable[RollingContext] = (
     *ROLLING_GATES,
-    ("nospace", check_space_alarm, False),
-    ("version-skew", check_one_version, False),
-    ("static-pods", check_static_pods, False),
+    GateRule("nospace", check_space_alarm, Override.NEVER),
+    GateRule("version-skew", check_one_version, Override.NEVER),
+    GateRule("static-pods", check_static_pods, Override.NEVER),
 )
-RESTART_GATES: GateTable[RollingContext] = (*CHANGE_GATES, ("single-member", check_restart_keeps_quorum, True))
+RESTART_GATES: GateTable[RollingContext] = (
+    *CHANGE_GATES,
+    GateRule("single-member", check_restart_keeps_quorum, Override.ALLOWED),
+)

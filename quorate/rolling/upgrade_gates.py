@@ -1,5 +1,6 @@
 """The gates of `upgrade`: which version may follow which, and what would keep it from starting."""
 
+from quorate.engine.gates import GateRule, GateTable, Override, omit_gates
 from quorate.etcd.members import CORRUPTING_VERSIONS, parse_vendor_version
 from quorate.kubernetes.kubeadm_config import has_local_etcd
 from quorate.kubernetes.kubeadm_record import read_etcd_arguments
@@ -10,7 +11,7 @@ from quorate.node.programs.restore_tool import PROGRAM_BYTES
 from quorate.node.programs.temporary_etcd import find_etcd_program
 from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.rolling.etcd_pin import explain_unstartable_etcd, read_kubernetes_minor
-from quorate.rolling.rolling_gates import RESTART_GATES, GateTable, omit_gates
+from quorate.rolling.rolling_gates import RESTART_GATES
 from quorate.rolling.upgrade_context import UpgradeContext
 from quorate.sandbox.member_choice import find_spare_problem_of_all
 
@@ -164,18 +165,18 @@ def check_sandbox(case: UpgradeContext) -> str:
 
 UPGRADE_GATES: GateTable[UpgradeContext] = (
     *omit_gates(RESTART_GATES, "version-skew"),
-    ("version-skew", check_mixed_versions, False),
-    ("version-path", check_path, False),
-    ("no-downgrade", check_downgrade, False),
-    ("patch-level", check_patch_level, False),
-    ("known-bad", check_target, False),
-    ("flags", check_flags, False),
-    ("settings-ignored", check_ignored_settings, True),
-    ("auth-rolling", check_authentication, False),
-    ("no-program", check_programs, False),
-    ("shared-program", check_shared_program, True),
-    ("image-name", check_image_name, False),
-    ("kubeadm-flags", check_kubeadm_flags, True),
-    ("no-room", check_room, False),
-    ("no-rehearsal", check_sandbox, True),
+    GateRule("version-skew", check_mixed_versions, Override.NEVER),
+    GateRule("version-path", check_path, Override.NEVER),
+    GateRule("no-downgrade", check_downgrade, Override.NEVER),
+    GateRule("patch-level", check_patch_level, Override.NEVER),
+    GateRule("known-bad", check_target, Override.NEVER),
+    GateRule("flags", check_flags, Override.NEVER),
+    GateRule("settings-ignored", check_ignored_settings, Override.ALLOWED),
+    GateRule("auth-rolling", check_authentication, Override.NEVER),
+    GateRule("no-program", check_programs, Override.NEVER),
+    GateRule("shared-program", check_shared_program, Override.ALLOWED),
+    GateRule("image-name", check_image_name, Override.NEVER),
+    GateRule("kubeadm-flags", check_kubeadm_flags, Override.ALLOWED),
+    GateRule("no-room", check_room, Override.NEVER),
+    GateRule("no-rehearsal", check_sandbox, Override.ALLOWED),
 )

@@ -14,8 +14,9 @@ from quorate.cluster.state import ClusterState
 from quorate.comparison.announcements import Announcement
 from quorate.comparison.observations import OBJECT_KINDS, Kind
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan, Step
+from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids, list_gates
 from quorate.engine.operation import OperationRequest, OperationResult
-from quorate.engine.plan import Gate, Plan, split_gates
+from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import Busy, Refusal
 from quorate.inventory.models import Cluster
@@ -39,7 +40,6 @@ from quorate.runbooks.restore import (
     list_processes,
 )
 
-FREEZE_GATES = ("quorum-healthy", "node-unreachable")
 FREEZE_STEPS = (
     CLAIM_STEP,
     Step("note", "Write down what runs", "nodes.note", patience_s=30),
@@ -69,7 +69,7 @@ def plan_freeze(request: OperationRequest, seen: ClusterState, notes: NodeNotes)
         )
     if why := check_crictl(request.settings, seen):
         raise Refusal(why, next=advise("doctor", request.cluster))
-    refusals, overridden = split_gates(list_freeze_gates(seen), request.overrides)
+    refusals, overridden = split_gates(list_gates(FREEZE_GATES, seen), request.overrides)
     return replace(
         build_fence_plan(request, seen, "freeze", FREEZE_STEPS, shares),
         refusals=refusals,
@@ -154,19 +154,26 @@ def require_unclaimed(cluster: str, seen: ClusterState) -> None:
             )
 
 
-def list_freeze_gates(seen: ClusterState) -> Iterator[Gate]:
-    """List the gates of a freeze. Both can be overridden, since a thaw reverses it.
-
-    A quorum of the wrong cluster does not count as healthy.
-    """
+def check_quorum_lost(seen: ClusterState) -> str:
+    """Refuse to freeze a cluster that works. A quorum of the wrong cluster does not count as healthy."""
     if seen.has_quorum and not find_impostor_evidence(seen) and len(seen.cluster_ids) == 1:
         names = ", ".join(sorted(seen.reads))
-        evidence = f"etcd has a quorum and answers on {names}: this cluster works, and a freeze makes it unavailable"
-        yield Gate("quorum-healthy", evidence)
+        return f"etcd has a quorum and answers on {names}: this cluster works, and a freeze makes it unavailable"
+    return ""
+
+
+def check_nodes_reachable(seen: ClusterState) -> str:
     if silent := {name: each for name, each in seen.unreachable.items() if name not in seen.left_out_by}:
         reasons = "; ".join(each.reason for _name, each in sorted(silent.items()))
-        evidence = f"{', '.join(sorted(silent))} cannot be inspected, and would not be frozen: {reasons}"
-        yield Gate("node-unreachable", evidence)
+        return f"{', '.join(sorted(silent))} cannot be inspected, and would not be frozen: {reasons}"
+    return ""
+
+
+# Both can be overridden, since a thaw reverses a freeze.
+FREEZE_GATES: GateTable[ClusterState] = (
+    GateRule("quorum-healthy", check_quorum_lost, Override.ALLOWED),
+    GateRule("node-unreachable", check_nodes_reachable, Override.ALLOWED),
+)
 
 
 def find_frozen_processes(settings: Cluster, seen: ClusterState) -> dict[str, tuple[str, ...]]:
@@ -236,5 +243,5 @@ RUNBOOK = Runbook(
     ),
     fields=("duration_s", "steps"),
     result=OperationResult,
-    gates=(*FREEZE_GATES, UNTRIED_GATE),
+    gates=(*list_gate_ids(FREEZE_GATES), UNTRIED_GATE),
 )

@@ -16,6 +16,7 @@ from quorate.cluster.state import ClusterState
 from quorate.distributions.rejoin import build_join_file, list_rejoin_changes, list_rejoin_followups
 from quorate.distributions.server_state import ServerState
 from quorate.engine.approved_plan import ApprovedPlan, MemberReplacement, NodePlan, Step
+from quorate.engine.gates import list_gates
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import ReplacementOptions
 from quorate.engine.plan import Plan, split_gates
@@ -38,10 +39,10 @@ from quorate.remote.command import format_root_shell
 from quorate.restore.node_plans import build_node_plan
 from quorate.restore.replace_gates import (
     REPLACE_GATE_IDS,
+    REPLACE_GATES,
     HashesByMember,
     ReplaceContext,
     build_replacement_etcd,
-    list_replace_gates,
 )
 from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.runbooks.freeze import require_unclaimed
@@ -128,7 +129,7 @@ def plan_replace_member(
     """Plan the steps, the nodes and the quorum during the replacement; Busy if an operation has claimed a node."""
     require_unclaimed(request.cluster, seen)
     context = ReplaceContext(request, seen, hashes, choose_replaced_member(request, hashes), servers or {})
-    refusals, overridden = split_gates(list_replace_gates(context), request.overrides)
+    refusals, overridden = split_gates(list_gates(REPLACE_GATES, context), request.overrides)
     return Plan(
         operation=request.operation,
         chosen=approve_replace_plan(context),

@@ -70,7 +70,7 @@ from quorate.restore.canary_writes import CANARY_S, compute_revision_mark, descr
 from quorate.restore.former_members import MemberChanges, compare_members, describe_member_changes
 from quorate.restore.gates import RESTORE_GATE_IDS, describe_newer_etcd, list_old_tools, list_restore_gates
 from quorate.restore.kept_data import choose_kept_data, describe_kept_data_losses
-from quorate.restore.leaving_members import LEAVE_GATE
+from quorate.restore.leaving_members import LEAVE_RULE
 from quorate.restore.login_rehearsal import choose_rehearsal_source
 from quorate.restore.node_plans import build_node_plan, list_url_ports
 from quorate.restore.untried_distributions import UNTRIED_GATE
@@ -707,6 +707,6 @@ RUNBOOK = Runbook(
     ),
     fields=("snapshot", "revision", "served_revision", "outage_s", "api_outage_s", "duration_s", "steps"),
     result=OperationResult,
-    gates=(*RESTORE_GATE_IDS, LEAVE_GATE, UNTRIED_GATE),
+    gates=(*RESTORE_GATE_IDS, LEAVE_RULE.id, UNTRIED_GATE),
     scope="a restore of the cluster itself: an incident, or a rehearsal on it",
 )

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from quorate.backup.request import BackupRequest
 from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.gates import GateRule, Override
 from quorate.engine.plan import Gate, Plan, split_gates
 from quorate.engine.step_detail import StepDetail
 from quorate.engine.step_input import ClusterStepInput
@@ -23,7 +24,6 @@ from quorate.rolling.rolling_gates import RollingContext
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 
-SETTINGS_GATE = "settings-unknown"
 BACKUP_STEP = Step("backup", "Back up the cluster", "backup", "cluster", patience_s=3600, expected_s=10)
 LAST_BACKUP_STEP = replace(BACKUP_STEP, key="backup-again", title="Back up the changed cluster")
 COMPARE_STEP = Step(
@@ -73,7 +73,7 @@ def build_rolling_plan(
     """
     require_unclaimed(case.request.cluster, case.seen)
     own = tuple(steps)
-    refusals, overridden = split_gates((*gates, *list_settings_gates(own)), case.request.overrides)
+    refusals, overridden = split_gates((*gates, *SETTINGS_RULE.judge_case(own)), case.request.overrides)
     backs_up, last = all(gate.id != "no-backup" for gate in overridden), StepDetail(after or case.serving)
     framed = (
         CLAIM_STEP,
@@ -97,15 +97,17 @@ def build_rolling_plan(
     )
 
 
-def list_settings_gates(steps: tuple[Step, ...]) -> Iterator[Gate]:
+def check_settings_files(steps: tuple[Step, ...]) -> str:
     unknown = dict.fromkeys(
         f"--{flag} on {step.member}"
         for step in steps
         if step.detail and step.detail.edit and not step.detail.edit.files
         for flag, _ in step.detail.edit.flags
     )
-    if unknown:
-        yield Gate(SETTINGS_GATE, f"no file was found that sets {', '.join(unknown)}", overridable=False)
+    return f"no file was found that sets {', '.join(unknown)}" if unknown else ""
+
+
+SETTINGS_RULE = GateRule("settings-unknown", check_settings_files, Override.NEVER)
 
 
 def describe_edits(steps: tuple[Step, ...]) -> Iterator[str]:

@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from quorate.comparison.observations import format_time
 from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.gates import list_gate_ids, list_gates
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
@@ -22,7 +23,6 @@ from quorate.node.tls.authority_files import AuthorityPlaces
 from quorate.rolling.api_servers import list_api_processes
 from quorate.rolling.authority_gates import AUTHORITY_GATES, AuthorityContext
 from quorate.rolling.certificate_ends import THIS_MACHINE, announce_earlier_ends, group_paths, summarize_ends
-from quorate.rolling.rolling_gates import list_gate_ids, list_gates
 from quorate.runbooks.rolling_plan import (
     FIRST_STEPS,
     LAST_STEPS,

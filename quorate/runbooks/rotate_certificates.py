@@ -13,6 +13,7 @@ from quorate.cluster.outage_causes import list_control_plane_certificates
 from quorate.cluster.state import ClusterState
 from quorate.comparison.observations import format_time
 from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.gates import list_gates
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
@@ -25,7 +26,7 @@ from quorate.node.tls.leaf_files import PEER, PEER_CLIENT, SERVER, LeafCertifica
 from quorate.node.tls.leaf_renewal import AuthorityKey, LeafRenewal
 from quorate.remote.command import get_reference_path
 from quorate.rolling.certificate_ends import announce_earlier_ends, group_paths, summarize_ends
-from quorate.rolling.certificate_gates import ROTATION_GATE_IDS, RotationContext, list_rotation_gates
+from quorate.rolling.certificate_gates import ROTATION_GATE_IDS, ROTATION_GATES, RotationContext
 from quorate.rolling.rolling_gates import RollingContext
 from quorate.rolling.shared_files import list_users_of
 from quorate.runbooks.freeze import build_fence_node_plans, build_fence_plan, require_unclaimed
@@ -88,7 +89,7 @@ def plan_rotation(
     case = RotationContext(request, seen, found, own, given)
     if not any(True for _ in case.leaves):
         raise Refusal(f"etcd of {request.cluster} is given no certificates; nothing was changed")
-    refusals, overridden = split_gates(list_rotation_gates(case), request.overrides)
+    refusals, overridden = split_gates(list_gates(ROTATION_GATES, case), request.overrides)
     shares = build_fence_node_plans(request, seen, {}, lambda each, _: add_renewals(case, each))
     outside = list_node_plans(RollingContext(request, seen, {}), ())
     shares += tuple(add_renewals(case, each) for each in outside)

@@ -12,6 +12,7 @@ from itertools import zip_longest
 
 from quorate.advice import advise
 from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.gates import list_gate_ids, list_gates
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
@@ -25,8 +26,7 @@ from quorate.node.programs.restore_tool import IMAGE_ETCD, find_local_image
 from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.rolling.api_servers import ApiProcess, choose_servers, get_host
 from quorate.rolling.membership_context import MembershipContext
-from quorate.rolling.membership_gates import DISK_GATE, MEMBERSHIP_GATES, describe_lost_etcds, describe_pods
-from quorate.rolling.rolling_gates import list_gate_ids, list_gates
+from quorate.rolling.membership_gates import DISK_RULE, MEMBERSHIP_GATES, describe_lost_etcds, describe_pods
 from quorate.runbooks.restore import BAR_STEP, EQUIP_STEP, UNBAR_STEP, UNEQUIP_STEP
 from quorate.runbooks.rolling_plan import (
     API_STEP,
@@ -184,7 +184,7 @@ class MembershipOrder:
             detail = replace(detail, joiner=self._build_joiner(member))
             yield from (assign_step(EQUIP_STEP, member.name),) * get_etcd_process(case.settings).runs_from_image
             yield assign_step(CHECK_STEP, member.name, detail)
-        if DISK_GATE not in case.request.overrides:
+        if DISK_RULE.id not in case.request.overrides:
             yield assign_step(DISK_STEP, member.name, detail)
 
     def _add(self, member: Member) -> Iterator[Step]:
@@ -322,6 +322,6 @@ RUNBOOK = Runbook(
     fields=("duration_s", "findings", "steps"),
     result=OperationResult,
     serves=True,
-    gates=(*list_gate_ids(MEMBERSHIP_GATES), DISK_GATE),
+    gates=(*list_gate_ids(MEMBERSHIP_GATES), DISK_RULE.id),
     changes_members=True,
 )

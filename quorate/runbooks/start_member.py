@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import Step
+from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids, list_gates, omit_gates
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import MemberOptions
 from quorate.engine.plan import Plan, split_gates
@@ -13,14 +14,7 @@ from quorate.engine.step_detail import StepDetail
 from quorate.node.facts.probe import UnitState
 from quorate.node.facts.processes import ETCD_PROGRAM
 from quorate.node.supervision.supervised_processes import get_process
-from quorate.rolling.rolling_gates import (
-    ROLLING_GATES,
-    GateTable,
-    RollingContext,
-    list_gate_ids,
-    list_gates,
-    omit_gates,
-)
+from quorate.rolling.rolling_gates import ROLLING_GATES, RollingContext
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 from quorate.runbooks.rolling_plan import assign_step, build_member_plan
@@ -78,9 +72,9 @@ def check_causes(case: StartContext) -> str:
 
 START_GATES: GateTable[StartContext] = (
     *omit_gates(ROLLING_GATES, "member-down", "members-differ", "no-backup"),
-    ("not-failed", check_failed, False),
-    ("no-data", check_data, False),
-    ("cause-not-removed", check_causes, True),
+    GateRule("not-failed", check_failed, Override.NEVER),
+    GateRule("no-data", check_data, Override.NEVER),
+    GateRule("cause-not-removed", check_causes, Override.ALLOWED),
 )
 
 

@@ -3,12 +3,14 @@
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from typing import Any
 
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.bursts import RESERVED_PREFIXES, find_reserved_prefix
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import ApprovedPlan, Step
+from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.options import UndeleteOptions
@@ -22,7 +24,7 @@ from quorate.node.controllers.controller_pause import find_controller_manager
 from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.runbooks.restore import build_snapshot_ref
 from quorate.undelete.differences import MISSING_REASON, advise_mending
-from quorate.undelete.exact_gates import EXACT_GATES
+from quorate.undelete.exact_gates import CONTROLLERS_RULE, RECORDS_RULE, SOURCE_RULE
 from quorate.undelete.rights import Right
 
 INCOMPLETE, UNCHANGED = "incomplete", "unchanged"
@@ -30,11 +32,6 @@ READING_S = 3600.0  # to restore a backup in the sandbox, as in a proof
 SERVER_RESTART_S = 30
 NAMESPACE_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 SELECTOR = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]*(/[^/%\s]+)?")
-UNDELETE_GATES = (
-    ("missing-rights", "the user of the kubeconfig may not read or write some of the objects", False),
-    ("kinds-unread", "some kinds of objects cannot be read from the backup", True),
-    *EXACT_GATES,
-)
 WAIT_STEP = Step("wait", "Wait until the deletion has ended", "undelete.wait", "cluster", patience_s=600)
 CREATE_STEP = Step(
     "create",
@@ -191,13 +188,25 @@ def describe_way(choice: UndeleteChoice, settings: Cluster) -> Iterator[str]:
             yield "The cluster has no spare server, so its API is down during each restart."
 
 
+def check_rights(missing_rights: Collection[Right]) -> str:
+    rights = ", ".join(map(str, sorted(missing_rights)))
+    return f"the user of `kubernetes.kubeconfig` may not {rights}" if missing_rights else ""
+
+
+def check_kinds_read(unread: Collection[Omission]) -> str:
+    kinds = ", ".join(each.subject for each in unread)
+    return f"the application would start without these, which cannot be read: {kinds}" if unread else ""
+
+
+RIGHTS_RULE = GateRule("missing-rights", check_rights, Override.NEVER)
+KINDS_RULE = GateRule("kinds-unread", check_kinds_read, Override.ALLOWED)
+# Planning judges each of these by itself, as soon as it has read the facts for it.
+UNDELETE_GATES: GateTable[Any] = (RIGHTS_RULE, KINDS_RULE, CONTROLLERS_RULE, RECORDS_RULE, SOURCE_RULE)
+
+
 def list_undelete_gates(missing_rights: Collection[Right], unread: Collection[Omission]) -> Iterator[Gate]:
-    if missing_rights:
-        rights = ", ".join(map(str, sorted(missing_rights)))
-        yield Gate("missing-rights", f"the user of `kubernetes.kubeconfig` may not {rights}", overridable=False)
-    if unread:
-        kinds = ", ".join(each.subject for each in unread)
-        yield Gate("kinds-unread", f"the application would start without these, which cannot be read: {kinds}")
+    yield from RIGHTS_RULE.judge_case(missing_rights)
+    yield from KINDS_RULE.judge_case(unread)
 
 
 def encode_undeleted_objects(objects: UndeletedObjects) -> dict[str, str]:
@@ -294,5 +303,5 @@ RUNBOOK = Runbook(
     ),
     result=OperationResult,
     serves=True,
-    gates=(*(gate for gate, _, _ in UNDELETE_GATES), UNTRIED_GATE),
+    gates=(*list_gate_ids(UNDELETE_GATES), UNTRIED_GATE),
 )

@@ -9,8 +9,9 @@ from dataclasses import replace
 
 from quorate.advice import advise
 from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.gates import GateRule, Override, list_gate_ids, list_gates
 from quorate.engine.operation import OperationResult
-from quorate.engine.plan import Gate, Plan
+from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.engine.step_detail import FormerAddress, StepDetail
 from quorate.errors import Refusal
@@ -21,7 +22,6 @@ from quorate.rolling.address_gates import ADDRESS_GATES, AddressContext
 from quorate.rolling.api_servers import get_host, list_api_processes
 from quorate.rolling.certificate_ends import announce_earlier_ends
 from quorate.rolling.certificate_gates import RotationContext
-from quorate.rolling.rolling_gates import list_gate_ids, list_gates
 from quorate.runbooks.rolling_plan import (
     API_STEP,
     FIRST_STEPS,
@@ -70,7 +70,7 @@ def plan_update(case: AddressContext, certificates: RotationContext) -> Plan:
     whole = build_rolling_plan(
         case,
         RUNBOOK.name,
-        (*list_gates(ADDRESS_GATES, case), *list_signer_gates(case, certificates)),
+        (*list_gates(ADDRESS_GATES, case), *SIGNER_RULE.judge_case((case, certificates))),
         (*signing, *list_move_steps(case, former, everybody)),
         shares,
         before=StepDetail(case.serving, moved=former),
@@ -142,7 +142,8 @@ def add_names(certificates: RotationContext, share: NodePlan, case: AddressConte
     return replace(share, renews=tuple(each for each in build_renewals(certificates, share.member) if each.adds))
 
 
-def list_signer_gates(case: AddressContext, certificates: RotationContext) -> Iterator[Gate]:
+def check_address_signers(contexts: tuple[AddressContext, RotationContext]) -> str:
+    case, certificates = contexts
     lacking = [
         f"{leaf.place.cert} is not valid for {host}"
         for name, leaf in certificates.leaves
@@ -150,9 +151,12 @@ def list_signer_gates(case: AddressContext, certificates: RotationContext) -> It
         for host in list_shown_hosts(case.member, (leaf.place.use,), leaf.certificate)
         if not leaf.certificate.covers(host)
     ]
-    if lacking:
-        evidence = f"{'; '.join(lacking)}, and neither a node nor the inventory has the key of its authority"
-        yield Gate("signer", evidence, overridable=False)
+    if not lacking:
+        return ""
+    return f"{'; '.join(lacking)}, and neither a node nor the inventory has the key of its authority"
+
+
+SIGNER_RULE = GateRule("signer", check_address_signers, Override.NEVER)
 
 
 RUNBOOK = Runbook(

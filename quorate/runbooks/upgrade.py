@@ -11,6 +11,7 @@ from pathlib import PurePosixPath
 from quorate.comparison.announcements import Announcement
 from quorate.comparison.observations import Kind
 from quorate.engine.approved_plan import Step
+from quorate.engine.gates import list_gate_ids, list_gates
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
@@ -25,7 +26,6 @@ from quorate.node.programs.etcd_release import EtcdRelease, skips_v2_check
 from quorate.node.programs.temporary_etcd import find_etcd_program
 from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.rolling.etcd_pin import UNPIN_COMMAND, describe_pin
-from quorate.rolling.rolling_gates import list_gate_ids, list_gates
 from quorate.rolling.upgrade_context import UpgradeContext
 from quorate.rolling.upgrade_gates import UPGRADE_GATES
 from quorate.runbooks.rolling_plan import (

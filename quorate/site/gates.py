@@ -1,13 +1,13 @@
 """The gates of a restore onto new machines. Each check describes what it found, or returns ""."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from quorate.backup.catalogue import Manifest
 from quorate.cluster.state import ClusterState
-from quorate.distributions.start_checks import SERVER_GATES
 from quorate.distributions.stored_nodes import StoredNode
+from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids, list_gates
 from quorate.engine.plan import Gate
 from quorate.engine.site_move import SiteMove
 from quorate.inventory.models import Cluster
@@ -16,6 +16,7 @@ from quorate.kubernetes.encryption import StorageKey, parse_encryption_config
 from quorate.node.facts.certificates import normalize_address
 from quorate.node.facts.probe import NodeState
 from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.restore.distribution_gates import SERVER_GATES
 from quorate.runbooks.restore import list_processes
 from quorate.site.addresses import AddressRewrite
 from quorate.site.bundle_contents import BundleContents, BundledNode
@@ -260,18 +261,18 @@ def check_moment_keys(survey: SiteSurvey) -> str:
     )
 
 
-SITE_GATES: tuple[tuple[str, Callable[[SiteSurvey], str], bool], ...] = (
-    ("no-ca-keys", check_authority_keys, False),
-    ("old-site-answers", check_old_site, True),
-    ("not-blank", check_blank_nodes, False),
-    ("site-differs", check_site_settings, False),
-    ("foreign-address", check_own_addresses, True),
-    ("program-missing", check_programs, True),
-    ("no-credentials", check_credentials, False),
-    ("auth-unproved", check_site_login, True),
-    ("encryption-key-missing", check_moment_keys, True),
+SITE_GATES: GateTable[SiteSurvey] = (
+    GateRule("no-ca-keys", check_authority_keys, Override.NEVER),
+    GateRule("old-site-answers", check_old_site, Override.ALLOWED),
+    GateRule("not-blank", check_blank_nodes, Override.NEVER),
+    GateRule("site-differs", check_site_settings, Override.NEVER),
+    GateRule("foreign-address", check_own_addresses, Override.ALLOWED),
+    GateRule("program-missing", check_programs, Override.ALLOWED),
+    GateRule("no-credentials", check_credentials, Override.NEVER),
+    GateRule("auth-unproved", check_site_login, Override.ALLOWED),
+    GateRule("encryption-key-missing", check_moment_keys, Override.ALLOWED),
 )
-SITE_GATE_IDS = tuple(each[0] for each in SITE_GATES)
+SITE_GATE_IDS = list_gate_ids(SITE_GATES)
 # Those gates of every restore that need neither the files nor the data of a node. The first decide whether the
 # bundle is opened at all.
 SOURCE_GATE_IDS = frozenset(
@@ -280,10 +281,9 @@ SOURCE_GATE_IDS = frozenset(
 SHARED_GATE_IDS = SOURCE_GATE_IDS | {
     *("claimed", "clock-skew", "layout", "no-tool", "tool-unsigned", "suspect", "version", "no-bump", "no-space"),
     *("quota", "not-forwarded", "no-crictl", "no-kubeconfig"),
-    *(gate for gate, _, _ in SERVER_GATES),
+    *list_gate_ids(SERVER_GATES),
 }
 
 
 def list_site_gates(survey: SiteSurvey) -> tuple[Gate, ...]:
-    found = ((key, check(survey), overridable) for key, check, overridable in SITE_GATES)
-    return tuple(Gate(key, evidence, overridable) for key, evidence, overridable in found if evidence)
+    return tuple(list_gates(SITE_GATES, survey))

@@ -1,19 +1,14 @@
 """The reasons not to write former records into etcd."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
+from quorate.backup.catalogue import Manifest
 from quorate.cluster.state import Lineage
-from quorate.engine.plan import Gate
+from quorate.engine.gates import GateRule, Override
 from quorate.errors import NoAnswer
 from quorate.kubernetes.encryption import EncryptionConfig
 
-CONTROLLERS_GATE, RECORDS_GATE, SOURCE_GATE = "controllers-unstoppable", "records-unreadable", "records-foreign"
-EXACT_GATES = (
-    (CONTROLLERS_GATE, "Quorate cannot stop every controller manager", False),
-    (RECORDS_GATE, "an API server may be unable to read some of the former records", False),
-    (SOURCE_GATE, "the records are not trusted, or are not from this cluster's history", True),
-)
 NAMES_SHOWN = 3
 
 
@@ -26,7 +21,7 @@ class ControlNode:
     obstacle: str = ""  # why its controller manager cannot be stopped and started
 
 
-def list_node_gates(answers: Mapping[str, object]) -> Iterator[Gate]:
+def check_control_nodes(answers: Mapping[str, object]) -> str:
     """Refuse unless every node and API server answers, and no node has an obstacle."""
     reasons = [
         *(each.reason for each in answers.values() if isinstance(each, NoAnswer)),
@@ -36,11 +31,10 @@ def list_node_gates(answers: Mapping[str, object]) -> Iterator[Gate]:
             if isinstance(each, ControlNode) and each.obstacle
         ),
     ]
-    if reasons:
-        yield Gate(CONTROLLERS_GATE, "; ".join(reasons), overridable=False)
+    return "; ".join(reasons)
 
 
-def list_record_gates(problems: Mapping[str, str]) -> Iterator[Gate]:
+def check_records(problems: Mapping[str, str]) -> str:
     """Refuse if any record has a problem. `problems` has a reason for each object, or ""."""
     names = dict[str, list[str]]()
     for name, reason in problems.items():
@@ -51,8 +45,33 @@ def list_record_gates(problems: Mapping[str, str]) -> Iterator[Gate]:
         for why, listed in names.items()
         if why
     ]
-    if groups:
-        yield Gate(RECORDS_GATE, "; ".join(groups), overridable=False)
+    return "; ".join(groups)
+
+
+@dataclass(frozen=True, slots=True)
+class RecordSource:
+    """A backup that former records are read from. The cluster and the store are asked for ids only if needed."""
+
+    manifest: Manifest
+    is_trusted: bool
+    read_cluster_id: Callable[[], str]
+    list_own_ids: Callable[[], Collection[str]]
+
+
+def check_source(source: RecordSource) -> str:
+    """Refuse records that are not trusted, or are not from this cluster's history."""
+    manifest = source.manifest
+    if not source.is_trusted:
+        return f"the backup {manifest.id} is suspect, quarantined, or not signed by a key in `trust`"
+    cluster_id = source.read_cluster_id()
+    if manifest.cluster_id == cluster_id or manifest.cluster_id in source.list_own_ids():
+        return ""
+    return f"{manifest.id} is from the cluster {manifest.cluster_id}, and this is {cluster_id}"
+
+
+CONTROLLERS_RULE = GateRule("controllers-unstoppable", check_control_nodes, Override.NEVER)
+RECORDS_RULE = GateRule("records-unreadable", check_records, Override.NEVER)
+SOURCE_RULE = GateRule("records-foreign", check_source, Override.ALLOWED)
 
 
 def list_ancestor_ids(cluster_id: str, lineages: Iterable[Lineage]) -> set[str]:

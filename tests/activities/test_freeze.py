@@ -10,6 +10,7 @@ from activities.cluster.claim_scan import ClaimScan
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_findings
+from quorate.engine.gates import list_gate_ids
 from quorate.engine.plan import HoldChoice
 from quorate.engine.runbook import Outcome
 from quorate.errors import Busy, NoAnswer, Refusal
@@ -124,7 +125,7 @@ class TestFreezePlans:
         assert [gate.id for gate in offline.planning.freeze(offline.request("freeze")).refusals] == [
             "node-unreachable"
         ]
-        plan = offline.planning.freeze(offline.request("freeze", overrides=freeze.FREEZE_GATES))
+        plan = offline.planning.freeze(offline.request("freeze", overrides=list_gate_ids(freeze.FREEZE_GATES)))
         assert [share.member for share in plan.chosen.shares] == ["a", "b"]
 
     def test_freeze_and_thaw_refuse_nodes_claimed_by_other_operation(self, offline: OperationsOnFakes) -> None:
@@ -235,7 +236,7 @@ class TestFreezeAndThaw:
     async def test_second_freeze_adds_node_that_was_unreachable(self, fakes: OperationsOnFakes) -> None:
         fakes.machines["c"].away = True
         async with fakes.worker():
-            first = fakes.request("freeze", overrides=freeze.FREEZE_GATES)
+            first = fakes.request("freeze", overrides=list_gate_ids(freeze.FREEZE_GATES))
             first = replace(first, approved=fakes.planned("freeze", first).chosen.digest())
             assert (await fakes.run("freeze", overrides=first.overrides, approved=first.approved)).outcome == "frozen"
             fakes.machines["c"].away = False

@@ -11,7 +11,7 @@ from quorate.diagnosis.member_data import diagnose_deleted_data
 from quorate.errors import NoAnswer
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.facts.processes import PodManifest
-from quorate.restore.gates import check_quorum_lost
+from quorate.restore.gates import RestoreCase, check_quorum_lost
 from tests.support.cluster_states import HEALTHY, node_with_etcd
 from tests.support.demo_cluster import LIVE, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
@@ -67,4 +67,4 @@ def test_member_with_deleted_data_is_replaced_unless_quorum_needs_it(
     assert [
         str(each.advice) for each in diagnose_deleted_data(DiagnosisContext("demo", settings, seen, BACKUP_TIME))
     ] == following
-    assert (check_quorum_lost(settings, seen, manifest()) == "") is (len(deleted) > 1)
+    assert (check_quorum_lost(RestoreCase(settings, seen, manifest())) == "") is (len(deleted) > 1)

@@ -9,7 +9,7 @@ from pydantic import TypeAdapter
 
 from quorate.cluster.state import ClusterState
 from quorate.converge import Receipt, RemainingActs, Wait
-from quorate.distributions.start_checks import SERVER_GATES, StartFindings
+from quorate.distributions.start_checks import StartFindings
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate, Plan
@@ -23,6 +23,7 @@ from quorate.node.supervision.distribution_unit import K3sUnit
 from quorate.node.supervision.supervised_processes import SupervisedProcess, get_process
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.remote.command import Command
+from quorate.restore.distribution_gates import SERVER_GATES
 from quorate.restore.node_plans import build_etcd_process
 from quorate.restore.outage import measure_restore
 from quorate.runbooks.freeze import is_awaiting_data
@@ -167,7 +168,7 @@ def test_plan_closes_the_api_and_the_way_to_a_load_balancer() -> None:
     assert (share.peers.ports, share.peers.metrics_port) == ((2380,), 2381)
 
 
-@pytest.mark.parametrize(("gate", "is_overridable"), [(gate, may) for gate, _, may in SERVER_GATES])
+@pytest.mark.parametrize(("gate", "is_overridable"), [(rule.id, rule.is_overridable) for rule in SERVER_GATES])
 def test_finding_about_the_start_of_a_server_refuses_the_restore(gate: str, is_overridable: bool) -> None:
     plan = make_plan(parse_cluster(), StartFindings("k3s", {gate: "the server would not start"}))
     assert Gate(gate, "the server would not start", is_overridable) in plan.refusals

@@ -3,41 +3,45 @@
 import ast
 from collections import defaultdict
 from functools import cache
+from typing import Any
 
 from quorate.diagnosis.cluster_size import LATENCY_LIMITS
 from quorate.diagnosis.config_advice import DANGEROUS_FLAGS, FLAG_LIMITS
+from quorate.engine.gates import GateTable
 from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.restore.gates import RESTORE_GATES
-from quorate.restore.leaving_members import LEAVE_GATE
+from quorate.restore.leaving_members import LEAVE_RULE
 from quorate.restore.replace_gates import REPLACE_GATES
-from quorate.restore.untried_distributions import UNTRIED_GATE
+from quorate.restore.untried_distributions import UNTRIED_RULE
 from quorate.rolling.address_gates import ADDRESS_GATES
 from quorate.rolling.authority_gates import AUTHORITY_GATES
 from quorate.rolling.certificate_gates import ROTATION_GATES
 from quorate.rolling.maintain_gates import MAINTAIN_GATES
-from quorate.rolling.membership_gates import DISK_GATE, MEMBERSHIP_GATES
+from quorate.rolling.membership_gates import DISK_RULE, MEMBERSHIP_GATES
 from quorate.rolling.preflight import PREFLIGHT_GATES
 from quorate.rolling.upgrade_gates import UPGRADE_GATES
 from quorate.runbooks.freeze import FREEZE_GATES
-from quorate.runbooks.rolling_plan import SETTINGS_GATE
+from quorate.runbooks.rolling_plan import SETTINGS_RULE
 from quorate.runbooks.start_member import START_GATES
 from quorate.runbooks.undelete import UNDELETE_GATES
+from quorate.runbooks.update_member import SIGNER_RULE
 from quorate.site.gates import SITE_GATES
 from tests.support.repository import ROOT
 from worker.service.kit.wheels import PACKAGES
 
-GATE_TABLES = {
-    "restore": (*RESTORE_GATES, *SITE_GATES),
-    "replace-member": REPLACE_GATES,
-    "maintain": MAINTAIN_GATES,
+GATE_TABLES: dict[str, GateTable[Any]] = {
+    "restore": (*RESTORE_GATES, *SITE_GATES, LEAVE_RULE, UNTRIED_RULE),
+    "freeze": (*FREEZE_GATES, UNTRIED_RULE),
+    "replace-member": (*REPLACE_GATES, UNTRIED_RULE),
+    "maintain": (*MAINTAIN_GATES, UNTRIED_RULE),
     "rotate-certificates": ROTATION_GATES,
-    "scale": MEMBERSHIP_GATES,
-    "migrate": MEMBERSHIP_GATES,
-    "update-member": ADDRESS_GATES,
+    "scale": (*MEMBERSHIP_GATES, DISK_RULE),
+    "migrate": (*MEMBERSHIP_GATES, DISK_RULE),
+    "update-member": (*ADDRESS_GATES, SIGNER_RULE, SETTINGS_RULE),
     "upgrade": UPGRADE_GATES,
     "rotate-authority": AUTHORITY_GATES,
     "start-member": START_GATES,
-    "undelete": UNDELETE_GATES,
+    "undelete": (*UNDELETE_GATES, UNTRIED_RULE),
     "preflight": PREFLIGHT_GATES,
 }
 
@@ -47,15 +51,8 @@ def list_gates() -> dict[str, dict[str, bool]]:
     """By gate, then by command: whether the command lets a person override the gate."""
     gates: dict[str, dict[str, bool]] = defaultdict(dict)
     for command, table in GATE_TABLES.items():
-        for gate, _, overridable in table:
-            gates[gate][command] = overridable
-    for gate in FREEZE_GATES:
-        gates[gate]["freeze"] = True
-    gates[UNTRIED_GATE] = dict.fromkeys(("restore", "freeze", "replace-member", "maintain", "undelete"), True)
-    gates[LEAVE_GATE] = {"restore": True}
-    gates[DISK_GATE] = {"scale": True, "migrate": True}
-    gates[SETTINGS_GATE]["update-member"] = False
-    gates["signer"]["update-member"] = False
+        for rule in table:
+            gates[rule.id][command] = rule.is_overridable
     gates["member-down"]["maintain"] = True  # while the alarm NOSPACE is raised
     return dict(gates)
 

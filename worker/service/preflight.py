@@ -5,11 +5,11 @@ from typing import Any
 
 from activities.cluster.speed_survey import SpeedSurvey
 from quorate.advice import advise
+from quorate.engine.gates import list_gate_ids, list_gates
 from quorate.engine.plan import split_gates
 from quorate.errors import BadInput, Refusal
 from quorate.remote.command import Ticket
 from quorate.rolling.preflight import PREFLIGHT_GATES, PreflightPlan, add_machines
-from quorate.rolling.rolling_gates import list_gate_ids, list_gates
 from quorate.rolling.speed_limits import SpeedFigure
 from worker.runtime.wiring import Wiring
 from worker.service.inputs import make_operation_id

@@ -12,7 +12,7 @@ from quorate.engine.step_input import NodeStepInput
 from quorate.node.programs.restore_tool import advise_fetch
 from quorate.restore.moments import BEFORE_SHRINK_OPTION, MOMENT_OPTION
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
-from quorate.undelete.exact_gates import CONTROLLERS_GATE, RECORDS_GATE
+from quorate.undelete.exact_gates import CONTROLLERS_RULE, RECORDS_RULE
 from worker.service.operations.sandbox_advice import REHEARSAL_GATE
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ def choose_next_command(plan: Plan, typed_command: Advice) -> NextCommand:
 
     It never overrides a gate, because a person has to decide that.
     """
-    if {gate.id for gate in plan.refusals} & {CONTROLLERS_GATE, RECORDS_GATE}:
+    if {gate.id for gate in plan.refusals} & {CONTROLLERS_RULE.id, RECORDS_RULE.id}:
         words = (each for each in typed_command.arguments if each != "--exact")
         comment = "creates new objects, and writes no record into etcd"
         return NextCommand(Advice(typed_command.command, (*words, "--through-api"), comment))
