@@ -28,7 +28,8 @@ from tests.support.demo_cluster import INVENTORY
 from tests.support.manifests import BACKUP_TIME, manifest
 from worker.daemon.monitoring.cluster_monitor import ClusterMonitor
 from worker.daemon.monitoring.metrics_server import build_registry
-from worker.daemon.monitoring.monitor import DaemonMonitor, measure_schedules
+from worker.daemon.monitoring.monitor import DaemonMonitor
+from worker.daemon.monitoring.temporal_watch import measure_schedules
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import Wiring
@@ -157,14 +158,14 @@ class MetricsExporter:
                 each.read_catalogue(store)
                 store.count_hidden_objects()
             each.check_credentials()
-        self.monitor.check_left_out_nodes()
+        self.monitor.watches.check_left_out_nodes()
         self.monitor.check_records()
         self.monitor.check_obstacles()
-        self.monitor.save_ticks()
-        self.monitor.saved_samples.write_file()
+        self.monitor.watches.save_ticks()
+        self.monitor.watches.saved_samples.write_file()
 
     def poll(self, monitor: ClusterMonitor) -> None:
-        cluster, read_status = monitor.cluster, self.monitor.polls.clients.read_status
+        cluster, read_status = monitor.cluster, self.monitor.watches.polls.clients.read_status
         statuses = {each.name: try_asking(read_status, build_etcd_target(cluster, each)) for each in cluster.members}
         monitor.record_poll(statuses, asked_at=time.time(), heard_at=time.time())
 

@@ -25,11 +25,9 @@ from worker.daemon.monitoring.fleet_observations import (
 )
 from worker.daemon.monitoring.fleet_surveys import (
     BURST_S,
-    MEMBER_PACE_S,
     SurveyQueue,
-    SurveyReason,
-    compute_survey_interval_s,
 )
+from worker.daemon.monitoring.pacing import compute_pacing
 
 LIMITS = AgeLimits(catalogue_s=180, survey_s=900)
 LATE = NoAnswer("no answer within 3 s", late=True)
@@ -173,7 +171,7 @@ def test_cluster_whose_ssh_hangs_is_still_expected_to_hang_after_a_change():
 
 
 def fill_queue(*clusters):
-    queue = SurveyQueue(compute_survey_interval_s(3 * len(clusters)))
+    queue = SurveyQueue(compute_pacing(cluster_count=len(clusters), member_count=3 * len(clusters)))
     for each in clusters:
         queue.follow_cluster(each, 0.0)
     return queue, {each.name: each for each in clusters}
@@ -192,11 +190,11 @@ def test_surveys_of_a_large_fleet_keep_their_pace_and_reach_every_cluster():
     healthy = observe()
     queue, clusters = fill_queue(*(replace(healthy, name=f"c{number}") for number in range(400)))
     counts = Counter()
-    for second in range(int(queue.interval_s)):
+    for second in range(int(queue.pacing.survey_s)):
         while choice := queue.start_next_survey(clusters, second):
             counts[choice[0]] += 1
             queue.end_survey(choice[0], has_findings=False)
-        assert 3 * (counts.total() - 1) * MEMBER_PACE_S[SurveyReason.ROUTINE] < second + BURST_S + 1
+        assert 3 * (counts.total() - 1) * queue.pacing.routine_member_s < second + BURST_S + 1
     assert counts == dict.fromkeys(clusters, 1)
 
 

@@ -32,7 +32,7 @@ from worker.cli.views.format import ViewStyle
 from worker.cli.views.status import render_overview
 from worker.daemon.inventory_reload import InventoryInForce
 from worker.daemon.monitoring.fleet_publisher import FleetPublisher
-from worker.daemon.monitoring.fleet_schedules import UNCHANGED_S, ScheduleFindings
+from worker.daemon.monitoring.schedule_watch import UNCHANGED_S, ScheduleFindings
 from worker.inventory_file import load_settings
 from worker.runtime.daemon_status import RESTART_ADVICE, lock_state_directory, write_status
 from worker.runtime.inventory_status import InventoryStatus, write_inventory_status

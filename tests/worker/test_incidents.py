@@ -41,7 +41,7 @@ class PagedDaemon:
         monitor, before = self.exporter.monitor, len(self.hook.bodies)
         monitor.check_records()
         monitor.check_obstacles()
-        monitor.send_notifications(monitor.receivers[0])
+        monitor.notifier.send_notifications(monitor.notifier.receivers[0])
         return [(each["event_action"], each["dedup_key"].rpartition("/")[2]) for each in self.hook.bodies[before:]]
 
     @property
@@ -146,7 +146,7 @@ def test_lasting_incident_is_sent_again_after_a_day(daemon: PagedDaemon) -> None
     monitor.readiness.machine_obstacle = FULL_DISK
     daemon.send()
     monitor.obstacles.check_clusters(monitor.clusters, time.time() + 86401)
-    monitor.send_notifications(monitor.receivers[0])
+    monitor.notifier.send_notifications(monitor.notifier.receivers[0])
     assert [each["event_action"] for each in daemon.hook.bodies] == ["trigger", "trigger"]
 
 
@@ -155,7 +155,7 @@ def test_schedule_whose_backups_never_end_is_an_incident_unless_it_is_paused(
     daemon: PagedDaemon, paused: bool
 ) -> None:
     obstacles = daemon.exporter.monitor.obstacles
-    obstacles.paused_clusters = {"demo"} if paused else set()
+    daemon.exporter.monitor.temporal.paused_clusters = {"demo"} if paused else set()
     obstacles.possible_since["demo"] -= 3 * 3600
     assert daemon.send() == ([] if paused else [("trigger", "overdue")])
     daemon.record("backup")
@@ -168,8 +168,8 @@ def test_broken_inventory_file_is_an_incident_after_a_minute(daemon: PagedDaemon
     assert daemon.send() == []
     assert daemon.exporter.figure("quorate_inventory_in_force") == 0
     monitor = daemon.exporter.monitor
-    monitor.inventory_notice.check_inventory(daemon.site.settings, time.time() + 60)
-    monitor.send_notifications(monitor.receivers[0])
+    monitor.notifier.inventory_notice.check_inventory(daemon.site.settings, time.time() + 60)
+    monitor.notifier.send_notifications(monitor.notifier.receivers[0])
     assert [each["payload"]["severity"] for each in daemon.hook.bodies] == ["warning"]
     write_inventory_status(state, InventoryStatus("quorate.yaml", APPLIED))
     assert daemon.send() == [("resolve", "inventory")]

@@ -36,12 +36,12 @@ from tests.support.waiting import wait_until
 from worker.daemon.first_backup import FirstBackups
 from worker.daemon.monitoring.metrics_server import serve_metrics
 from worker.daemon.monitoring.monitor import DaemonMonitor
+from worker.daemon.monitoring.pacing import DEFAULT_PACING, get_pacing
 from worker.daemon.monitoring.periodic_checks import THREADS, PeriodicCheck
 from worker.daemon.monitoring.record_summary import RecordSummary, update_summary
 from worker.daemon.monitoring.schedule_watch import UNCHANGED_AT_ONCE, ScheduleWatch
 from worker.daemon.process.machine_checks import raise_descriptor_limit
 from worker.daemon.temporal.schedules import reconcile_schedules
-from worker.daemon.temporal.task_queues import SCHEDULED_BACKUPS
 from worker.runtime.first_backup_status import read_first_backups
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.temporal_connection import order_search_attributes
@@ -51,6 +51,7 @@ from worker.service.schedules.wanted_schedules import list_wanted_schedules
 from workflows.backup import Backup
 from workflows.scheduled_backup import ScheduledBackup
 
+SCHEDULED_BACKUPS = DEFAULT_PACING.scheduled_backups
 NAMES = ("demo", *(f"c{number}" for number in range(LARGE_FLEET_ABOVE)))
 
 
@@ -89,13 +90,23 @@ def record_run(site, kind, outcome, *, cluster="demo", number=1):
     return site.record(format_operation_id(kind, 10**12 + number, 0), {"outcome": outcome}, cluster).name
 
 
+def test_interval_of_running_check_grows_only_in_large_fleet(site):
+    monitor = build_monitor(site.settings)
+    check = replace(monitor.watches.by_name["demo"].catalogue_checks[0], spread=False)
+    for count, interval_s in ((1, 60), (100, 60), (1000, 600)):
+        monitor.wiring.settings = change_clusters(site.settings, [f"c{number}" for number in range(1, count)])
+        assert check.choose_interval_s() == interval_s
+
+
 def test_hanging_clusters_take_no_threads_and_delay_no_poll(site):
     with socket.create_server(("127.0.0.1", 0), backlog=200) as silent, socket.socket() as refusing:
         refusing.bind(("127.0.0.1", 0))
         settings = change_clusters(site.settings, NAMES[:39], port=silent.getsockname()[1])
         monitor = build_monitor(change_clusters(settings, ["last"], port=refusing.getsockname()[1]))
         threads = set(threading.enumerate())
-        polls = replace(monitor.polls, clients=replace(monitor.polls.clients, timeout_s=600), every_s=0.05)
+        polls = replace(
+            monitor.watches.polls, clients=replace(monitor.watches.polls.clients, timeout_s=600), every_s=0.05
+        )
         *hanging, last = monitor.clusters
         with closing(polls):
             polls.replace_monitors(monitor.clusters)
@@ -117,7 +128,7 @@ def test_polls_touch_no_file_until_their_ticks_are_saved_together(site):
         site.cluster.silent = silent
         exporter.poll(monitor.clusters[0])
     assert not clock.path.exists()
-    monitor.save_ticks()
+    monitor.watches.save_ticks()
     assert [each.revision for each in clock.since("demo", 0)] == [100, 100]
 
 
@@ -148,15 +159,15 @@ def test_new_record_renews_only_the_summary_and_the_catalogue_of_its_cluster(sit
     record_run(site, "backup", "failed", cluster="c1")
     failure = record_run(site, "backup", "failed", number=2)
     monitor = build_monitor(change_clusters(site.settings, NAMES))
-    before = monitor.summary.clusters
+    before = monitor.records.summary.clusters
     record_run(site, "backup", "verified", number=3)
-    monitor.history.remove_records([failure])
+    monitor.records.history.remove_records([failure])
     monitor.check_records()
-    summary = monitor.summary
+    summary = monitor.records.summary
     assert [name for name in NAMES if summary.clusters[name] is not before[name]] == ["demo"]
     assert summary.clusters == update_summary(RecordSummary(), summary.operations, monitor.wiring.settings).clusters
     requested = [
-        check.name for each in monitor.watched_clusters.values() for check in each.checks if check.is_requested
+        check.name for each in monitor.watches.by_name.values() for check in each.checks if check.is_requested
     ]
     assert requested == ["catalogue of demo in here", "catalogue of demo in far"]
 
@@ -177,7 +188,7 @@ def test_hanging_store_fails_for_all_its_clusters_and_leaves_threads_for_others(
         threading.Event(),
     )
     hanging = [PeriodicCheck("read", may_end.wait, 3600, store) for store in ("here", "a", "b", "c") * 4]
-    with closing(monitor.pool) as pool:
+    with closing(monitor.watches.pool) as pool:
         pool.start()
         pool.replace_checks(hanging)
         wait_until(lambda: len(pool.started_at) == THREADS)
@@ -197,7 +208,7 @@ def test_limit_of_open_files_is_raised_only_if_the_members_need_it(site):
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (1024, limits[1]))
         for names, expected in ((["demo"], 1024), (NAMES, min(2424, limits[1]))):
-            raise_descriptor_limit(change_clusters(site.settings, names).inventory)
+            raise_descriptor_limit(get_pacing(change_clusters(site.settings, names).inventory).descriptors)
             assert resource.getrlimit(resource.RLIMIT_NOFILE)[0] == expected
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, limits)

@@ -85,7 +85,7 @@ def test_daemon_fences_returning_left_out_nodes_and_notifies(tmp_path: Path) -> 
     machines["c"].away = True
 
     def fenced(count: int) -> bool:
-        exporter.monitor.check_left_out_nodes()
+        exporter.monitor.watches.check_left_out_nodes()
         return exporter.figure("quorate_left_out_nodes", cluster="demo", state="fenced") == count
 
     wait_until(lambda: fenced(1), deadline_s=30)
@@ -94,7 +94,9 @@ def test_daemon_fences_returning_left_out_nodes_and_notifies(tmp_path: Path) -> 
     machines["c"].away = False
     wait_until(lambda: fenced(2), deadline_s=30)
     exporter.monitor.check_records()
-    told = sorted(notice.why for notice in exporter.monitor.list_notifications() if notice.outcome == "fenced")
+    told = sorted(
+        notice.why for notice in exporter.monitor.notifier.list_notifications() if notice.outcome == "fenced"
+    )
     assert [each[0] for each in told] == ["b", "c"]
     assert exporter.figure("quorate_runs_total", cluster="demo", kind="fence", result="fenced") == 2
     assert exporter.figure("quorate_audit_chain_ok") == 1

@@ -3,8 +3,7 @@
 import logging
 from pathlib import Path
 
-from worker.daemon.process.log_rotation import rotate_logs
-from worker.daemon.process.logging_setup import REPEAT_S, RepeatedTraceFilter
+from worker.daemon.process.logging_setup import REPEAT_S, RepeatedTraceFilter, rotate_logs
 
 
 def test_log_that_a_process_appends_to_rotates_and_keeps_three_old_files(tmp_path: Path) -> None:

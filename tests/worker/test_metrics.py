@@ -56,7 +56,7 @@ from tests.support.manifests import BACKUP_TIME
 from tests.support.signing import SIGNING_KEY
 from tests.support.webhook_server import WebhookServer, run_webhook_server
 from worker.daemon.monitoring.metrics_server import MetricBoard, SavedCatalogueSamples, serve_metrics
-from worker.daemon.monitoring.monitor import measure_schedules
+from worker.daemon.monitoring.temporal_watch import measure_schedules
 from worker.daemon.process.health import DaemonReadiness
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.runtime.daemon_status import read_status_file

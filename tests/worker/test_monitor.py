@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.daemon_metrics import MonitoredCluster
-from worker.daemon.monitoring.monitor import measure_failing_steps
+from worker.daemon.monitoring.temporal_watch import measure_failing_steps
 from worker.runtime.operation_status import ActivityStatus
 from worker.runtime.operations_client import OperationRun, OperationStatus
 
@@ -27,6 +27,6 @@ def test_retried_steps_are_exported_with_attempt_and_next_try() -> None:
 @pytest.mark.parametrize(("mode", "is_watched"), [("act", True), ("off", False)])
 def test_daemon_looks_for_faults_only_if_it_may_mend_them(tmp_path, mode, is_watched):
     site = MonitoredCluster(tmp_path, f"    remedies: {mode}\n")
-    watched = site.exporter().monitor.watched_clusters["demo"]
+    watched = site.exporter().monitor.watches.by_name["demo"]
     surveys = [check.run for check in watched.checks if check.name == "remedies of demo"]
     assert surveys == ([watched.remedies.survey_if_due] if is_watched else [])

@@ -54,12 +54,12 @@ def told(root: Path, hook: WebhookServer, form: str = "json", more: str = "") ->
 
 def send(exporter: MetricsExporter, number: int = 0) -> None:
     exporter.monitor.check_records()
-    exporter.monitor.send_notifications(exporter.monitor.receivers[number])
+    exporter.monitor.notifier.send_notifications(exporter.monitor.notifier.receivers[number])
 
 
 def again(exporter: MetricsExporter) -> None:
     """Without having waited as long as it would."""
-    exporter.monitor.receivers[0].retry_at = 0.0
+    exporter.monitor.notifier.receivers[0].retry_at = 0.0
     send(exporter)
 
 
@@ -122,7 +122,9 @@ class TestNotificationContent:
     def test_held_operation_is_notified_once(self, tmp_path: Path, hook: WebhookServer) -> None:
         exporter = told(tmp_path, hook).exporter()
         hold = Hold(2, "start", "b: etcd.service is failed", (HoldChoice.RETRY,), since=time.time())
-        exporter.monitor.waiting_notifications = (build_hold_notification("demo", "restore", "restore-1", hold),)
+        exporter.monitor.temporal.waiting_notifications = (
+            build_hold_notification("demo", "restore", "restore-1", hold),
+        )
         send(exporter)
         send(exporter)
         (notification,) = hook.bodies
@@ -137,7 +139,7 @@ class TestNotificationContent:
         awaiting = AwaitedApproval(
             "5" * 64, 2, ("ann",), 1795879800, ("ann", "bob", "cam"), reason="two disks are gone"
         )
-        exporter.monitor.waiting_notifications = (
+        exporter.monitor.temporal.waiting_notifications = (
             build_approval_notification("demo", "restore", "restore-1", time.time(), awaiting),
         )
         send(exporter)
@@ -214,7 +216,7 @@ class TestFailedDelivery:
         site = told(tmp_path, hook)
         exporter = site.exporter()
         site.record(make_operation_id("backup"), {"outcome": "failed"})
-        name = exporter.monitor.receivers[0].name
+        name = exporter.monitor.notifier.receivers[0].name
         hook.status = 503
         with pytest.raises(Unreachable, match=f"webhook {name}: it answered 503"):
             send(exporter)
@@ -235,7 +237,7 @@ class TestFailedDelivery:
         for _ in range(8):
             with pytest.raises(Unreachable):
                 again(exporter)
-            waits.append(round(exporter.monitor.receivers[0].retry_at - time.monotonic()))
+            waits.append(round(exporter.monitor.notifier.receivers[0].retry_at - time.monotonic()))
         assert waits == [10, 20, 40, 80, 160, 300, 300, 300]
 
     def test_refused_notification_does_not_block_others(self, tmp_path: Path, hook: WebhookServer) -> None:
@@ -284,7 +286,7 @@ class TestDeadMansSwitch:
         (ping,) = [check.run for check in monitor.list_own_thread_checks() if check.name == "dead man's switch"]
         ping()
         assert hook.calls == [("GET", f"/{SECRET}", None)]
-        monitor.temporal_answered_at -= 100.0
+        monitor.temporal.answered_at -= 100.0
         with pytest.raises(Failed, match="has not answered for 100 s"):
             ping()
         assert len(hook.calls) == 1

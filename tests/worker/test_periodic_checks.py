@@ -117,8 +117,3 @@ def test_check_that_is_requested_during_its_run_is_repeated_out_of_turn() -> Non
     may_end.set()
     assert started.acquire(timeout=SOON_S)
     pool.close()
-
-
-def test_interval_grows_only_in_large_fleet() -> None:
-    check = PeriodicCheck("one", print, 60.0, stretches=True)
-    assert [check.choose_interval_s(count) for count in (1, 100, 1000)] == [60, 60, 600]

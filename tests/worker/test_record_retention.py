@@ -43,7 +43,7 @@ def record(site: MonitoredCluster, kind: str, age_days: float, **outcome: Any) -
 
 
 def remove_records(exporter: MetricsExporter) -> None:
-    RecordRemoval(exporter.monitor.clusters[0], exporter.monitor.history).remove_when_due()
+    RecordRemoval(exporter.monitor.clusters[0], exporter.monitor.records.history).remove_when_due()
 
 
 def start_daemon(site: MonitoredCluster) -> MetricsExporter:

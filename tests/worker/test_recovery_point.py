@@ -160,12 +160,16 @@ def test_metrics_and_webhooks_follow_the_log_and_backups_stay_possible(tmp_path:
     assert 300 <= (exporter.figure("quorate_rpo_current_seconds", cluster="demo", bound="most") or 0) < 1800
     assert exporter.figure("quorate_log_spooled_bytes", cluster="demo") == 4096
     assert exporter.figure("quorate_backup_possible", cluster="demo") == 1
-    stuck, _ = notifications = list(monitor.list_notifications())
-    assert (stuck.outcome, stuck.severity, monitor.is_resolved(stuck)) == ("incomplete-log", "warning", False)
+    stuck, _ = notifications = list(monitor.notifier.list_notifications())
+    assert (stuck.outcome, stuck.severity, monitor.notifier.is_resolved(stuck)) == (
+        "incomplete-log",
+        "warning",
+        False,
+    )
     assert "the store is away" in stuck.why
     monitor.wiring.follower_states["demo"] = build_follower(time.time())
     exporter.look()
-    assert all(map(monitor.is_resolved, notifications))
+    assert all(map(monitor.notifier.is_resolved, notifications))
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.monitoring.obstacles import BackupObstacle
 from tests.support.demo_cluster import INVENTORY
 from worker.daemon.process.health import DaemonReadiness, watch_health
-from worker.daemon.process.log_rotation import LOG_MAX_BYTES
+from worker.daemon.process.logging_setup import LOG_MAX_BYTES
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.daemon_status import lock_state_directory
 from worker.runtime.health_file import open_health_file, read_daemon_obstacles

@@ -20,7 +20,7 @@ from quorate.engine.runbook import get_lock
 from quorate.errors import QuorateError, Unreachable
 from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
 from quorate.schedule.due_runs import FAILED_OUTCOME, FOLLOWER_ACTOR, SKIPPED_OUTCOME
-from worker.daemon.monitoring.pacing import is_large_fleet, stretch_interval
+from worker.daemon.monitoring.pacing import Pacing, get_pacing
 from worker.runtime.concurrent_queries import AT_ONCE
 from worker.runtime.first_backup_status import NOT_STARTED, RUNNING, FirstBackup, write_first_backups
 from worker.runtime.namespace_ownership import read_ownership
@@ -29,10 +29,6 @@ from worker.runtime.temporal_connection import ANSWER_TIMEOUT
 from worker.runtime.wiring import Wiring
 from worker.service.schedules.schedule_status import ScheduleRun, ScheduleStatus, read_schedule_status
 
-RETRY_S = 30.0
-POLL_S = 1.0
-WRITE_S = 0.1  # changes within this time are written together
-LARGE_FLEET_PAUSE_S = 10.0  # between two first backups, so that the scheduled ones need not wait behind them
 log = structlog.get_logger("quorate.daemon")
 
 
@@ -50,8 +46,8 @@ class FirstBackups(ExitStack):
         self.pending_write: asyncio.TimerHandle | None = None
 
     @property
-    def cluster_count(self) -> int:
-        return len(self.wiring.settings.inventory.clusters)
+    def pacing(self) -> Pacing:
+        return get_pacing(self.wiring.settings.inventory)
 
     def follow_inventory(self) -> None:
         self.close()
@@ -72,13 +68,13 @@ class FirstBackups(ExitStack):
                 break
             except (QuorateError, RPCError) as error:
                 self._publish_backup(FirstBackup(cluster, NOT_STARTED, reason=str(error)))
-                await asyncio.sleep(stretch_interval(RETRY_S, self.cluster_count))
+                await asyncio.sleep(self.pacing.first_backup_retry_s)
         if backup is None:
             self._forget_backups(cluster)
             return
         self._publish_backup(backup)
         while backup.is_pending:
-            await asyncio.sleep(stretch_interval(POLL_S, self.cluster_count))
+            await asyncio.sleep(self.pacing.first_backup_poll_s)
             try:
                 async with self.query_slots:
                     last_run = (await self._read_schedule(schedule_id)).last_run
@@ -110,14 +106,14 @@ class FirstBackups(ExitStack):
     async def _wait_for_any_backup(self, cluster: str) -> None:
         """Wait until a later run or a person has taken a backup. From then on the failure is no longer reported."""
         while True:
-            await asyncio.sleep(stretch_interval(RETRY_S, self.cluster_count))
+            await asyncio.sleep(self.pacing.first_backup_retry_s)
             with suppress(QuorateError):
                 async with self.query_slots:
                     if await asyncio.to_thread(self._has_backup, cluster):
                         return
 
     async def _start_in_turn(self, cluster: str, schedule_id: str) -> FirstBackup | None:
-        if not is_large_fleet(self.wiring.settings):
+        if not self.pacing.first_backup_pause_s:
             async with self.query_slots:
                 return await self._start_if_due(cluster, schedule_id)
         async with self.store_turns[self.wiring.settings.get_cluster(cluster).backup.store]:
@@ -126,7 +122,7 @@ class FirstBackups(ExitStack):
         async with self.start_turn:
             await asyncio.sleep(self.next_start_at - time.monotonic())
             if backup := await self._start_if_due(cluster, schedule_id):
-                self.next_start_at = time.monotonic() + LARGE_FLEET_PAUSE_S
+                self.next_start_at = time.monotonic() + self.pacing.first_backup_pause_s
             return backup
 
     async def _start_if_due(self, cluster: str, schedule_id: str) -> FirstBackup | None:
@@ -175,7 +171,7 @@ class FirstBackups(ExitStack):
 
     def _write_status_soon(self) -> None:
         if self.pending_write is None:
-            delay_s = stretch_interval(WRITE_S, self.cluster_count)
+            delay_s = self.pacing.first_backup_write_s
             self.pending_write = asyncio.get_running_loop().call_later(delay_s, self._write_status)
 
     def _write_status(self) -> None:

@@ -25,9 +25,8 @@ from worker.daemon.inventory_reload import InventoryInForce, InventoryWatch
 from worker.daemon.monitoring import monitor
 from worker.daemon.monitoring.metrics_server import MetricBoard, serve_metrics
 from worker.daemon.monitoring.unsent_watch import keep_sending_objects
-from worker.daemon.process.health import DaemonReadiness, watch_health
+from worker.daemon.process.health import DaemonReadiness, notify_systemd, watch_health
 from worker.daemon.process.logging_setup import configure_logging, configure_temporal_logging
-from worker.daemon.process.systemd_notify import notify_systemd
 from worker.daemon.process.task_threads import ThreadPerTask
 from worker.daemon.record_exchange import RecordExchange, make_heads_reader
 from worker.daemon.temporal.leadership import DaemonLeadership, DaemonLease, run_candidate

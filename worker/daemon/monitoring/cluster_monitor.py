@@ -37,7 +37,7 @@ from quorate.ports import ObjectStore
 from quorate.remote.command import build_node
 from worker.daemon.monitoring.fleet_watch import FleetWatch
 from worker.daemon.monitoring.metrics_server import MetricBoard, SavedCatalogueSamples
-from worker.daemon.monitoring.pacing import is_large_fleet
+from worker.daemon.monitoring.pacing import get_pacing
 from worker.key_checks import check_encryption
 from worker.runtime.wiring import Wiring
 
@@ -134,7 +134,7 @@ class StoreMonitor:
         self.has_answered = True
         if self.is_primary:
             self.fleet.record_catalogue(self.name, index, doubts)
-        if is_large_fleet(self.wiring.settings):  # the manifests of all its backups would fill the memory
+        if not get_pacing(self.wiring.settings.inventory).keeps_manifests:
             self.index = self.cached_index.manifests_by_key = None
 
     def read_index(self) -> BackupIndex:

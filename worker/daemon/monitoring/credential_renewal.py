@@ -18,7 +18,6 @@ from worker.runtime.own_outcome import seal_outcome
 from worker.runtime.wiring import Wiring
 from worker.service.inputs import make_operation_id
 
-RENEW_EVERY_S = 3600.0
 RENEW_BEFORE_S = 90 * DAY_S  # a server of K3s renews at a start within that time, and newer versions earlier
 KUBECONFIG_DATA = re.compile(rb"(client-certificate|client-key|certificate-authority)-data: *([\w+/=]+)")
 

@@ -14,7 +14,6 @@ from quorate.schedule.due_runs import SCHEDULE_ACTOR
 from worker.runtime.operations_client import OperationsClient
 from worker.service.backups.requests import prepare_verification
 
-LOOK_EVERY_S = 60.0
 PROOF_EVERY_S = 86400.0
 
 

@@ -30,6 +30,7 @@ from quorate.etcd.members import EtcdStatus
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState
 from quorate.runbooks.prove import get_last_proof_time
+from worker.daemon.monitoring.pacing import DEFAULT_PACING
 from worker.service.health.cluster_health import (
     ClusterHealth,
     find_due_drills,
@@ -40,7 +41,6 @@ from worker.service.health.cluster_health import (
 )
 from worker.service.health.cluster_summary import UNKNOWN, ClusterSummary, QuorumSummary, format_quorum
 
-POLL_STALE_S = 45.0
 ELECTION_LIMIT_S = 5.0  # members that have no leader for longer have lost the quorum
 NODES = "the nodes"  # begins each reason for `unknown` that only a survey can remove
 # These findings of a survey end when the status of the members changes.
@@ -250,7 +250,7 @@ class ClusterObservations:
         return replace(summary, quorum=quorum, loss=self.loss if summary.loss else None)
 
     def _is_poll_recent(self, now: float) -> bool:
-        return now - self.polled_at <= POLL_STALE_S
+        return now - self.polled_at <= DEFAULT_PACING.poll_stale_s
 
     def _describe_missing_catalogue(self, now: float, limits: AgeLimits) -> str:
         if self.catalogue is None:

@@ -8,12 +8,12 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from worker.daemon.monitoring.fleet_observations import ClusterObservations
+from worker.daemon.monitoring.pacing import DEFAULT_PACING, Pacing
 from worker.runtime.survey_wiring import open_survey_wiring
 from worker.runtime.wiring import Wiring
 from worker.service.health.cluster_health import ClusterHealth, read_cluster_health, read_detailed_health
 
 SURVEYS_AT_ONCE = 2  # at most one of them is of a cluster that may hang
-EVERY_S = 300.0
 LEAST_PAUSE_S = 10.0  # between two surveys of one cluster
 SETTLE_S = 2.0  # after a change: an election ends, and the daemon learns whether a restore has caused it
 LATE_SETTLE_S = 15.0  # after a time-out, which the next poll has to confirm: this machine may be the slow one
@@ -28,25 +28,16 @@ class SurveyReason(IntEnum):
     FINDINGS = 3  # somebody may have mended what the last survey has found
     ROUTINE = 4
 
-
-# One member is surveyed in this time on average. That takes about 40 ms of the processor.
-MEMBER_PACE_S = {
-    SurveyReason.CHANGED: 1.0,
-    SurveyReason.REQUESTED: 1.0,
-    SurveyReason.FINDINGS: 2.4,
-    SurveyReason.ROUTINE: 1.2,
-}
-
-
-def compute_survey_interval_s(member_count: int) -> float:
-    return max(EVERY_S, member_count * MEMBER_PACE_S[SurveyReason.ROUTINE])
+    def get_member_pace_s(self, pacing: Pacing) -> float:
+        paces = {SurveyReason.FINDINGS: pacing.findings_member_s, SurveyReason.ROUTINE: pacing.routine_member_s}
+        return paces.get(self, pacing.urgent_member_s)
 
 
 @dataclass(slots=True)
 class SurveyQueue:
     """Decides when each cluster is surveyed. Times are those of `time.monotonic()`. The caller holds a lock."""
 
-    interval_s: float = EVERY_S
+    pacing: Pacing = DEFAULT_PACING
     due_at: dict[SurveyReason, dict[str, float]] = field(default_factory=lambda: {each: {} for each in SurveyReason})
     paced_until: dict[SurveyReason, float] = field(default_factory=lambda: dict.fromkeys(SurveyReason, -math.inf))
     started_at: dict[str, float] = field(default_factory=dict)  # of the last survey, by cluster
@@ -82,9 +73,8 @@ class SurveyQueue:
             ):
                 continue
             name, is_requested = cluster.name, cluster.name in self.due_at[SurveyReason.REQUESTED]
-            self.paced_until[reason] = (
-                max(now, self.paced_until[reason]) + len(cluster.settings.members) * MEMBER_PACE_S[reason]
-            )
+            pace_s = len(cluster.settings.members) * reason.get_member_pace_s(self.pacing)
+            self.paced_until[reason] = max(now, self.paced_until[reason]) + pace_s
             self.running[name], self.started_at[name] = cluster.may_hang, now
             self.forget_clusters([name])
             return name, is_requested
@@ -97,13 +87,14 @@ class SurveyQueue:
 
     def end_survey(self, name: str, *, has_findings: bool) -> None:
         del self.running[name]
-        self.due_at[SurveyReason.ROUTINE][name] = self.started_at[name] + self.interval_s
+        self.due_at[SurveyReason.ROUTINE][name] = self.started_at[name] + self.pacing.survey_s
         if has_findings:
-            self.due_at[SurveyReason.FINDINGS][name] = self.started_at[name] + EVERY_S
+            self.due_at[SurveyReason.FINDINGS][name] = self.started_at[name] + self.pacing.findings_survey_s
 
     def postpone_routine(self, now: float) -> None:
         """Leave the processor to the other work of a start."""
-        self.paced_until[SurveyReason.ROUTINE] = now + BURST_S + EVERY_S
+        if delay_s := self.pacing.first_survey_delay_s:
+            self.paced_until[SurveyReason.ROUTINE] = now + BURST_S + delay_s
 
     def _choose_cluster(
         self, reason: SurveyReason, clusters: Mapping[str, ClusterObservations], now: float

@@ -22,35 +22,28 @@ from worker.daemon.monitoring.fleet_observations import (
     reduce_survey,
 )
 from worker.daemon.monitoring.fleet_publisher import FleetPublisher, list_changed_keys
-from worker.daemon.monitoring.fleet_schedules import ScheduleFindings
 from worker.daemon.monitoring.fleet_surveys import (
     SURVEYS_AT_ONCE,
     PackedSurveys,
     SurveyQueue,
-    compute_survey_interval_s,
     pack_survey,
     run_survey,
 )
-from worker.daemon.monitoring.pacing import is_large_fleet, stretch_interval
+from worker.daemon.monitoring.pacing import Pacing, get_pacing
 from worker.daemon.monitoring.periodic_checks import PeriodicCheck, run_and_describe_failure, start_thread
+from worker.daemon.monitoring.schedule_watch import ScheduleFindings
 from worker.runtime.health_file import read_daemon_obstacles
 from worker.runtime.operation_status import OperationStatus
 from worker.runtime.wiring import Wiring
 from worker.service.health.cluster_summary import ClusterSummary
-from worker.service.health.fleet import FEW_CLUSTERS, Fleet
+from worker.service.health.fleet import Fleet
 from worker.service.health.fleet_file import read_fleet_file, write_fleet_file
 from worker.service.health.overview import add_daemon_findings, find_machine_findings
 from worker.service.operations.open_operation import get_awaited_answer
 from worker.service.records.operation_history import FinishedOperation
 from worker.service.schedules.schedule_status import SchedulesById
 
-PUBLISH_S = 0.5
-QUEUE_S = 0.25  # between two looks at a queue
-FILES_S = 5.0
-SUMMARY_S = 60.0  # a summary is built again at this age, even if nothing has changed
 TEMPORAL_SILENT_S = 25.0  # two queries for the open operations have failed
-CATALOGUE_STALE_S = 180.0  # in a small fleet
-STALE_INTERVALS = 3  # a survey counts for so many of its intervals
 
 
 class FleetWatch:
@@ -76,6 +69,10 @@ class FleetWatch:
         self.schedule_findings: dict[str, tuple[Finding, ...]] = {}
         self.summary_due_at: dict[str, float] = {}  # by `time.monotonic()`; missing if it is due at once
 
+    @property
+    def pacing(self) -> Pacing:
+        return get_pacing(self.wiring.settings.inventory)
+
     def get_fleet(self) -> Fleet:
         return self.publisher.get_fleet()
 
@@ -93,14 +90,12 @@ class FleetWatch:
 
     def follow_inventory(self) -> None:
         """Watch the clusters of the inventory in force, and start or end the threads."""
-        inventory = self.wiring.settings.inventory
         self.watch_clusters()
-        if not inventory.console and len(inventory.clusters) <= FEW_CLUSTERS:
+        if not self.pacing.publishes_fleet:
             self.close()
         elif self.stop_event is None:
             self.stop_event = threading.Event()
-            if is_large_fleet(self.wiring.settings):
-                self.queue.postpone_routine(time.monotonic())
+            self.queue.postpone_routine(time.monotonic())
             self.publish_fleet()
             for check in self._list_checks():
                 start_thread(check, self.stop_event)
@@ -111,11 +106,11 @@ class FleetWatch:
         self.stop_event = None
 
     def _list_checks(self) -> Iterator[PeriodicCheck]:
-        yield PeriodicCheck("fleet", self.publish_fleet, PUBLISH_S)
-        yield PeriodicCheck("fleet file", self.exchange_files, FILES_S)
-        yield PeriodicCheck("requested queries", self.run_server_queries, QUEUE_S)
+        yield PeriodicCheck("fleet", self.publish_fleet, self.pacing.fleet_s)
+        yield PeriodicCheck("fleet file", self.exchange_files, self.pacing.fleet_file_s)
+        yield PeriodicCheck("requested queries", self.run_server_queries, self.pacing.queue_s)
         for number in range(SURVEYS_AT_ONCE):
-            yield PeriodicCheck(f"surveys-{number}", self.run_next_survey, QUEUE_S)
+            yield PeriodicCheck(f"surveys-{number}", self.run_next_survey, self.pacing.queue_s)
 
     def watch_clusters(self) -> None:
         """Begin anew with each cluster whose settings or whose first store have changed."""
@@ -125,8 +120,7 @@ class FleetWatch:
         last_file = None if self.clusters else read_fleet_file(settings.state)
         summaries = {each.name: each for each in last_file.clusters} if last_file else self.publisher.fleet.clusters
         with self.lock:
-            self.queue.interval_s = compute_survey_interval_s(sum(len(each.members) for each in clusters.values()))
-            max_age_s = STALE_INTERVALS * self.queue.interval_s
+            self.queue.pacing, max_age_s = self.pacing, self.pacing.survey_stale_s
             kept = {
                 name: each
                 for name, each in self.clusters.items()
@@ -246,7 +240,7 @@ class FleetWatch:
             if (choice := self.queue.start_next_survey(self.clusters, time.monotonic())) is None:
                 return
             name, is_requested = choice
-            cluster, is_detailed = self.clusters[name], is_requested or len(self.clusters) <= FEW_CLUSTERS
+            cluster, is_detailed = self.clusters[name], is_requested or self.pacing.surveys_in_detail
         error = run_and_describe_failure(partial(self._survey_cluster, cluster, is_detailed=is_detailed))
         with self.lock:
             survey = self.clusters.get(name, cluster).survey
@@ -272,10 +266,8 @@ class FleetWatch:
         with self.lock:
             fleet, clusters, surveys = self.draft, dict(self.clusters), PackedSurveys(dict(self.packed_surveys))
             due = {name for name in clusters if name not in previous or self.summary_due_at.get(name, tick) <= tick}
-            self.summary_due_at |= dict.fromkeys(due, tick + SUMMARY_S)
-        limits = AgeLimits(
-            stretch_interval(CATALOGUE_STALE_S, len(clusters)), STALE_INTERVALS * self.queue.interval_s
-        )
+            self.summary_due_at |= dict.fromkeys(due, tick + self.pacing.summary_s)
+        limits = AgeLimits(self.pacing.catalogue_stale_s, self.pacing.survey_stale_s)
         summaries = {
             name: (None if name in due else each.renew_summary(previous[name], now))
             or self._summarize_cluster(each, now, limits)

@@ -12,9 +12,8 @@ import structlog
 
 from activities.adapters.etcd.polling import PolledMember, PollingClients
 from quorate.etcd.members import build_etcd_target
-from quorate.etcd.revision_clock import SAMPLE_EVERY_S
 from worker.daemon.monitoring.cluster_monitor import ClusterMonitor
-from worker.daemon.monitoring.pacing import is_large_fleet
+from worker.daemon.monitoring.pacing import get_pacing
 from worker.daemon.monitoring.probe_process import ProbeProcess
 from worker.daemon.process.task_threads import ThreadPerTask
 
@@ -28,7 +27,7 @@ class MemberPolls:
     """Gives each monitor the status of its members at every interval."""
 
     clients: PollingClients
-    every_s: float = SAMPLE_EVERY_S
+    every_s: float
     monitors: Collection[ClusterMonitor] = ()
     process: ProbeProcess = field(default_factory=ProbeProcess)
     loop: asyncio.AbstractEventLoop | None = None
@@ -68,8 +67,8 @@ class MemberPolls:
                 self.has_changed.clear()
 
     async def _poll_cluster(self, monitor: ClusterMonitor, due_at: float) -> None:
-        cluster = monitor.cluster
-        open_probe = self.process.open_probe if is_large_fleet(monitor.wiring.settings) else None
+        cluster, pacing = monitor.cluster, get_pacing(monitor.wiring.settings.inventory)
+        open_probe = self.process.open_probe if pacing.polls_in_child_process else None
         members = {
             each.name: self.clients.open_member(build_etcd_target(cluster, each), open_probe)
             for each in cluster.members

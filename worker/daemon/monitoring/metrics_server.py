@@ -24,7 +24,6 @@ from prometheus_client.registry import Collector
 
 from quorate.backup.catalogue import Manifest
 from quorate.errors import Unreachable
-from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
 from quorate.monitoring.metrics import METRICS, MetricSample
 from worker.daemon.process.health import DaemonReadiness, add_health_paths
 from worker.runtime import temporal_server
@@ -44,6 +43,7 @@ class MetricBoard(Collector):
 
     samples: dict[str, tuple[MetricSample, ...]] = field(default_factory=dict)  # by source
     cluster_boards: tuple["MetricBoard", ...] = ()  # a board each, so that a removed cluster takes its samples along
+    bypasses_library: bool = False  # whether `format_text` answers a scrape
 
     def publish(self, source: str, samples: Iterable[MetricSample]) -> None:
         self.samples[source] = tuple(samples)
@@ -92,7 +92,7 @@ def build_metrics_app(board: MetricBoard) -> "WSGIApplication":
 
     def serve_request(request: "WSGIEnvironment", start_response: "StartResponse") -> Iterable[bytes]:
         is_plain_scrape = request["REQUEST_METHOD"] == "GET" and not request.get("QUERY_STRING")
-        if len(board.cluster_boards) <= LARGE_FLEET_ABOVE or not is_plain_scrape:
+        if not board.bypasses_library or not is_plain_scrape:
             return library_app(request, start_response)
         parts: Iterable[bytes] = chain([generate_latest(process_registry)], board.format_text())
         headers = [("Content-Type", TEXT_FORMAT)]

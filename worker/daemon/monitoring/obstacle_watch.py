@@ -23,13 +23,14 @@ class ObstacleWatch:
 
     readiness: DaemonReadiness
     last_backups: Mapping[str, RunOutcome] = field(default_factory=dict)  # by cluster
-    paused_clusters: Collection[str] = ()  # those whose backup schedule is paused
     possible_since: dict[str, float] = field(default_factory=dict)  # by cluster: since when a backup could have run
     incident_starts: dict[str, float] = field(default_factory=dict)  # by incident: when it began
     notifications: tuple[Notification, ...] = ()
     started_at: float = field(default_factory=time.time)
 
-    def check_clusters(self, clusters: Sequence[ClusterMonitor], now: float) -> tuple[MetricSample, ...]:
+    def check_clusters(
+        self, clusters: Sequence[ClusterMonitor], now: float, paused_clusters: Collection[str] = ()
+    ) -> tuple[MetricSample, ...]:
         """Publish the present obstacles, and return whether a backup of each cluster is possible."""
         own_obstacle = self.readiness.find_own_obstacle()
         if own_obstacle:
@@ -37,7 +38,9 @@ class ObstacleWatch:
         obstacles = (
             (own_obstacle,)
             if own_obstacle
-            else tuple(each for cluster in clusters for each in self._find_cluster_obstacles(cluster, now))
+            else tuple(
+                each for cluster in clusters for each in self._find_cluster_obstacles(cluster, now, paused_clusters)
+            )
         )
         self.readiness.cluster_obstacles = () if own_obstacle else obstacles
         log_obstacles = [each for cluster in clusters for each in self._find_log_obstacles(cluster, now)]
@@ -73,14 +76,16 @@ class ObstacleWatch:
             for each in diagnose_change_log(policy, follower, now):
                 yield BackupObstacle(each.id, f"{each.message}: {each.evidence}", each.advice, monitor.name)
 
-    def _find_cluster_obstacles(self, monitor: ClusterMonitor, now: float) -> Iterator[BackupObstacle]:
+    def _find_cluster_obstacles(
+        self, monitor: ClusterMonitor, now: float, paused_clusters: Collection[str]
+    ) -> Iterator[BackupObstacle]:
         name, policy = monitor.name, monitor.cluster.backup
         store_obstacle = find_store_obstacle(
             name, monitor.primary_store.error, time.monotonic() - monitor.primary_store.failing_since
         )
         if store_obstacle:
             yield store_obstacle
-        if store_obstacle or not policy.schedule or name in self.paused_clusters:
+        if store_obstacle or not policy.schedule or name in paused_clusters:
             self.possible_since.pop(name, None)
             return
         last_backup = self.last_backups.get(name)

@@ -14,12 +14,12 @@ from heapq import heapify, heappop, heappush
 import structlog
 
 from quorate.errors import QuorateError
-from worker.daemon.monitoring.pacing import stretch_interval
 
 THREADS = 16
 PER_TARGET = 4  # a store that hangs blocks at most so many threads
 BLOCKED_S = 60.0  # a target is blocked if all its checks have been running for so long
 NUMBER = re.compile(r"0x[0-9a-f]+|\d+")
+Interval = float | Callable[[], float]  # a function, if a reload of the inventory can change it
 log = structlog.get_logger("quorate.eyes")  # released logs have this name
 
 
@@ -29,16 +29,15 @@ class PeriodicCheck:
 
     `target` is the part that it queries: a cluster, or a store that many clusters share. After a start all checks are
     due at once. With `spread` the second runs are distributed over the interval. `retry_s` is a shorter interval
-    after a failure. With `stretches`, both grow with the number of clusters.
+    after a failure.
     """
 
     name: str
     run: Callable[[], None]
-    every_s: float
+    every_s: Interval
     target: str = ""
     spread: bool = False
-    retry_s: float = math.inf
-    stretches: bool = False
+    retry_s: Interval = math.inf
     is_requested: bool = False  # somebody waits for a run that has not begun
     failure: str = ""  # of the last run
     due_at: float = 0.0  # by `time.monotonic()`
@@ -46,11 +45,11 @@ class PeriodicCheck:
     def __lt__(self, other: "PeriodicCheck") -> bool:
         return self.due_at < other.due_at
 
-    def choose_interval_s(self, cluster_count: int) -> float:
+    def choose_interval_s(self) -> float:
         """Return the time from the start of the last run to that of the next."""
-        interval_s = self.every_s * (random.random() if self.spread else 1.0)  # noqa: S311
-        interval_s = min(interval_s, self.retry_s if self.failure else math.inf)
-        return stretch_interval(interval_s, cluster_count) if self.stretches else interval_s
+        every_s, retry_s = (each() if callable(each) else each for each in (self.every_s, self.retry_s))
+        interval_s = every_s * (random.random() if self.spread else 1.0)  # noqa: S311
+        return min(interval_s, retry_s) if self.failure else interval_s
 
     def record_result(self, failure: str) -> None:
         """Log when a failure begins and when it ends. One that differs only in its numbers is the same."""
@@ -75,25 +74,21 @@ def run_and_describe_failure(run: Callable[[], None]) -> str:
     return ""
 
 
-def start_thread(
-    check: PeriodicCheck, stop_event: threading.Event, count_clusters: Callable[[], int] = int
-) -> threading.Thread:
+def start_thread(check: PeriodicCheck, stop_event: threading.Event) -> threading.Thread:
     """Repeat one check in a daemon thread, which does not delay the end of the process."""
-    thread = threading.Thread(
-        target=repeat_check, args=(check, stop_event, count_clusters), name=check.name, daemon=True
-    )
+    thread = threading.Thread(target=repeat_check, args=(check, stop_event), name=check.name, daemon=True)
     thread.start()
     return thread
 
 
-def repeat_check(check: PeriodicCheck, stop_event: threading.Event, count_clusters: Callable[[], int] = int) -> None:
+def repeat_check(check: PeriodicCheck, stop_event: threading.Event) -> None:
     """Repeat one check. Failures during the shutdown are not logged."""
     while not stop_event.is_set():
         started_at = time.monotonic()
         failure = run_and_describe_failure(check.run)
         if not stop_event.is_set():
             check.record_result(failure)
-            stop_event.wait(max(0.0, check.choose_interval_s(count_clusters()) - (time.monotonic() - started_at)))
+            stop_event.wait(max(0.0, check.choose_interval_s() - (time.monotonic() - started_at)))
 
 
 @dataclass(slots=True)
@@ -116,7 +111,6 @@ class CheckPool:
     blocked_s: float = BLOCKED_S
     thread_limit: int = THREADS
     thread_count: int = 0
-    cluster_count: int = 0
     is_closed: bool = False
 
     def __post_init__(self) -> None:
@@ -201,7 +195,7 @@ class CheckPool:
             if self.is_closed:
                 return
             check.record_result(failure)
-            interval_s = check.choose_interval_s(self.cluster_count)
+            interval_s = check.choose_interval_s()
             with self.condition:
                 check.due_at, check.spread = 0.0 if check.is_requested else started_at + interval_s, False
                 self._reschedule_check(check)

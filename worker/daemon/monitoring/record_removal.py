@@ -15,10 +15,9 @@ from quorate.errors import Missing, QuorateError
 from quorate.monitoring.record_retention import find_needed_records, is_routine_before
 from quorate.ports import ObjectStore
 from worker.daemon.monitoring.cluster_monitor import ClusterMonitor
-from worker.daemon.monitoring.pacing import stretch_interval
+from worker.daemon.monitoring.pacing import get_pacing
 from worker.service.records.operation_history import OperationHistory
 
-REMOVE_EVERY_S = 3600.0
 RECORDS_AT_ONCE = 2000  # after this many, the setting is read again
 log = structlog.get_logger("quorate.daemon")
 
@@ -36,7 +35,7 @@ class RecordRemoval:
     def remove_when_due(self) -> None:
         """Remove once an hour (less often in a large fleet), and only while it is known which backups exist."""
         inventory = self.monitor.wiring.settings.inventory
-        retention, every_s = inventory.records, stretch_interval(REMOVE_EVERY_S, len(inventory.clusters))
+        retention, every_s = inventory.records, get_pacing(inventory).record_removal_s
         has_all_indexes = self.monitor.primary_store.is_readable and all(
             store.has_answered for store in self.monitor.stores
         )

@@ -4,15 +4,30 @@ import time
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 
-from quorate.drill.coverage import DrillRun, select_drill_runs
+from quorate.drill.coverage import DrillRun, list_drill_coverage, select_drill_runs
+from quorate.drill.coverage_metrics import sample_drill_coverage
 from quorate.inventory.models import Inventory
 from quorate.monitoring.incidents import trace_incidents
-from quorate.monitoring.metrics import MetricSample, RunOutcome, list_kinds_with_zeros, sample_runs
-from quorate.monitoring.notifications import Notification, build_run_notifications
-from worker.daemon.monitoring.webhook_notifications import GIVE_UP_AFTER_S
+from quorate.monitoring.metrics import (
+    MetricSample,
+    RunOutcome,
+    sample_failed_backups,
+    sample_runs,
+)
+from quorate.monitoring.notifications import (
+    Notification,
+    build_run_notifications,
+)
+from worker.daemon.monitoring.fleet_watch import FleetWatch
+from worker.daemon.monitoring.metrics_server import MetricBoard
+from worker.daemon.monitoring.pacing import get_pacing
+from worker.daemon.monitoring.webhook_notifications import (
+    GIVE_UP_AFTER_S,
+)
 from worker.inventory_file import Settings
-from worker.service.records.operation_history import FinishedOperation
+from worker.service.records.operation_history import FinishedOperation, OperationHistory, measure_audit
 from worker.state.removed_records import RunCounts, read_removed_counts
 
 
@@ -41,8 +56,43 @@ class RecordSummary:
     def get_cluster(self, name: str) -> ClusterRecords:
         return self.clusters.get(name) or ClusterRecords()
 
+
+@dataclass(slots=True)
+class RecordWatch:
+    """Keeps the summary of the records in the state directory, and publishes their metrics."""
+
+    history: OperationHistory
+    board: MetricBoard
+    fleet: FleetWatch
+    summary: RecordSummary = field(default_factory=RecordSummary)
+
     def list_runs(self) -> Iterator[RunOutcome]:
-        return (run for each in self.clusters.values() for run in each.runs)
+        return (run for each in self.summary.clusters.values() for run in each.runs)
+
+    def get_runs(self, cluster: str) -> tuple[RunOutcome, ...]:
+        return self.summary.get_cluster(cluster).runs
+
+    def read_changes(self, settings: Settings) -> RecordSummary | None:
+        """Return the new summary; None if neither a record nor the inventory has changed."""
+        with self.history.lock:  # a record that is being removed is counted once
+            operations = self.history.read_operations()
+            if operations is self.summary.operations and settings.inventory is self.summary.inventory:
+                return None
+            summary = update_summary(self.summary, operations, settings)
+            self.board.publish("runs", (sample for each in summary.clusters.values() for sample in each.samples))
+            self.board.publish("audit", measure_audit(operations))
+            self.summary = summary
+            return summary
+
+    def publish_ages(self, settings: Settings, last_attempts: Mapping[str, float]) -> None:
+        """Publish what can change without a new record. `last_attempts` has the time of each newest manifest."""
+        records = self.summary.clusters.values()
+        failures = (each.last_failed_backup for each in records if each.last_failed_backup)
+        self.board.publish("attempts", sample_failed_backups(failures, last_attempts))
+        drills = (drill for each in records for drill in each.drills)
+        coverage = list_drill_coverage(settings.inventory, drills, datetime.now(UTC))
+        self.board.publish("drills", sample_drill_coverage(coverage))
+        self.fleet.record_history(self.summary.operations or {}, coverage)
 
 
 def update_summary(
@@ -75,7 +125,7 @@ def summarize_cluster(name: str, runs: list[RunOutcome], removed: RunCounts, inv
     backups = [run for run in reversed(runs) if run.kind == "backup"]
     return ClusterRecords(
         tuple(runs),
-        samples=tuple(sample_runs(runs, store_counts, removed, list_kinds_with_zeros(len(inventory.clusters)))),
+        samples=tuple(sample_runs(runs, store_counts, removed, get_pacing(inventory).kinds_with_zeros)),
         notifications=tuple(build_run_notifications(recent_runs, incidents.by_operation)),
         open_incidents=incidents.open,
         drills=tuple(select_drill_runs(runs)),

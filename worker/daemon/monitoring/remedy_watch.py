@@ -38,6 +38,7 @@ from quorate.node.facts.probe import Probe
 from quorate.remote.command import build_node
 from quorate.rolling.rolling_gates import list_gates
 from quorate.runbooks import get_runbook
+from worker.daemon.monitoring.pacing import get_pacing
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import OPERATION_TIMEOUTS, Wiring
 from worker.service.operations.plans import describe_gates
@@ -45,10 +46,6 @@ from worker.service.operations.requests import approve_shown_plan, build_remedy_
 from worker.service.schedules.schedule_status import survey_schedules
 from worker.state.remedy_waits import write_remedy_waits
 
-LOOK_S = 20.0
-SURVEY_S = 55.0  # while something is wrong
-REPORTED_SURVEY_S = 300.0  # after every fault has been reported
-HEALTHY_SURVEY_S = 6 * 3600.0  # only a survey sees certificates
 REPLAN_S = 900.0  # after a plan that was refused: it hashes every member
 T = TypeVar("T")
 log = structlog.get_logger("quorate.remedies")
@@ -157,15 +154,15 @@ class RemedyWatch:
                 yield RemedyWait(remedy.fault, remedy.member, now, earliest, self.obstacles.get(remedy, ""))
 
     def _choose_interval_s(self) -> float:
-        statuses = self.get_statuses().values()
+        statuses, pacing = self.get_statuses().values(), get_pacing(self.wiring.settings.inventory)
         is_urgent = any(isinstance(each, NoAnswer) or each.alarms for each in statuses)
-        if self.sightings:
-            return SURVEY_S if is_urgent or self.sightings.keys() - self.proposals.keys() else REPORTED_SURVEY_S
+        if is_urgent or self.sightings.keys() - self.proposals.keys():
+            return pacing.fault_survey_s
         needs_cleanup = any(
             isinstance(each, EtcdStatus) and (is_fragmented(each) or any(row.learner for row in each.members))
             for each in statuses
         )
-        return SURVEY_S if is_urgent else REPORTED_SURVEY_S if needs_cleanup else HEALTHY_SURVEY_S
+        return pacing.reported_survey_s if self.sightings or needs_cleanup else pacing.healthy_survey_s
 
     def _start_or_propose(self, context: DiagnosisContext, remedy: Remedy) -> bool:
         """Start the remedy with the digest of the plan that passed every guard and gate, or else propose it."""

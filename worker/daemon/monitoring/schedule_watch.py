@@ -6,19 +6,27 @@ from dataclasses import dataclass, field
 
 from temporalio.api.workflowservice.v1 import ListSchedulesRequest
 
+from quorate.diagnosis.finding import Finding
 from quorate.schedule.temporal_names import parse_schedule_cluster
-from worker.daemon.monitoring.pacing import is_large_fleet, limit_queries
+from worker.daemon.monitoring.pacing import get_pacing
 from worker.inventory_file import Settings
 from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.namespace_ownership import read_ownership
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.temporal_connection import RPC_TIMEOUT
-from worker.service.schedules.schedule_status import ScheduleStatus, read_schedule_status
+from worker.service.schedules.schedule_status import (
+    SchedulesById,
+    ScheduleStatus,
+    find_schedule_findings,
+    read_schedule_status,
+)
 from worker.service.schedules.wanted_schedules import WantedSchedule, list_wanted_schedules
 
 CHANGED_AT_ONCE = 100  # in one round, which has a deadline
 UNCHANGED_AT_ONCE = 10
 Schedules = Mapping[str, tuple[WantedSchedule | None, ScheduleStatus | None]]  # by id
+DIFFERS = "schedule-differs"
+UNCHANGED_S = 90.0
 
 
 @dataclass(slots=True)
@@ -31,9 +39,13 @@ class ScheduleWatch:
     statuses: dict[str, ScheduleStatus | None] = field(default_factory=dict)
     read_at: dict[str, float] = field(default_factory=dict)
 
+    @property
+    def takes_turns(self) -> bool:
+        return get_pacing(self.operations.settings.inventory).schedules_in_turns
+
     def follow_settings(self, settings: Settings) -> None:
         """Build the wanted schedules. For a large fleet that is too slow for the event loop and for each round."""
-        if settings is not self.settings or not is_large_fleet(settings):
+        if settings is not self.settings or not self.takes_turns:
             self.wanted, self.settings = list_wanted_schedules(settings), settings
 
     async def read_round(self) -> Schedules:
@@ -41,7 +53,7 @@ class ScheduleWatch:
         pauses, now = await self._list_pauses(), time.time()
         ids = sorted({*self.wanted, *pauses}, key=lambda each: self.read_at.get(each, 0.0))
         self.statuses = {each: self.statuses[each] for each in ids if each in self.statuses}
-        if is_large_fleet(self.operations.settings):
+        if self.takes_turns:
             changed = [each for each in ids if self._may_have_changed(each, pauses, now)]
             seen_missing = {each for each, status in self.statuses.items() if status is None}
             changed.sort(key=lambda each: each not in seen_missing)  # they have a finding until they are read again
@@ -64,7 +76,9 @@ class ScheduleWatch:
         )
 
     async def _read_schedules(self, ids: Iterable[str]) -> Schedules:
-        await query_few_at_once(self._read_schedule, ids, limit_queries(self.operations.settings))
+        await query_few_at_once(
+            self._read_schedule, ids, get_pacing(self.operations.settings.inventory).schedule_queries
+        )
         return {each: (self.wanted.get(each), self.statuses[each]) for each in sorted(self.statuses)}
 
     async def _read_schedule(self, schedule_id: str) -> None:
@@ -82,3 +96,28 @@ class ScheduleWatch:
             if not page.next_page_token:
                 return pauses
             request.next_page_token = page.next_page_token
+
+
+@dataclass(slots=True)
+class ScheduleFindings:
+    """After a start or a reload the daemon updates one schedule after another.
+
+    A difference is therefore reported only when the set of differing schedules has stopped changing.
+    """
+
+    differing: frozenset[str] = frozenset()
+    differing_since: float = 0.0
+    reported: frozenset[str] = frozenset()
+
+    def collect_by_cluster(self, schedules: SchedulesById, now: float) -> dict[str, tuple[Finding, ...]]:
+        findings = [(key, each) for key, pair in schedules.items() for each in find_schedule_findings(key, *pair)]
+        differing = frozenset(key for key, each in findings if each.id == DIFFERS)
+        if differing != self.differing:
+            self.differing, self.differing_since = differing, now
+        self.reported = differing if now - self.differing_since >= UNCHANGED_S else differing & self.reported
+        by_cluster: dict[str, tuple[Finding, ...]] = {}
+        for key, finding in findings:
+            if finding.id != DIFFERS or key in self.reported:
+                cluster = parse_schedule_cluster(key)
+                by_cluster[cluster] = (*by_cluster.get(cluster, ()), finding)
+        return by_cluster

@@ -7,9 +7,9 @@ from threading import Event, Thread
 import structlog
 
 from quorate.errors import QuorateError
+from worker.daemon.monitoring.pacing import get_pacing
 from worker.runtime.wiring import Wiring
 
-SEND_EVERY_S = 15.0
 log = structlog.get_logger("quorate.daemon")
 
 
@@ -19,7 +19,7 @@ def keep_sending_objects(wiring: Wiring) -> Iterator[None]:
     stop, failing = Event(), set[str]()
 
     def send_until_stopped() -> None:
-        while not stop.wait(SEND_EVERY_S):
+        while not stop.wait(get_pacing(wiring.settings.inventory).unsent_objects_s):
             for name, settings in wiring.settings.inventory.stores.items():
                 try:
                     if count := wiring.stores.send_unsent(settings):

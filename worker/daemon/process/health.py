@@ -1,18 +1,19 @@
 """The daemon's own health: `/healthz` (its process works), `/readyz` (it can take backups now), and the watchdog."""
 
 import asyncio
+import os
+import socket
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from quorate.advice import advise
 from quorate.errors import Unreachable
 from quorate.monitoring.obstacles import BackupObstacle
-from worker.daemon.process.log_rotation import rotate_logs
+from worker.daemon.process.logging_setup import rotate_logs
 from worker.daemon.process.machine_checks import find_machine_obstacle
-from worker.daemon.process.systemd_notify import feed_watchdog
 from worker.inventory_file import Settings
 from worker.runtime.health_file import STUCK_S, build_stuck_obstacle, open_health_file
 
@@ -121,3 +122,16 @@ def add_health_paths(metrics_app: "WSGIApplication", readiness: DaemonReadiness)
         return [body] if request["REQUEST_METHOD"] == "GET" else []
 
     return serve_request
+
+
+def notify_systemd(state: str) -> None:
+    if address := os.environ.get("NOTIFY_SOCKET"):
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
+            channel.sendto(state.encode(), address.replace("@", "\0", 1) if address.startswith("@") else address)
+
+
+def feed_watchdog() -> None:
+    """Tell systemd that the daemon works, if the unit has `WatchdogSec`."""
+    if "WATCHDOG_USEC" in os.environ:
+        with suppress(OSError):  # systemd notices the silence
+            notify_systemd("WATCHDOG=1")

@@ -1,11 +1,15 @@
-"""Configure logs: JSON for machines, a readable form on a terminal."""
+"""Configure logs: JSON for machines, a readable form on a terminal. Keep their files small."""
 
 import logging
+import os
+import shutil
 import sys
 import time
 import traceback
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 import structlog
@@ -23,6 +27,9 @@ SHARED_PROCESSORS: list[Any] = [
     structlog.processors.StackInfoRenderer(),
     structlog.processors.format_exc_info,
 ]
+LOG_FILES = ("daemon.log", "temporal.log")  # relative to the state directory
+LOG_MAX_BYTES = 10 << 20
+OLD_LOGS = 3
 
 
 @dataclass(slots=True)
@@ -102,3 +109,25 @@ def is_unexpected_error(record: logging.LogRecord) -> bool:
     """
     error = record.exc_info[1] if record.exc_info else None
     return not isinstance(error, ApplicationError)
+
+
+def rotate_logs(state: Path, max_bytes: int = LOG_MAX_BYTES) -> None:
+    for name in LOG_FILES:
+        with suppress(OSError):  # there is no such log, or no space for its copy: the next turn tries again
+            if (state / name).stat().st_size > max_bytes:
+                rotate_log(state / name)
+
+
+def rotate_log(path: Path) -> None:
+    """Copy the log to `NAME.1` and empty it. It is not renamed, because other processes append to it."""
+    old_copies = [path.with_name(f"{path.name}.{number}") for number in range(1, OLD_LOGS + 1)]
+    temporary = path.with_name(f"{path.name}.part")
+    try:
+        shutil.copy(path, temporary)
+        os.truncate(path, 0)
+    except OSError:
+        temporary.unlink(missing_ok=True)
+        raise
+    for source, target in reversed(tuple(zip((temporary, *old_copies), old_copies, strict=False))):
+        if source.exists():
+            source.replace(target)

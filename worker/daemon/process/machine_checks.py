@@ -6,21 +6,16 @@ import resource
 from pathlib import Path
 
 from quorate.advice import advise
-from quorate.inventory.models import Inventory
 from quorate.monitoring.obstacles import BackupObstacle
 from worker.state import state_disk
 
 NEEDED_DESCRIPTORS = 32  # for the connections of one backup to its members, nodes and store
-DESCRIPTORS_A_MEMBER = 4  # one for its polls; more for a tunnel, a change log, or while it is slow
-CONSOLE_DESCRIPTORS = 1200  # the connections that its two listeners accept
 PROBE_FILE = "probe.part"  # relative to the state directory
 
 
-def raise_descriptor_limit(inventory: Inventory) -> None:
+def raise_descriptor_limit(needed: int) -> None:
     """Raise the soft limit of open files to twice what members and console need, as far as the hard limit allows."""
     soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
-    needed = DESCRIPTORS_A_MEMBER * sum(len(each.members) for each in inventory.clusters.values())
-    needed += CONSOLE_DESCRIPTORS if inventory.console else 0
     if 2 * needed > soft_limit:
         resource.setrlimit(resource.RLIMIT_NOFILE, (min(2 * needed, hard_limit), hard_limit))
 

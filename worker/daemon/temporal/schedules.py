@@ -9,7 +9,7 @@ import structlog
 from temporalio.client import Client, ScheduleAlreadyRunningError, ScheduleState, ScheduleUpdate, ScheduleUpdateInput
 from temporalio.service import RPCError, RPCStatusCode
 
-from worker.daemon.monitoring.pacing import is_large_fleet, limit_queries
+from worker.daemon.monitoring.pacing import get_pacing
 from worker.inventory_file import Settings
 from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.namespace_ownership import read_ownership
@@ -26,7 +26,6 @@ from worker.service.schedules.wanted_schedules import WantedSchedule, list_wante
 FINAL_CODES = (RPCStatusCode.INVALID_ARGUMENT, RPCStatusCode.PERMISSION_DENIED, RPCStatusCode.UNIMPLEMENTED)
 ORPHANED_NOTE = "paused by Quorate: the inventory has no such schedule any more"
 RETRY_S = 30.0
-LARGE_FLEET_WAIT_S = 2.0
 log = structlog.get_logger("quorate.daemon")
 
 
@@ -41,14 +40,14 @@ class ScheduleKeeper(ExitStack):
     async def follow_inventory(self) -> None:
         """Reconcile now. A failure and a large fleet continue in the background, because a restore must not wait."""
         self.close()
-        is_large = is_large_fleet(self.operations.settings)
-        if not is_large:
+        pacing = get_pacing(self.operations.settings.inventory)
+        if not pacing.schedules_in_turns:
             self.digests.clear()
         first_try = asyncio.create_task(self._try_to_reconcile())
         self.callback(first_try.cancel)
         self.callback(asyncio.create_task(self._retry_until_reconciled(first_try)).cancel)
         with suppress(TimeoutError):
-            await asyncio.wait_for(asyncio.shield(first_try), LARGE_FLEET_WAIT_S if is_large else None)
+            await asyncio.wait_for(asyncio.shield(first_try), pacing.schedules_wait_s)
 
     async def _retry_until_reconciled(self, first_try: Awaitable[bool]) -> None:
         is_reconciled = await first_try
@@ -78,19 +77,20 @@ async def reconcile_schedules(
     wanted = await asyncio.to_thread(list_wanted_schedules, settings, ownership)
     done = {} if digests is None else digests
     listed_ids, results = set(await list_schedule_ids(client, ownership.names)), {}
+    pacing = get_pacing(settings.inventory)
 
     async def reconcile_if_changed(schedule: WantedSchedule) -> None:
         digest = schedule.digest
         if done.pop(schedule.id, "") != digest or schedule.id not in listed_ids:
             results[schedule.id] = await reconcile_schedule(client, schedule)
-        is_overdue = is_large_fleet(settings) and schedule.find_backup_after(started_at) < time.time()
+        is_overdue = pacing.schedules_in_turns and schedule.find_backup_after(started_at) < time.time()
         if is_overdue and results.get(schedule.id) == "created":
             await client.get_schedule_handle(schedule.id).trigger(rpc_timeout=ANSWER_TIMEOUT)
         if not results.get(schedule.id, "").startswith("refused"):
             done[schedule.id] = digest
 
     ordered = sorted(wanted.values(), key=lambda each: (each.id in listed_ids, each.find_backup_after(started_at)))
-    await query_few_at_once(reconcile_if_changed, ordered, limit_queries(settings))
+    await query_few_at_once(reconcile_if_changed, ordered, pacing.schedule_queries)
     for schedule_id in listed_ids - wanted.keys():
         done.pop(schedule_id, None)
         results[schedule_id] = await pause_orphaned(client, schedule_id)

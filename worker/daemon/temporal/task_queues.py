@@ -19,7 +19,7 @@ from activities.engine.registration import Activities
 from activities.engine.step_counter import StepCounter
 from quorate.schedule.temporal_names import ServerNames
 from worker.daemon.inventory_reload import InventoryInForce
-from worker.daemon.monitoring.pacing import is_large_fleet
+from worker.daemon.monitoring.pacing import DEFAULT_PACING, Pacing, get_pacing
 from worker.daemon.monitoring.periodic_checks import PeriodicCheck, start_thread
 from worker.daemon.process.task_threads import ThreadPerTask
 from worker.daemon.temporal.admission import AdmissionActivity
@@ -40,10 +40,8 @@ from workflows.scheduled_backup import ScheduledBackup
 
 STEP_SLOTS = 32  # nine nodes, several steps at once, and room for a second cluster
 STREAM_SLOTS = 4
-LARGE_FLEET_STREAM_SLOTS = 8  # for scheduled runs: at any time, some clusters of a large fleet hang
 WORKFLOW_SLOTS = 16
 BACKUP_WORKFLOW_SLOTS = 2
-SCHEDULED_BACKUPS, LARGE_FLEET_BACKUPS = 2, 3  # that make progress at once
 NODE_IDLE_S = 3600.0  # longer than a step takes, because a new login would prolong an outage
 GRACE = timedelta(seconds=20)
 
@@ -86,7 +84,7 @@ def build_workers(
             stack,
             heads,
             AdmissionInterceptor(),
-            is_large=is_large_fleet(wiring.settings),
+            pacing=get_pacing(wiring.settings.inventory),
         )
     ]
 
@@ -99,7 +97,7 @@ def build_queue_workers(
     stream_activities: Activities,
     stack: AsyncExitStack,
     *interceptors: Interceptor,
-    is_large: bool = False,
+    pacing: Pacing = DEFAULT_PACING,
 ) -> WorkerGroup:
     """Build one worker for each queue. Those that run workflows get `interceptors`."""
     step_counter = StepCounter()
@@ -133,14 +131,14 @@ def build_queue_workers(
         (*BACKUP_WORKFLOWS, ScheduledBackup),
         BACKUP_WORKFLOW_SLOTS,
         stream_activities,
-        LARGE_FLEET_STREAM_SLOTS if is_large else STREAM_SLOTS,
+        pacing.scheduled_stream_slots,
     )
     places_worker = Worker(
         client,
         task_queue=names.places_queue,
         identity=identity,
         activities=[PreflightActivities(order_search_attributes, step_counter.is_busy).place],
-        max_concurrent_activities=LARGE_FLEET_BACKUPS if is_large else SCHEDULED_BACKUPS,
+        max_concurrent_activities=pacing.scheduled_backups,
         max_heartbeat_throttle_interval=timedelta(seconds=BEAT_S),
         graceful_shutdown_timeout=GRACE,
         interceptors=[ErrorInterceptor()],

@@ -1,0 +1,145 @@
+"""Decide what the webhooks are told: collect the notifications of all watches, and say when an incident is over."""
+
+import socket
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import partial
+
+from quorate.errors import Failed
+from quorate.monitoring.incidents import format_incident
+from quorate.monitoring.metrics import MetricSample
+from quorate.monitoring.notifications import (
+    BLOCKED_OUTCOME,
+    NOT_IN_FORCE_OUTCOME,
+    WHY_MAX,
+    Notification,
+)
+from quorate.monitoring.obstacles import OVERDUE_CAUSE
+from worker.daemon.monitoring.cluster_watches import ClusterWatches
+from worker.daemon.monitoring.late_start_watch import LateStartWatch
+from worker.daemon.monitoring.metrics_server import MetricBoard
+from worker.daemon.monitoring.obstacle_watch import ObstacleWatch
+from worker.daemon.monitoring.pacing import Pacing
+from worker.daemon.monitoring.periodic_checks import PeriodicCheck
+from worker.daemon.monitoring.webhook_notifications import DeadMansSwitch, NotificationOutbox, WebhookReceiver
+from worker.inventory_file import Settings
+from worker.runtime.inventory_status import read_inventory_status
+from worker.runtime.wiring import Wiring
+
+EDITING_S = 60.0  # the person who edits the file may correct it, or run `quorate reload`
+
+
+class Notifier:
+    """The webhooks and the dead man's switch of the inventory in force."""
+
+    def __init__(
+        self, wiring: Wiring, board: MetricBoard, clusters: ClusterWatches, obstacles: ObstacleWatch
+    ) -> None:
+        self.wiring, self.board, self.clusters, self.obstacles = wiring, board, clusters, obstacles
+        self.records, self.temporal, self.readiness = clusters.records, clusters.temporal, obstacles.readiness
+        self.outbox = NotificationOutbox(wiring.settings.state / "notices.json")
+        self.late_starts = LateStartWatch(wiring, self.records.list_runs)
+        self.inventory_notice = InventoryNotice()
+        self.receivers: tuple[WebhookReceiver, ...] = ()
+
+    def build_receivers(self) -> None:
+        """Follow the inventory. Unchanged webhooks keep their state."""
+        receivers_by_settings = {each.settings: each for each in self.receivers}
+        self.receivers = tuple(
+            receivers_by_settings.get(each)
+            or WebhookReceiver(
+                each,
+                self.wiring.webhooks,
+                self.wiring.secrets,
+                self.outbox,
+                self.list_notifications,
+                self.is_resolved,
+                lambda: self.wiring.settings.console_url,
+            )
+            for each in dict.fromkeys(self.wiring.settings.inventory.notify.webhooks)
+        )
+        self._publish_pending_counts()
+
+    def list_checks(self, pacing: Pacing) -> Iterator[PeriodicCheck]:
+        if self.receivers:
+            yield PeriodicCheck("late starts", self.late_starts.check_recent_operations, pacing.late_starts_s)
+        for receiver in self.receivers:
+            yield PeriodicCheck(
+                f"webhook {receiver.name}", partial(self.send_notifications, receiver), pacing.notifications_s
+            )
+        if self.wiring.settings.inventory.notify.deadman:
+            yield PeriodicCheck("dead man's switch", self.ping_deadman, pacing.deadman_s)
+
+    def list_notifications(self) -> Iterator[Notification]:
+        """Yield all notifications that the records and the present state call for."""
+        for records in self.records.summary.clusters.values():
+            yield from records.notifications
+        yield from self.obstacles.notifications
+        yield from self.inventory_notice.notifications
+        yield from self.late_starts.notifications.values()
+        yield from self.temporal.waiting_notifications
+        for cluster in self.clusters.by_name.values():
+            yield from cluster.remedies.notices if cluster.remedies else ()
+
+    def is_resolved(self, notification: Notification) -> bool:
+        """Return whether the checks have shown that the notification's incident is over."""
+        if notification.outcome == NOT_IN_FORCE_OUTCOME and not notification.operation:
+            return self.inventory_notice.differs_since is None
+        if notification.incident in self.obstacles.incident_starts or self.readiness.find_own_obstacle():
+            return False
+        if (watched_cluster := self.clusters.by_name.get(notification.cluster)) is None:
+            return True
+        if notification.outcome == BLOCKED_OUTCOME and notification.incident.endswith(f"/{OVERDUE_CAUSE}"):
+            last_backup = self.obstacles.last_backups.get(notification.cluster)
+            return last_backup is not None and last_backup.ended > notification.at
+        summary = self.records.summary
+        return (
+            summary.operations is not None
+            and notification.incident not in summary.get_cluster(notification.cluster).open_incidents
+            and watched_cluster.monitor.primary_store.is_readable
+        )
+
+    def send_notifications(self, receiver: WebhookReceiver) -> None:
+        try:
+            receiver.send_pending()
+        finally:
+            self._publish_pending_counts()
+
+    def _publish_pending_counts(self) -> None:
+        self.board.publish("notices", (sample for each in self.receivers for sample in each.samples))
+
+    def ping_deadman(self) -> None:
+        if obstacle := self.readiness.find_own_obstacle():
+            raise Failed(f"the dead man's switch is left alone: {obstacle.message}")
+        if url := self.wiring.settings.inventory.notify.deadman:
+            DeadMansSwitch(url, self.wiring.webhooks, self.wiring.secrets, self.temporal.measure_silence_s).ping()
+
+
+@dataclass(slots=True)
+class InventoryNotice:
+    """Notifies when the inventory in force has differed from its file for EDITING_S."""
+
+    differs_since: float | None = None  # when the difference was first seen
+    notifications: tuple[Notification, ...] = ()
+
+    def check_inventory(self, settings: Settings, now: float) -> tuple[MetricSample, ...]:
+        """Update the notifications, and return whether the file is in force."""
+        status = read_inventory_status(settings.state)
+        problem = status.problem if status else ""
+        self.differs_since = (self.differs_since or now) if problem else None
+        self.notifications = ()
+        if self.differs_since and now - self.differs_since >= EDITING_S:
+            incident = format_incident(socket.gethostname(), "inventory")
+            notification = Notification(
+                f"{incident}/{self.differs_since:.0f}",
+                self.differs_since,
+                "",
+                "",
+                "reload",
+                NOT_IN_FORCE_OUTCOME,
+                problem[:WHY_MAX],
+                command=str(settings.advise("reload")),
+                incident=incident,
+            )
+            self.notifications = (notification,)
+        return (MetricSample("quorate_inventory_in_force", (), float(not problem)),)
