@@ -11,7 +11,7 @@ from urllib.parse import quote, urlsplit
 import urllib3
 
 from activities.adapters.local.kubeconfig_files import read_kubeconfig
-from activities.adapters.local.memory_file import open_memory_file
+from activities.adapters.tls import open_memory_file
 from quorate.errors import AlreadyThere, Denied, Failed, Forbidden, Refusal, Unreachable
 from quorate.kubernetes.kubeconfig import Kubeconfig
 from quorate.kubernetes.readiness import describe_failed_checks

@@ -25,7 +25,7 @@ from tests.support.repository import ROOT
 from tests.support.waiting import wait_until
 from worker.runtime.temporal_server import find_free_port
 from worker.service.doctor.check import WarningText
-from worker.service.doctor.sas_end import check_sas_end
+from worker.service.doctor.store import check_sas_end
 from worker.service.setup.store import StoreFlags, build_store
 
 pytestmark = pytest.mark.server

@@ -31,7 +31,7 @@ from tests.support.rolling_states import (
     step_keys,
     url,
 )
-from worker.service.doctor.etcd_pin import judge_etcd_pin
+from worker.service.doctor.kubernetes import judge_etcd_pin
 
 PROGRAM, EVENTS, MANIFEST = "/usr/local/bin/etcd", "etcd-events.service", "/etc/kubernetes/manifests/etcd.yaml"
 

@@ -13,7 +13,7 @@ from quorate.inventory.parser import parse_inventory
 from quorate.kubernetes.readiness import describe_failed_checks
 from tests.support.demo_cluster import INVENTORY, inventory
 from tests.support.repository import ROOT
-from worker.service.doctor.keys import check_key_files
+from worker.service.doctor.protection import check_key_files
 from worker.service.kit.wheels import list_pages
 from worker.service.page_index import read_page_index
 

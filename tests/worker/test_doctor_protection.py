@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import yaml
 
+from activities.adapters.stores.location import locate_directory, locate_endpoint
 from quorate.cluster.state import ClusterState
 from quorate.inventory.parser import parse_inventory
 from tests.support.demo_cluster import INVENTORY, etcd_status, inventory, node
@@ -23,7 +24,6 @@ from worker.service.doctor.machine import check_daemon
 from worker.service.doctor.node import check_etcd
 from worker.service.doctor.protection import check_protection
 from worker.service.doctor.run import check_backups, get_doctor_exit_code
-from worker.service.doctor.store_location import locate_directory, locate_endpoint
 
 OWN_VALUES = {"BUCKET": "backups", "REGION": "eu-west-1", "SANDBOX_ADDRESS": "127.0.0.9"}
 PROTECTIONS = ("schedule", "encryption", "offsite", "retention", "proof")

@@ -12,7 +12,7 @@ from quorate.inventory.parser import parse_inventory
 from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import BackupRun, filled_cluster
 from tests.support.demo_cluster import INVENTORY
-from worker.service.doctor.object_lock import LOCK_CANARY, check_object_lock
+from worker.service.doctor.store import LOCK_CANARY, check_object_lock
 
 LOCK = Lock(keep="35d")  # type: ignore[arg-type]
 

@@ -24,7 +24,7 @@ from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.manifests import manifest
 from tests.support.signing import FOREIGN_KEY, SIGNING_KEY
 from tests.support.surveyed_cluster import SurveyedCluster
-from worker.service.doctor.keys import check_other_signers
+from worker.service.doctor.protection import check_other_signers
 
 TRUST = (SIGNING_KEY.public_key,)
 BOTH_KEYS = {"trust": [*TRUST, FOREIGN_KEY.public_key]}

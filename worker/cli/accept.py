@@ -5,7 +5,7 @@ import typer
 from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.options import OperationId, OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text
-from worker.service.json.steering import acceptance_json
+from worker.service.json.open_operation import acceptance_json
 
 
 def accept(ctx: typer.Context, operation: OperationId, output: OutputOption = OutputForm.TABLE) -> int:

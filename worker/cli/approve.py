@@ -13,8 +13,7 @@ from worker.cli.common.options import ActorOption, OperationId, OutputOption
 from worker.cli.common.output import OutputForm, print_document, print_json, print_text, print_warning
 from worker.cli.views.open_operation import format_approval
 from worker.service.inputs import get_actor
-from worker.service.json.open_operation import approval_json
-from worker.service.json.steering import approval_message_json
+from worker.service.json.open_operation import approval_json, approval_message_json
 from worker.service.operations.open_operation import advise_while_unapproved, needs_passkey
 
 if TYPE_CHECKING:

@@ -17,8 +17,7 @@ from worker.cli.views.backups import REMOVING_NOTICE
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
 from worker.service.json.backups import EXTRACT_FIELDS
-from worker.service.json.moments import moment_json
-from worker.service.json.values import success_json
+from worker.service.json.values import moment_json, success_json
 
 NamespaceOption = Annotated[
     str, typer.Option("--namespace", "-n", metavar="NAME", help="Extract the objects of this namespace.")

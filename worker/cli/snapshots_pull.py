@@ -12,7 +12,7 @@ from worker.cli.common.options import OutputOption, SnapshotId, StoreName
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.cli.views.backups import render_pulled_files
 from worker.service.json.backups import VERIFY_FIELDS
-from worker.service.json.moments import moment_json
+from worker.service.json.values import moment_json
 
 FileArgument = Annotated[
     Path | None, typer.Argument(metavar="[FILE]", help="Write into this new file. Only its owner can read it.")

@@ -15,7 +15,7 @@ from worker.cli.common.sandbox_options import OnMemberOption
 from worker.cli.views.backups import render_sound_snapshot
 from worker.service.inputs import get_actor, parse_duration_option
 from worker.service.json.backups import VERIFY_FIELDS
-from worker.service.json.moments import moment_json
+from worker.service.json.values import moment_json
 
 SnapshotOrCluster = Annotated[
     str,

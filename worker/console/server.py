@@ -14,7 +14,7 @@ from typing import Any
 import uvicorn
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
-from activities.adapters.local.memory_file import open_memory_file
+from activities.adapters.tls import open_memory_file
 from quorate.errors import Denied, QuorateError, Unreachable
 from quorate.inventory.console_settings import Console, ConsoleTls, is_loopback
 from quorate.ports import SecretResolver

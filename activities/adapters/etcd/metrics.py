@@ -7,8 +7,7 @@ from urllib.parse import urlsplit
 
 import urllib3
 
-from activities.adapters.etcd.tls_context import build_etcd_context
-from activities.adapters.local.memory_file import open_memory_file
+from activities.adapters.tls import build_etcd_context, open_memory_file
 from quorate.errors import Denied, Unreachable
 from quorate.etcd.disk_latency import DiskStats
 from quorate.etcd.latencies import FSYNC, MemberLatencies, parse_latencies

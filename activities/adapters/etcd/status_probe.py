@@ -12,9 +12,8 @@ from weakref import WeakValueDictionary
 from google.protobuf.message import DecodeError
 
 from activities.adapters.etcd import etcd_rpc_pb2 as rpc
-from activities.adapters.etcd.tls_context import build_etcd_context
 from activities.adapters.etcd.unary_connection import UnaryConnection, UnexplainedError
-from activities.adapters.local.memory_file import open_memory_file
+from activities.adapters.tls import build_etcd_context, open_memory_file
 from quorate.errors import QuorateError
 
 if TYPE_CHECKING:

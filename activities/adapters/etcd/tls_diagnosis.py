@@ -7,8 +7,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from activities.adapters.crypto.x509 import X509Reader
-from activities.adapters.etcd.tls_context import build_etcd_context
-from activities.adapters.local.memory_file import open_memory_file
+from activities.adapters.tls import build_etcd_context, open_memory_file
 from quorate.node.facts.certificates import CLIENT_EXPIRED
 
 TIMEOUT_S = 2.0

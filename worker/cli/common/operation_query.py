@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, TypeVar
 from worker.cli.common.context import CliContext, json_errors
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.cli.views.terminal import format_next
-from worker.service.json.steering import steering_json
+from worker.service.json.open_operation import steering_json
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings

@@ -13,8 +13,7 @@ from quorate.kubernetes.kubeconfig import read_token_expiry
 from quorate.remote.command import list_ssh_certificates
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, advise_editing_inventory, run_check
-from worker.service.doctor.etcd_pin import check_etcd_pin
-from worker.service.doctor.kubernetes import describe_api_rights
+from worker.service.doctor.kubernetes import check_etcd_pin, describe_api_rights
 
 FOR_EVER = 2**64 - 1
 EXPIRY = timedelta(days=14)

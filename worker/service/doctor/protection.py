@@ -1,20 +1,25 @@
-"""Warn until backups are scheduled, encrypted, off this machine, pruned and proved, and name the lines to add."""
+"""Warn until backups are scheduled, encrypted, off this machine, pruned and proved, and their keys are safe."""
 
 import shlex
+from collections.abc import Iterator
 from itertools import count
 from pathlib import Path
 
+from activities.adapters.stores.location import locate_store
 from quorate.advice import advise
 from quorate.backup.site_loss import get_token_path
+from quorate.backup.untrusted_backups import list_untrusted_backups
+from quorate.cluster.state import ClusterState
 from quorate.inventory.backup_policy import INTERVAL_S_MAX, INTERVAL_S_MIN
 from quorate.inventory.fields import format_setting_duration
+from quorate.inventory.models import Cluster
 from quorate.inventory.writer import format_scalar
 from quorate.ssh_signatures import parse_public_key
 from worker.inventory_file import Settings
+from worker.key_checks import advise_chmod, describe_readable_key
 from worker.runtime.daemon_status import is_daemon_running
 from worker.runtime.namespace_ownership import read_ownership
 from worker.service.doctor.check import DoctorCheck, InventoryLine, build_warning
-from worker.service.doctor.store_location import locate_store
 from worker.service.server_query import query_server_or_none
 from worker.service.threads import start_thread
 
@@ -151,3 +156,24 @@ def check_proofs(settings: Settings, name: str) -> DoctorCheck:
         lines += build_backup_lines(name, "restore_within: 1d")
     message = "backups are not restored regularly in a sandbox, so it is unknown whether a restore works"
     return build_warning("proof", name, message, additions=lines)
+
+
+def check_key_files(name: str, cluster: Cluster) -> Iterator[DoctorCheck]:
+    paths = (Path(each.removeprefix("file:")) for each in cluster.backup.identities if each.startswith("file:"))
+    for path in paths:
+        if message := describe_readable_key(path):
+            yield build_warning("key-file", name, message, advise_chmod(path))
+
+
+def check_other_signers(name: str, cluster: Cluster, survey: ClusterState) -> Iterator[DoctorCheck]:
+    """Warn of an untrusted backup that is newer than all that count. An older one is a note.
+
+    The line for `trust` is not among the lines to add, because a forger may own that key.
+    """
+    newer = survey.list_passed_over(None)
+    for each in list_untrusted_backups(survey.manifests, survey.doubted):
+        message = ". ".join(filter(None, (each.describe(survey.now), each.format_trust_advice(cluster.trust))))
+        if each in newer:
+            yield build_warning("trust", name, f"the newer backup {message}")
+        elif each.signer_key:
+            yield DoctorCheck("trust", name, ok=True, evidence=f"the older backup {message}", is_note=True)

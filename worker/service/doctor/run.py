@@ -22,16 +22,18 @@ from worker.runtime.wiring import Wiring
 from worker.service.doctor.change_log import check_change_log
 from worker.service.doctor.check import DoctorCheck, InventoryLine, advise_editing_inventory, build_warning, run_check
 from worker.service.doctor.credentials import check_certificates
-from worker.service.doctor.keys import check_key_files, check_other_signers
 from worker.service.doctor.kubernetes import check_api_machine
 from worker.service.doctor.machine import check_own_machine
 from worker.service.doctor.node import check_etcd, check_jump_host, check_node
-from worker.service.doctor.object_lock import check_object_lock
-from worker.service.doctor.protection import check_protection, warn_of_no_encryption
+from worker.service.doctor.protection import (
+    check_key_files,
+    check_other_signers,
+    check_protection,
+    warn_of_no_encryption,
+)
 from worker.service.doctor.sandbox import check_sandbox
-from worker.service.doctor.sas_end import check_sas_end
 from worker.service.doctor.site_loss import check_server_bundle, check_site_endpoint, check_site_loss
-from worker.service.doctor.store import check_store
+from worker.service.doctor.store import check_object_lock, check_sas_end, check_store
 from worker.service.exit_codes import FINDINGS, UNREACHABLE
 from worker.service.threads import start_thread
 

@@ -1,10 +1,12 @@
-"""Check whether backups can be stored: store, read, list and remove a test object."""
+"""Checks of a store: a test object, the object lock, and the end of a SAS."""
 
 import time
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
+from urllib.parse import parse_qs
 
 from quorate.advice import advise
-from quorate.errors import AlreadyThere, Corrupt, Denied
+from quorate.errors import AlreadyThere, Corrupt, Denied, Failed
+from quorate.inventory.backup_policy import Lock
 from quorate.ports import ObjectStore
 from worker.service.doctor.check import WarningText
 
@@ -13,6 +15,9 @@ CANARY_LINE = b"this shows that backups can be stored here\n"
 CANARY_BYTES = 5 << 20  # one part of an upload to S3, which is the largest body that Quorate sends there
 LISTING_S, LISTING_POLL_S = 15.0, 0.5
 RIGHTS_PAGE = advise("page", "stores", comment="the permissions that Quorate needs in a store")
+LOCK_CANARY = "canary/lock"
+LOCK_DURATION = timedelta(days=1)  # leaves at most one version a day, however often the check runs
+SAS_WARNING_PERIOD = timedelta(days=14)
 
 
 def check_store(store: ObjectStore, cluster: str, now: datetime | None = None) -> str:
@@ -85,3 +90,46 @@ def check_upload_listing(store: ObjectStore, cluster: str) -> tuple[str, ...]:
     except Denied:
         return ("incomplete uploads are not cleaned up: set a lifecycle rule on the bucket",)
     return ()
+
+
+def check_object_lock(store: ObjectStore, cluster: str, lock: Lock | None) -> str:
+    """Describe the lock. Failed if the store deletes an object that it should hold."""
+    if lock is None:
+        return "backups have no lock (backup.lock): anyone with the daemon's credentials can remove them"
+    key = f"{cluster}/{LOCK_CANARY}"
+    if not (canaries := store.ls(key)) or not store.describe_lock(key):
+        if canaries:
+            store.remove(key)
+        store.put(key, (b"it must not be possible to remove this\n",), lambda _: None)
+        store.lock(key, datetime.now(UTC) + LOCK_DURATION, lock.mode)
+    until = store.describe_lock(key)
+    try:
+        store.remove(key)
+    except Denied:
+        return f"the lock works: a test object could not be removed ({until}, {lock.mode} mode)"
+    raise Failed(
+        f"the store has removed {key}, which was {until or 'not locked although that was requested'}: backups "
+        "are not protected",
+        next=advise(
+            "doctor", comment="after you enabled Object Lock on the bucket, without the right to bypass governance"
+        ),
+    )
+
+
+def read_sas_end(sas: str) -> datetime | None:
+    """Return the end of a SAS; None if it names none, as with a stored access policy."""
+    try:
+        end = datetime.fromisoformat(parse_qs(sas.strip().removeprefix("?"))["se"][0])
+    except (KeyError, ValueError):
+        return None
+    return end if end.tzinfo else end.replace(tzinfo=UTC)
+
+
+def check_sas_end(sas: str, now: datetime) -> str:
+    """Describe the end. It is a warning if the SAS ends within two weeks."""
+    if (end := read_sas_end(sas)) is None:
+        return "the SAS names no end; a stored access policy may set one"
+    description = f"the SAS {'ends' if end > now else 'has ended'} at {end:%Y-%m-%d %H:%M}Z"
+    return (
+        description if end - now > SAS_WARNING_PERIOD else WarningText(f"{description}: replace it, or backups fail")
+    )

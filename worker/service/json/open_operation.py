@@ -1,8 +1,8 @@
-"""The JSON of an open operation: what it waits for, its steps and their attempts."""
+"""The JSON of an open operation: what it waits for, its steps, and the commands that steer it."""
 
 from typing import TYPE_CHECKING, Any
 
-from quorate.advice import AdviceFormat
+from quorate.advice import Advice, AdviceFormat, advise
 from quorate.runbooks import get_runbook
 from quorate.text.times import format_iso_time
 from worker.service.json.values import to_json_value
@@ -71,3 +71,20 @@ def attempts_json(status: "OperationStatus") -> list[dict[str, Any]]:
         }
         for each in status.activities
     ]
+
+
+def steering_json(operation: str, effect: str, format_advice: AdviceFormat) -> dict[str, Any]:
+    """What an approval, a resolved hold or a cancel has done, and the command that follows the operation."""
+    return {"operation": operation, "done": effect, "next": format_advice(advise("watch", operation))}
+
+
+def approval_message_json(
+    operation: str, message: str, advice: Advice, format_advice: AdviceFormat
+) -> dict[str, Any]:
+    """The text to sign, and the command that hands in the signature."""
+    return {"operation": operation, "message": message, "next": format_advice(advice)}
+
+
+def acceptance_json(operation: str, messages: list[str]) -> dict[str, Any]:
+    """The regressions that a person has accepted."""
+    return {"operation": operation, "accepted": messages}

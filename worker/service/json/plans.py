@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 from quorate.advice import AdviceFormat
 from quorate.engine.operation import AdoptedOperation
 from quorate.engine.plan import Gate, Plan
-from worker.service.json.moments import moment_json
+from worker.service.json.values import moment_json
 from worker.service.operations.plans import (
     NextCommand,
     describe_gates,

@@ -5,8 +5,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.advice import AdviceFormat, decode_advice
 from quorate.runbooks import get_result_runbook
-from worker.service.json.moments import moment_json
-from worker.service.json.values import to_json_value
+from worker.service.json.values import moment_json, to_json_value
 from worker.service.records.results import advise_after_failure, is_operation_result, is_restore
 
 if TYPE_CHECKING:

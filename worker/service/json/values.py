@@ -1,5 +1,6 @@
-"""The parts that all JSON outputs share: plain values, the `error` object, and the end of a dry run."""
+"""The parts that JSON outputs share: plain values, the `error` object, the end of a dry run, and a moment."""
 
+from datetime import UTC, datetime
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
@@ -8,6 +9,8 @@ from quorate.errors import QuorateError
 
 if TYPE_CHECKING:
     from pydantic import TypeAdapter
+
+    from quorate.continuous.changes import Moment
 
 
 def to_json_value(value: object) -> Any:
@@ -36,3 +39,16 @@ def success_json(fields: dict[str, Any], **more_fields: object) -> dict[str, Any
 def dry_run_json(fields: dict[str, Any], plan: dict[str, Any], next_line: str) -> dict[str, Any]:
     """Complete the fields of a dry run whose plan no gate refuses."""
     return success_json(fields, outcome="planned", plan=plan, next=next_line)
+
+
+def moment_json(moment: "Moment | None") -> dict[str, Any] | None:
+    if moment is None:
+        return None
+    return {
+        "backup": moment.backup,
+        "revision": moment.revision,
+        "chain": moment.chain,
+        "chain_hash": moment.chain_hash,
+        "not_before": datetime.fromtimestamp(moment.not_before, UTC).isoformat(),
+        "not_after": datetime.fromtimestamp(moment.not_after, UTC).isoformat(),
+    }
