@@ -34,6 +34,6 @@ def parse_moment_choice(
         return MomentChoice(revision=revision)
     if at is None:
         return None
-    if at.strip() == LATEST_MOMENT:
+    if at.strip().lower() == LATEST_MOMENT:
         return MomentChoice()
     return MomentChoice(time=parse_past_time(at, option="--at", now=now, zone=zone))

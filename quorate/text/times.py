@@ -1,35 +1,54 @@
-"""Parse the times that people type, and format times with their zone."""
+"""Parse the times that people type or paste, and format times with their zone."""
 
 import re
-from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+from contextlib import suppress
+from datetime import UTC, date, datetime, time, tzinfo
 
 from quorate.errors import BadInput
+from quorate.operation_ids import ULID_LETTERS, parse_operation_time
+from quorate.text.dates import read_date
+from quorate.text.durations import read_duration_s
+from quorate.text.time_zones import parse_zone
 
-CLOCK_TIME = re.compile(
-    r"(?:(?P<day>\d{4}-\d\d-\d\d|today|yesterday)[ Tt])?"
-    r"(?P<hour>\d\d?):(?P<minute>\d\d)(?::(?P<second>\d\d)(?:\.(?P<fraction>\d{1,9}))?)?"
-    r" ?(?P<zone>[A-Za-z+-][\w/:+-]*)?",
-    re.ASCII,
+# The patterns are compiled on their first use, because most commands parse no time.
+CLOCK_TIME = (
+    r"(?ai)(?:(?P<day>[^:]+?)(?P<separator>[ T_]))??"
+    r"(?P<hour>\d\d?)(?::(?P<minute>\d\d)(?::(?P<second>\d\d)(?:[.,](?P<fraction>\d{1,9}))?)?|(?= ?[ap]m\b))"
+    r"(?: ?(?P<half>[ap]m)\b)?(?P<year> \d{4}| '\d\d)?"
+    r"(?P<zone> ?[a-z+-][\w/:+-]*)?(?P<last_year> \d{4})?"
 )
-DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
-OFFSET = re.compile(r"(?P<sign>[+-])(?P<hours>[01]\d|2[0-3])(?::?(?P<minutes>[0-5]\d))?", re.ASCII)
-AGE_PART = re.compile(r"(\d+(?:\.\d+)?) ?(s(?:ec(?:ond)?s?)?|m(?:in(?:ute)?s?)?|h(?:ours?)?|d(?:ays?)?) ?", re.ASCII)
-AGE = re.compile(f"(?:{AGE_PART.pattern})+(?:ago)?", re.ASCII)
-UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86400}
+# What programs print after a complete time.
+TRAILERS = (
+    r" m=[+-][\d.]+$",  # Go's monotonic clock
+    r"(?<= [+-]\d{4}) (?![AP]M)(?:[A-Z][A-Za-z]{2,4}|[+-]\d{2,4}|\([A-Z]+\))$",  # the zone's name after its offset
+    r"; [\w ]+ ago$",  # systemctl status
+)
+ZONED_TIME = r"[\d-]+ [\d:]+ \S+ \(([\d-]+ [\d:]+ UTC)\)"  # of `format_zoned_time`
+BACKUP_ID = r"(?:[a-z0-9.-]+/){0,2}(\d{8}T\d{6}Z)-\d+"
+OPERATION_ID = rf"(?:[a-z]+-)*[{ULID_LETTERS}]{{26}}"
+JOINED_TIME = r"(20\d\d-?\d\d-?\d\d)[-_T]?(\d\d)([-:]?)(\d\d)\3(\d\d)"  # in names of files: date +%F_%H-%M-%S
+ISO_TIME = r"(?P<day>\d{4}-?(?:\d\d-?\d\d|W\d\d(?:-?\d)?))(?P<clock>[Tt _].+)?"
+UNIX_UNITS_BY_DIGITS = {10: 1, 13: 10**3, 16: 10**6, 19: 10**9}
+BARE_SECONDS_AGE_MAX_S = 366 * 86400  # revisions also have ten digits once a restore has raised them
+NIGHT_RANGE_MAX_MIN = 240
+TEXT_LENGTH_MAX = 200
 EXAMPLES = "14:03:11, '2026-03-01 14:03:11', 2026-03-01T13:03:11Z or '10m ago'"
 
 
-def parse_past_time(text: str, *, option: str, now: float, zone: tzinfo | None = None) -> float:
+def parse_past_time(
+    text: str, *, option: str, now: float, zone: tzinfo | None = None, date_is_midnight: bool = False
+) -> float:
     """Parse a time into seconds since 1970. BadInput names `option` if it is invalid, ambiguous or in the future.
 
     A time without a date is today's. One without a zone is in `zone`; None is the zone of this process.
-    A duration, with or without `ago`, counts back from `now`.
+    A duration, with or without `ago`, counts back from `now`. An ISO date alone needs `date_is_midnight`.
     """
-    words = " ".join(text.split())
     try:
-        clock_time = CLOCK_TIME.fullmatch(words)
-        seconds = _parse_clock_time(clock_time, now, zone) if clock_time else now - _parse_age_s(words)
+        if len(words := " ".join(text.split())) > TEXT_LENGTH_MAX:
+            raise ValueError(f"expected a time such as {EXAMPLES}")
+        words = _expand_iso_time(_extract_time(words), date_is_midnight=date_is_midnight)
+        clock_time = re.fullmatch(CLOCK_TIME, words)
+        seconds = _parse_clock_time(clock_time, now, zone) if clock_time else _parse_count(words, now)
         if seconds <= 0:
             raise ValueError("this time is before 1970")
         if seconds > now:
@@ -37,25 +56,73 @@ def parse_past_time(text: str, *, option: str, now: float, zone: tzinfo | None =
             raise ValueError(
                 f"{format_zoned_time(seconds, zone)} is in the future, it is now {format_zoned_time(now, zone)}{hint}"
             )
-    except (ValueError, OverflowError) as error:
+    except (ValueError, OverflowError, OSError) as error:
         raise BadInput(f"{option} {text!r}: {error}") from error
     return seconds
 
 
-def _parse_age_s(words: str) -> float:
-    if DATE.fullmatch(words):
+def _extract_time(words: str) -> str:
+    """Drop what stands around a time: the quotes of JSON, the rest of a backup's id, or a repetition."""
+    words = words.strip('"“”')
+    for trailer in TRAILERS:
+        words = re.sub(trailer, "", words)
+    own = re.fullmatch(ZONED_TIME, words) or re.fullmatch(BACKUP_ID, words)
+    return own[1] if own else words
+
+
+def _expand_iso_time(words: str, *, date_is_midnight: bool) -> str:
+    """Write the short forms of ISO 8601, such as `20260301T130311Z`, in full. Other text stays as it is."""
+    if joined := re.fullmatch(JOINED_TIME, words):
+        words = joined.expand(r"\1T\2:\4:\5")
+    iso = re.fullmatch(ISO_TIME, words)
+    if iso and (iso["clock"] or date_is_midnight):
+        with suppress(ValueError):
+            words = f"{date.fromisoformat(iso['day'])}{iso['clock'] or 'T00'}"
+            is_range = re.search(r"[ _]\d+-", words)
+            if not (is_range or re.fullmatch(CLOCK_TIME, words)):
+                return datetime.fromisoformat(words).isoformat()
+    return words
+
+
+def _parse_count(words: str, now: float) -> float:
+    """Parse a time that has no time of day: it counts from 1970, or back from now."""
+    if re.fullmatch(OPERATION_ID, words):
+        return parse_operation_time(words)
+    if re.fullmatch(r"@?[0-9]+(\.[0-9]+)?", words):
+        return _parse_unix_time(words, now)
+    if words.lower() == "now":
+        return now
+    if (age_s := read_duration_s(re.sub(r"(?i)^(?:now ?)?- ?| ?ago$", "", words, count=1))) is not None:
+        return now - age_s
+    if re.fullmatch(r"now\S*/\w+", words):
+        raise ValueError("this is a period, which may mean its start or its end; write one time, such as now-1d")
+    if re.search(r"(?:\d:\d\d|now).*(?:[-\u2013/]|\.\.| to ).*(?:\d:\d\d|now)", words):
+        raise ValueError("write one time, not a range")
+    if words and read_date(words, datetime.fromtimestamp(now, UTC).date()):
         raise ValueError(f"a date needs a time of day, such as '{words} 00:00'")
-    if not AGE.fullmatch(words):
-        raise ValueError(f"expected a time such as {EXAMPLES}")
-    return sum(float(count) * UNITS_S[unit[0]] for count, unit in AGE_PART.findall(words))
+    raise ValueError(f"expected a time such as {EXAMPLES}")
 
 
-def _parse_clock_time(parts: re.Match[str], now: float, default_zone: tzinfo | None) -> float:
-    zone = _parse_zone(parts["zone"], now, default_zone) if parts["zone"] else default_zone
-    today = datetime.fromtimestamp(now, zone).date()
-    named_days = {None: today, "today": today, "yesterday": today - timedelta(days=1)}
-    day = named_days.get(parts["day"]) or date.fromisoformat(parts["day"])
-    whole = datetime.combine(day, time(int(parts["hour"]), int(parts["minute"]), int(parts["second"] or 0)), zone)
+def _parse_unix_time(number: str, now: float) -> float:
+    """Parse seconds, milliseconds, microseconds or nanoseconds since 1970. The number of digits shows the unit."""
+    if number.startswith("@"):
+        return float(number[1:])
+    whole, _, fraction = number.partition(".")
+    units = UNIX_UNITS_BY_DIGITS.get(len(whole))
+    if units and (units > 1 or fraction or abs(now - int(whole)) <= BARE_SECONDS_AGE_MAX_S):
+        return (float(number) if fraction else int(whole)) / units
+    raise ValueError(
+        f"this number may be a revision; expected a time such as {EXAMPLES}, or @{number} for seconds since 1970"
+    )
+
+
+def _parse_clock_time(parts: re.Match[str], now: float, local_zone: tzinfo | None) -> float:
+    _refuse_range(parts)
+    zone = local_zone
+    if parts["zone"]:
+        zone = parse_zone(parts["zone"].strip(), year=_parse_day(parts, now, zone).year, now=now, local_zone=zone)
+    clock = time(_parse_hour(parts), int(parts["minute"] or 0), int(parts["second"] or 0))
+    whole = datetime.combine(_parse_day(parts, now, zone), clock, zone)
     first, second = whole.timestamp(), whole.replace(fold=1).timestamp()
     if first > second:
         raise ValueError("this time does not exist, because the clocks were set forward")
@@ -67,22 +134,30 @@ def _parse_clock_time(parts: re.Match[str], now: float, default_zone: tzinfo | N
     return first + float(f"0.{parts['fraction'] or 0}")
 
 
-def _parse_zone(name: str, now: float, default_zone: tzinfo | None) -> tzinfo:
-    """Parse a zone. An abbreviation such as CST names several zones, so only the present local one is accepted."""
-    if name.upper() in {"Z", "UTC", "GMT"}:
-        return UTC
-    if offset := OFFSET.fullmatch(name):
-        size = timedelta(hours=int(offset["hours"]), minutes=int(offset["minutes"] or 0))
-        return timezone(-size if offset["sign"] == "-" else size)
-    local = datetime.fromtimestamp(now, UTC).astimezone(default_zone)
-    if name == local.tzname():
-        return timezone(local.utcoffset() or timedelta())
-    if "/" in name:
-        try:
-            return ZoneInfo(name)
-        except (ZoneInfoNotFoundError, ValueError, OSError):
-            pass
-    raise ValueError(f"the zone {name} is unknown or ambiguous; write UTC, +01:00 or a name such as Europe/Berlin")
+def _refuse_range(parts: re.Match[str]) -> None:
+    """Refuse `09:00-10:00`. The end is an offset after ISO's `T`, or if only the start has seconds."""
+    end = re.fullmatch(r"-(\d\d?):(\d\d)(:\d\d)?", parts["zone"] or "")
+    if not end or parts["separator"] in {"T", "t"} or (parts["second"] and not end[3]):
+        return
+    length_min = 60 * (int(end[1]) - int(parts["hour"])) + int(end[2]) - int(parts["minute"] or 0)
+    if length_min >= 0 or length_min + 24 * 60 <= NIGHT_RANGE_MAX_MIN:
+        raise ValueError("write one time, not a range; for an offset from UTC, put a space before the minus sign")
+
+
+def _parse_day(parts: re.Match[str], now: float, zone: tzinfo | None) -> date:
+    text = "".join(filter(None, parts.group("day", "year", "last_year")))
+    if day := read_date(text, datetime.fromtimestamp(now, zone).date()):
+        return day
+    raise ValueError(f"expected a time such as {EXAMPLES}")
+
+
+def _parse_hour(parts: re.Match[str]) -> int:
+    hour = int(parts["hour"])
+    if not parts["half"]:
+        return hour
+    if not 1 <= hour <= 12:
+        raise ValueError(f"with {parts['half']}, the hour must be between 1 and 12")
+    return hour % 12 + (12 if parts["half"].lower() == "pm" else 0)
 
 
 def format_utc_time(seconds: float) -> str:

@@ -36,8 +36,8 @@ TimeOption = Annotated[
     typer.Option(
         "--at",
         metavar="TIME",
-        help="Record that the snapshot was taken at this time, in ISO 8601. The default is the modification "
-        "time of the file.",
+        help="Record that the snapshot was taken at this time, which is in UTC unless it names a zone. "
+        "The default is the modification time of the file.",
     ),
 ]
 

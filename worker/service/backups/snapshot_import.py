@@ -11,6 +11,7 @@ from quorate.backup.request import BackupRequest
 from quorate.errors import BadInput
 from quorate.remote.command import Ticket
 from quorate.runbooks.backup import BackupResult, ImportedSnapshot, build_backup_result, build_import_input
+from quorate.text.times import format_utc_time, parse_past_time
 from worker.runtime.wiring import Wiring
 from worker.service.backups.progress import Progress
 from worker.service.backups.requests import prepare_backup
@@ -79,14 +80,12 @@ def store_import(wiring: Wiring, source: PreparedImport, progress: Progress, fie
 
 def parse_snapshot_time(text: str, file: Path) -> datetime:
     """Parse the time; without one, take that of the file. BadInput if it is invalid or in the future."""
-    try:
-        taken_at = datetime.fromisoformat(text) if text else datetime.fromtimestamp(file.stat().st_mtime, UTC)
-    except ValueError as error:
-        raise BadInput(f"--at {text!r}: expected a time such as 2026-11-21T10:45:00Z") from error
-    taken_at = taken_at if taken_at.tzinfo else taken_at.replace(tzinfo=UTC)
-    if taken_at > datetime.now(UTC):
-        raise BadInput(f"--at {taken_at:%Y-%m-%d %H:%M:%SZ} is in the future")
-    return taken_at.astimezone(UTC)
+    now = datetime.now(UTC).timestamp()
+    if text:
+        taken_at = parse_past_time(text, option="--at", now=now, zone=UTC, date_is_midnight=True)
+    elif (taken_at := file.stat().st_mtime) > now:
+        raise BadInput(f"the time of {file}, {format_utc_time(taken_at)}, is in the future; name one with --at")
+    return datetime.fromtimestamp(taken_at, UTC)
 
 
 def parse_etcd_version(text: str) -> str:
