@@ -10,9 +10,8 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field
 
-UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
-NUMBER = r"[0-9]+(?:\.[0-9]+)?"
-DURATION_PART = re.compile(rf"({NUMBER}) ?(ms|[smhdw]) ?")
+from quorate.text.durations import NUMBER, UNITS_S, read_duration_s
+
 # No character of it means anything in a shell word, a path, a label or etcd's --initial-cluster.
 MEMBER_NAME = r"\w[\w.:@-]*"
 NAME_BYTES_MAX = 253
@@ -20,15 +19,12 @@ USUAL_URL = re.compile(r"https?://([a-z0-9.-]+):([1-9][0-9]{0,3}|[1-5][0-9]{4})"
 
 
 def parse_duration_s(value: object) -> float:
-    """Parse `30s`, `1h30m`, `1.5h`, `500ms` or `7d` into seconds; a plain number is already in seconds."""
+    """Parse `30s`, `1h30m`, `1.5h`, `500ms` or `15 min` into seconds; a plain number is already in seconds."""
     if isinstance(value, str):
         if re.fullmatch(NUMBER, value):
             return float(value)
-        if re.fullmatch(f"(?:{DURATION_PART.pattern})+", value):
-            parts = DURATION_PART.findall(value)
-            return sum(float(count) / 1000 if unit == "ms" else float(count) * UNITS_S[unit] for count, unit in parts)
-        if re.fullmatch(rf"{NUMBER} ?(M|mo|months?|[yY]|years?)", value):
-            raise ValueError("expected a duration in days, such as 180d or 365d: months and years are no units")
+        if (seconds := read_duration_s(value)) is not None:
+            return seconds
     elif isinstance(value, float) or (isinstance(value, int) and not isinstance(value, bool) and abs(value) < 1e300):
         return float(value)
     raise ValueError("expected a duration such as 30s, 15m, 1h30m or 7d")

@@ -30,6 +30,8 @@ SHAPE_BY_ERROR = {
     "tuple_type": "must be a list: write [VALUE] even for a single value, and [] for none",
     "string_type": "must be text: put it in quotes",
 }
+CURLY_QUOTES = tuple("“”„«»\u2018\u2019\u201a")
+KEEPS_QUOTES = 'YAML keeps curly quotes as part of the text: write straight ones (") or none'
 KEY_WITHOUT_VALUE = "unknown field without a value (not shown, since a comma may have cut it from a secret)"
 
 
@@ -99,11 +101,17 @@ def list_field_mistakes(error: ValidationError, model: type[BaseModel]) -> list[
 def build_mistake(detail: ErrorDetails, model: type[BaseModel]) -> Mistake:
     path = detail["loc"]
     if detail["type"] != "extra_forbidden":
-        return path, describe_mistake(detail)
+        cause = f"; {KEEPS_QUOTES}" if has_curly_quotes(detail["input"]) else ""
+        return path, describe_mistake(detail) + cause
     advice = f"; {suggestion}" if (suggestion := suggest_field(model, path)) else ""
     if detail["input"] is None:
         return (*path[:-1], HiddenKey(path[-1])), KEY_WITHOUT_VALUE + advice
     return path, f"unknown field{advice}"
+
+
+def has_curly_quotes(value: object) -> bool:
+    """Tell whether a value begins with a quote of a word processor or a chat."""
+    return isinstance(value, str) and value.startswith(CURLY_QUOTES)
 
 
 def describe_mistake(detail: ErrorDetails) -> str:

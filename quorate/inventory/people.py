@@ -28,6 +28,11 @@ def expand_approver(value: object) -> object:
     return {"name": value} if isinstance(value, str) else value
 
 
+def unquote_count(value: object) -> object:
+    """Read `"2"` as 2. Pydantic does that for every other count, but not for a choice of numbers."""
+    return int(value) if isinstance(value, str) and value.strip().isdecimal() else value
+
+
 class Approver(StrictModel):
     name: str = Field(min_length=1, max_length=64)
     ssh_key: Annotated[str, AfterValidator(parse_public_key)] | None = None
@@ -39,7 +44,7 @@ class Approval(StrictModel):
     Where keys are listed that one signs; a name may stand with several keys.
     """
 
-    people: Literal[1, 2] = 1
+    people: Annotated[Literal[1, 2], BeforeValidator(unquote_count)] = 1
     approvers: tuple[
         Annotated[Approver, BeforeValidator(expand_approver, json_schema_input_type=str | Approver)], ...
     ] = ()

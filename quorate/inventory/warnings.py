@@ -8,9 +8,9 @@ from functools import cache
 from pydantic import BaseModel
 
 from quorate.inventory.assembly import AssembledInventory
-from quorate.inventory.backup_policy import Backup
+from quorate.inventory.backup_policy import RETENTION_S_MIN, Backup
 from quorate.inventory.fields import format_setting_duration
-from quorate.inventory.mistakes import Mistake
+from quorate.inventory.mistakes import KEEPS_QUOTES, Mistake, has_curly_quotes
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import find_prefix_problem
 from quorate.ssh_signatures import parse_public_key
@@ -19,6 +19,8 @@ from quorate.text.yaml_reader import FieldPath
 # A fraction, as in `900.0`, is how Quorate itself writes seconds into the inventory of a bundle.
 BARE_NUMBER = re.compile(r"[-+]?(0x[0-9a-fA-F_]+|[0-9_]+(:[0-9]+)*)")
 POSITIVE_DURATIONS = frozenset({"every", "expires", "connect_timeout_s"})
+# These are usually days or months. The other such fields have a minimum or a warning of their own.
+LONG_DURATIONS = frozenset({"keep", "within", "verify_within", "restore_within", "restore_proof"})
 LEFT_OUT = "the daemon leaves this schedule out: write every and jitter as durations below 100 years"
 K0S_LOOPBACK = (
     "the etcd of k0s usually hears clients only on loopback: give each member "
@@ -34,7 +36,9 @@ def list_warnings(
     yield from document.warnings
     for path, value in list_written_values(inventory, ()):
         spelling = document.find_spelling(path)
-        if spelling is not None and (warning := judge_number(str(path[-1]), value, spelling)):
+        if has_curly_quotes(value):
+            yield path, KEEPS_QUOTES
+        elif spelling is not None and (warning := judge_number(str(path[-1]), value, spelling)):
             yield path, warning
     yield from list_store_warnings(inventory)
     for name, cluster in inventory.clusters.items():
@@ -82,13 +86,13 @@ def list_unusable_schedules(cluster: Cluster) -> Iterator[FieldPath]:
 
 
 def list_written_values(value: object, path: FieldPath) -> Iterator[tuple[FieldPath, object]]:
-    """List the numbers of the fields that are set, each with its path."""
+    """List the numbers and the texts in curly quotes of the fields that are set, each with its path."""
     if isinstance(value, BaseModel):
         value = {name: getattr(value, name) for name in value.model_fields_set}
     if isinstance(value, dict | tuple):
         for key, inner in value.items() if isinstance(value, dict) else enumerate(value):
             yield from list_written_values(inner, (*path, key))
-    elif isinstance(value, int | float):
+    elif isinstance(value, int | float) or has_curly_quotes(value):
         yield path, value
 
 
@@ -102,6 +106,9 @@ def judge_number(field: str, value: object, spelling: str) -> str:
         return f"{spelling} is no usable duration: write one above 0, such as 30m or 7d"
     if value and BARE_NUMBER.fullmatch(spelling) and not field.endswith("_s"):
         return f"{spelling} has no unit and is read as {value:.0f} seconds: add s, m, h, d or w"
+    if field in LONG_DURATIONS and 0 < value < RETENTION_S_MIN and re.fullmatch(r"[0-9.]+\s?m", spelling):
+        count = value / 60
+        return f"{spelling} is read as minutes: write {30 * count:g}d for months, or {count:g}min for minutes"
     return ""
 
 

@@ -51,6 +51,16 @@ def test_usual_forms_of_a_duration_are_read(text: str, seconds: float) -> None:
     assert read_demo(with_etcd(f"grace_s: '{text}'")).etcd.grace_s == seconds
 
 
+@pytest.mark.parametrize(("text", "seconds"), [("15 min", 900), ("1 hour 30 minutes", 5400), ("2 Weeks", 1209600)])
+def test_unit_may_be_a_word_and_then_gets_no_warning(text: str, seconds: float) -> None:
+    parsed = parse_files(f"{GOOD}    keep: {text}\n", "q.yaml")
+    assert (parsed.inventory.clusters["demo"].keep, parsed.list_warnings()) == (seconds, ())
+
+
+def test_count_of_people_may_stand_in_quotes() -> None:
+    assert read_demo(GOOD + '    approval: {people: "2"}\n').approval.people == 2
+
+
 @pytest.mark.parametrize("spelling", ["1.10", "014", "0x10", "1_000", "1:30", "2026-02-30", "2026-01-01", "1e3"])
 def test_text_that_looks_like_a_number_or_date_stays_as_written(spelling: str) -> None:
     assert read_demo(GOOD.replace("name: a,", f"name: a, zone: {spelling},")).members[0].zone == spelling
@@ -105,6 +115,7 @@ def test_member_name_that_could_change_a_command_or_path_is_refused(name: str) -
         (with_backup("retention: {keep_within: 6M}"), "in days, such as 180d or 365d"),
         (with_backup("every: 2026-02-30"), "backup.every: expected a duration"),
         (with_backup(f"every: {'9' * 400}"), "backup.every: expected a duration"),
+        (with_backup("every: “1h”"), "found '“1h”'; YAML keeps curly quotes"),
         (with_backup("every: !!int x"), "q.yaml:13: YAML cannot read this value"),
         (with_backup("every: "), "backup.every: is empty"),
         (with_backup("identities: ['file:~/.ssh/id']"), "~ and variables are not expanded"),
@@ -177,6 +188,10 @@ def test_no_message_quotes_a_secret(text: str) -> None:
         (with_s3("access_key: env:KEY"), "4: stores.here.s3: has only one of access_key and secret_key"),
         (with_s3("prefix: a//b"), "stores.here.s3.prefix: has an empty part"),
         (GOOD + "    keep: 90\n", "14: clusters.demo.keep: 90 has no unit"),
+        (GOOD + "    keep: 6m\n", "demo.keep: 6m is read as minutes: write 180d for months, or 6min for minutes"),
+        (with_backup("verify_within: 1m"), "verify_within: 1m is read as minutes"),
+        (GOOD + "    approval: {approvers: [“kim”]}\n", "14: clusters.demo.approval.approvers.0.name: YAML keeps"),
+        (GOOD + "console: {people: [{name: “kim”}]}\n", "console.people.0.name: YAML keeps curly quotes"),
         (GOOD + "    keep: -1\n", "clusters.demo.keep: -1 is no usable duration"),
         (GOOD + "    approval: {expires: -60}\n", "approval.expires: -60 is no usable duration"),
         (GOOD + "    approval: {approvers: ['kim, lee']}\n", "approvers.0: 'kim, lee' is one person"),
