@@ -33,7 +33,7 @@ def store_snapshot(cli: InProcessCli) -> str:
 def test_pull_prints_its_step_with_time_and_bytes_without_a_terminal(cli: InProcessCli) -> None:
     file = cli.root / "pulled.db"
     code, out, _ = cli("snapshots", "pull", store_snapshot(cli), str(file))
-    assert (code, out.splitlines()[0]) == (0, "running  Fetch and verify the snapshot (here)")
+    assert (code, out.count("Fetch and verify the snapshot")) == (0, 1)
     assert re.search(DONE.format("Fetch and verify the snapshot") + r", [\d.]+ KiB written", out)
 
 
@@ -68,7 +68,7 @@ def test_pull_draws_the_step_tree_only_on_a_terminal_that_can_redraw(cli, monkey
     monkeypatch.setenv("NO_COLOR", "1")
     _, out, _ = cli("snapshots", "pull", snapshot, str(cli.root / "pulled.db"))
     assert ("✓  1 Fetch and verify the snapshot" in out) == is_tree
-    assert ("running  Fetch" in out) != is_tree
+    assert ("done     Fetch" in out) != is_tree
 
 
 def test_pull_to_an_existing_file_writes_no_bundle_and_starts_no_step(cli: InProcessCli) -> None:
@@ -86,16 +86,15 @@ def test_byte_count_of_a_step_never_falls() -> None:
     assert str(progress.activity) == "40.0 MiB read"
 
 
-def test_long_step_is_reported_again_without_a_terminal(capsys: pytest.CaptureFixture[str]) -> None:
+def test_long_step_is_reported_at_intervals_without_a_terminal(capsys: pytest.CaptureFixture[str]) -> None:
     progress = LineProgress("PULL", {"fetch": "Fetch"}, "here")
     with progress.track_step("fetch"):
-        progress.report_activity("1 MiB read")
-        progress.printed_at -= 60
-        progress.report_activity("900 MiB read")
-    running = [line for line in capsys.readouterr().out.splitlines() if line.startswith("running")]
-    assert [line.partition(" · ")[0] for line in running] == [
-        "running  Fetch (here)",
-        "running  Fetch (here): 900 MiB read",
+        for elapsed_s, text in ((9, ""), (11, ""), (40, ""), (42, "900 MiB read")):
+            progress.report_activity(text)
+            progress.show_long_step(progress.steps[0].started + elapsed_s)
+    assert capsys.readouterr().out.splitlines()[:-1] == [
+        "running  Fetch (here), 11 s so far",
+        "running  Fetch (here), 42 s so far, 900 MiB read",
     ]
 
 

@@ -11,9 +11,10 @@ from quorate.errors import Detached, Held, StillRunning
 from worker.cli.common.context import CliContext
 from worker.cli.common.output import OutputForm, can_redraw, print_json, print_text, print_warning
 from worker.cli.views.format import ViewStyle
+from worker.cli.views.long_steps import LongSteps
 from worker.cli.views.open_operation import format_notes, format_progress_lines
 from worker.cli.views.results import render_result
-from worker.cli.views.step_tree import OperationView, render_step_tree
+from worker.cli.views.step_tree import OperationView, format_step_line, render_step_tree
 from worker.cli.views.terminal import format_error_lines, format_next, prepare_for_terminal
 from worker.service.json.open_operation import held_json, steps_json
 from worker.service.json.results import result_json
@@ -24,6 +25,7 @@ from worker.service.text.steps import ByteRates
 if TYPE_CHECKING:
     from rich.live import Live
 
+    from quorate.engine.operation import OperationProgress
     from quorate.engine.runbook import RunbookResult
     from worker.inventory_file import Settings
     from worker.runtime.operations_client import OperationRun, OperationStatus
@@ -41,6 +43,9 @@ class LineDisplay:
     cli: CliContext
     output: OutputForm
     printed_lines: set[str] = field(default_factory=set)
+    long_steps: LongSteps = field(default_factory=LongSteps)
+    progress: "OperationProgress | None" = None  # the last one shown
+    rates: ByteRates = field(default_factory=ByteRates)
 
     def show_status(self, status: "OperationStatus") -> None:
         if self.output is OutputForm.JSON:
@@ -51,6 +56,16 @@ class LineDisplay:
             self.print_new_lines(
                 format_progress_lines(status, self.cli.format_advice, self.cli.console_url), print_text
             )
+            self.print_long_steps(status)
+            self.progress = status.progress
+
+    def print_long_steps(self, status: "OperationStatus") -> None:
+        """Print the progress of long steps, unless the operation waits for a person, which its notes say."""
+        waits = any(each and (each.awaiting or each.hold) for each in (status, status.child))
+        if status.progress and not (waits or status.is_closed):
+            activities = self.rates.measure_activities(status)
+            for line in self.long_steps.take_due_lines(status.progress, activities, time.time()):
+                print_text(line)
 
     def print_new_lines(self, lines: Iterable[str], print_line: Callable[[str], None]) -> None:
         for line in lines:
@@ -59,7 +74,9 @@ class LineDisplay:
                 print_line(line)
 
     def close(self) -> None:
-        """The lines stay as they are."""
+        """Name the steps that have not ended, so that the output shows how far the operation has come."""
+        if progress := self.progress:
+            self.print_new_lines((format_step_line(progress, step.id) for step in progress.steps), print_text)
 
 
 @dataclass(slots=True)

@@ -5,20 +5,21 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Self
 
 from quorate.engine.operation import OperationProgress, StepRecord
 from worker.cli.common.output import OutputForm, can_redraw, get_colours, print_text, print_warning
 from worker.cli.views.format import TextColours
+from worker.cli.views.long_steps import LongSteps
 from worker.cli.views.step_tree import OperationView, format_step_line, render_step_tree
 from worker.cli.views.terminal import prepare_for_terminal
 from worker.service.operations.open_operation import parse_byte_count
-from worker.service.text.steps import ByteRates, PlaceActivity, name_step_and_hosts
+from worker.service.text.steps import ByteRates, PlaceActivity
 
 if TYPE_CHECKING:
     from rich.text import Text
 
-REPEAT_S = 10.0  # without a terminal, a running step is reported again after this time
+LONG_STEP_POLL_S = 1.0
 RATE_WINDOW_S = 0.5  # a rate between two single chunks would jump
 
 
@@ -46,14 +47,13 @@ class LocalProgress:
         earlier_steps, started_at, state = self.steps, time.time(), "failed"
         step = StepRecord(key, self.place, "running", started_at)
         self.steps, self.activity, self.rates = (*earlier_steps, step), None, ByteRates()
-        self.show_step()
         try:
             yield
             state = "done"
         finally:
             step = replace(step, state=state, duration_s=time.time() - started_at)
             self.steps, self.note = (*earlier_steps, step), ""
-            self.show_step()
+            self.show_step_end()
 
     def report_activity(self, text: str) -> None:
         """Record what the running step does, such as `12 MiB read`. Any thread may call this.
@@ -68,7 +68,6 @@ class LocalProgress:
             if now - self.rate_updated_at >= RATE_WINDOW_S:
                 rate, self.rate_updated_at = self.rates.update_rate(self.place, now, count), now
             self.activity = PlaceActivity(self.place, text, attempt=1, silent_s=0.0, rate=rate)
-            self.show_activity()
 
     def count_bytes(self, pieces: Iterator[bytes], verb: str) -> Iterator[bytes]:
         """Pass the pieces on, and report how many bytes have passed."""
@@ -82,11 +81,8 @@ class LocalProgress:
         """Say why the running step waits."""
         print_warning(note)
 
-    def show_step(self) -> None:
-        """Show that a step has begun or ended."""
-
-    def show_activity(self) -> None:
-        """Show that the running step has reported something."""
+    def show_step_end(self) -> None:
+        """Show that a step has ended."""
 
     def build_progress(self) -> OperationProgress:
         steps = self.steps
@@ -97,22 +93,37 @@ class LocalProgress:
 
 @dataclass(slots=True)
 class LineProgress(LocalProgress):
-    """The display without a terminal: a line when a step begins or ends, and at intervals while it runs."""
+    """The display without a terminal: a line when a step ends, and at intervals while a long one runs."""
 
-    printed_at: float = 0.0
+    long_steps: LongSteps = field(default_factory=LongSteps)
 
-    def show_step(self) -> None:
+    def show_step_end(self) -> None:
         step, activity = self.steps[-1], self.activity
         line = format_step_line(self.build_progress(), step.id)
         amount = f", {replace(activity, rate=0.0)}" if activity and parse_byte_count(activity.text) else ""
-        self.printed_at = time.monotonic()
-        print_progress_line(line + amount)
+        with self.lock:
+            print_progress_line(line + amount)
 
-    def show_activity(self) -> None:
-        if self.steps and self.steps[-1].state == "running" and time.monotonic() - self.printed_at >= REPEAT_S:
-            self.printed_at = time.monotonic()
-            title = name_step_and_hosts(self.build_progress(), self.steps[-1].id, [self.place])
-            print_progress_line(f"running  {title}: {self.activity}")
+    def show_long_step(self, now: float) -> None:
+        with self.lock:
+            activities = (activity,) if (activity := self.activity) else ()
+            for line in self.long_steps.take_due_lines(self.build_progress(), activities, now):
+                print_progress_line(line)
+
+    @contextmanager
+    def watch_long_steps(self) -> Iterator[Self]:
+        """Report long steps from a thread, because a step that hangs reports nothing itself."""
+        stop = threading.Event()
+
+        def watch() -> None:
+            while not stop.wait(LONG_STEP_POLL_S):
+                self.show_long_step(time.time())
+
+        threading.Thread(target=watch, name="long-steps", daemon=True).start()
+        try:
+            yield self
+        finally:
+            stop.set()
 
 
 def print_progress_line(line: str) -> None:
@@ -153,7 +164,8 @@ def open_local_progress(
     if output is OutputForm.JSON:
         yield LocalProgress(heading, titles, place)
     elif not can_redraw():
-        yield LineProgress(heading, titles, place)
+        with LineProgress(heading, titles, place).watch_long_steps() as lines:
+            yield lines
     else:
         from rich.console import Console
         from rich.live import Live

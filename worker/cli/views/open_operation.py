@@ -17,7 +17,7 @@ from worker.service.operations.open_operation import (
     list_slow_steps,
     needs_passkey,
 )
-from worker.service.text.steps import describe_slow_step, get_step_title
+from worker.service.text.steps import combine_states, describe_slow_step, get_step_title
 
 if TYPE_CHECKING:
     from quorate.engine.operation import AwaitedApproval
@@ -37,9 +37,11 @@ def format_waiting(status: "OperationStatus", format_advice: AdviceFormat, conso
 def format_progress_lines(
     status: "OperationStatus", format_advice: AdviceFormat, console_url: str = ""
 ) -> Iterator[str]:
-    """Yield a line for each step, and the notes."""
+    """Yield a line for each step that has ended, and the notes."""
     if progress := status.progress:
-        yield from (format_step_line(progress, key) for key in dict.fromkeys(step.id for step in progress.steps))
+        for key in dict.fromkeys(step.id for step in progress.steps):
+            if combine_states([step for step in progress.steps if step.id == key]) != "running":
+                yield format_step_line(progress, key)
     yield from format_notes(status, format_advice, console_url)
     if status.note:
         yield status.note
