@@ -46,6 +46,15 @@ class WatchedFiles:
             return ""
         return hashlib.sha256("".join(hashes).encode()).hexdigest() if self.include else hashes[0]
 
+    def read_texts(self) -> list[str]:
+        """Read all files, the main one first; none if one of them cannot be read."""
+        try:
+            paths = self._list_paths()
+            are_files = all(path.is_file() for path in paths)
+            return [decode_file_text(read_user_file(path), "") for path in paths] if are_files else []
+        except (OSError, BadInput):
+            return []
+
     def _list_paths(self) -> list[Path]:
         return [self.main, *(path for pattern in self.include for path in list_included(self.main, pattern))]
 

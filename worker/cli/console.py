@@ -9,7 +9,7 @@ import typer
 
 from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.options import ActorOption, OutputOption
-from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.service.inputs import get_actor
 from worker.service.json.values import success_json
 
@@ -37,16 +37,16 @@ def console(
     The command prints a link that logs you in as an operator. The link works once, for one minute, on this machine or
     through an SSH tunnel to it. The daemon has to run, and the inventory needs `console`.
     """
-    from worker.service.console.access import make_invitation, make_login_link
+    from worker.service.console.access import find_settings_for_login, make_invitation, make_login_link
 
     cli = get_cli_context(ctx)
     with json_errors(cli, output, dict.fromkeys(("url", "name", "expires_at"))):
-        settings = cli.open_settings()
-        link = (
-            make_login_link(settings, get_actor(actor_option))
-            if invite is None
-            else make_invitation(settings, invite)
-        )
+        if invite is None:
+            settings = find_settings_for_login(cli.config, print_warning)
+            link = make_login_link(settings, get_actor(actor_option))
+        else:
+            settings = cli.open_settings()
+            link = make_invitation(settings, invite)
     if output is OutputForm.JSON:
         print_json(success_json({"url": link.url, "name": link.name, "expires_at": link.expires_at}))
     elif invite:

@@ -21,10 +21,13 @@ class Sessions:
     def __init__(self, logins: ConsoleLogins) -> None:
         self.logins = logins
         self._key = logins.load_session_key()
-        self._ended = logins.list_ended_sessions()
+        self._ended: set[str] = set()
 
     def start_session(self, response: Response, *, origin: str, name: str, login: str, fingerprint: str) -> None:
         session = LoginGrant(name, login, time.time() + SESSION_S, fingerprint, secrets.token_hex(16))
+        if fingerprint:
+            with suppress(OSError):  # a full disk keeps nobody out
+                self.logins.add_session(session)
         set_cookie(response, origin, self.encode_session(session, origin), SESSION_S)
 
     def end_session(self, response: Response, origin: str, session: LoginGrant) -> None:
@@ -44,7 +47,8 @@ class Sessions:
         if not hmac.compare_digest(signature.encode(), self._sign(payload, origin).encode()):
             return None
         session = LoginGrant(**json.loads(base64.urlsafe_b64decode(f"{payload}==")))
-        return session if time.time() < session.expires_at and session.id not in self._ended else None
+        has_ended = session.id in self._ended or self.logins.has_ended(session)
+        return session if time.time() < session.expires_at and not has_ended else None
 
     def _sign(self, payload: str, origin: str) -> str:
         return hmac.new(self._key, f"{origin} {payload}".encode(), "sha256").hexdigest()

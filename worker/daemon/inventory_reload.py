@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
+from functools import partial
 from typing import Protocol
 
 import structlog
@@ -18,6 +19,9 @@ from quorate.admission.inventory_edits import (
     list_weakening_edits,
     merge_protections,
 )
+from quorate.admission.removed_people import find_removals, find_removals_in_text, list_people
+from quorate.inventory.assembly import assemble_inventory
+from worker.included_files import read_included
 from worker.inventory_file import Settings, load_settings
 from worker.inventory_versions import FileVersions, WatchedFiles
 from worker.runtime.inventory_status import (
@@ -32,6 +36,7 @@ from worker.runtime.inventory_status import (
     read_reload_request,
     write_inventory_status,
 )
+from worker.service.console.access import end_sessions_of_removed_keys
 from worker.state.removed_members import RemovedMemberNotes
 
 POLL_S = 0.5
@@ -79,13 +84,16 @@ class InventoryInForce:
                 return
             if (files := self.files.follow_include()) != self.files:
                 self.files, self.loaded_version, sha256 = files, files.read_versions(), files.hash_contents()
-            self.status = replace(self._apply_file(confirmed=confirmed), sha256=sha256)
+            status = self._apply_file(confirmed=confirmed)
+            removals = self._list_waiting_removals() if status.outcome in {BROKEN, WAITING} else ()
+            self.status = replace(status, sha256=sha256, waiting_removals=removals)
             has_changed = self.status.outcome != UNCHANGED or self.status.problem != previous_status.problem
             if confirmed or (has_changed and self.status != previous_status):
                 self._record_reload(self.status, cause, actor)
 
     def record_start(self) -> None:
         self._record_reload(InventoryStatus(str(self.source), APPLIED, self.files.hash_contents()), "start")
+        self._end_removed_sessions()
 
     def _record_reload(self, status: InventoryStatus, cause: str, actor: str = "") -> None:
         """Add a reading of the file to the log and to the history of reloads."""
@@ -123,7 +131,26 @@ class InventoryInForce:
         self.settings = replace(edited_settings, inventory=inventory)
         for holder in self._holders.values():
             holder.settings = self.settings
+        self._end_removed_sessions()
         return status
+
+    def _end_removed_sessions(self) -> None:
+        try:
+            end_sessions_of_removed_keys(self.settings)
+        except OSError as error:
+            log.warning("the sessions of a removed key work again if the key is added again", error=str(error))
+
+    def _list_waiting_removals(self) -> tuple[str, ...]:
+        """Describe the people and keys that are in force, but no longer in the files."""
+        in_force = self.settings.inventory
+        if not any(list_people(in_force)) or not (texts := self.files.read_texts()):
+            return ()
+        try:
+            edited = assemble_inventory(texts[0], str(self.source), partial(read_included, self.source))
+            removals = find_removals(in_force, edited.data)
+        except Exception:  # noqa: BLE001 - no defect of a file may stop the daemon or refuse a restore
+            removals = find_removals_in_text(in_force, "\n".join(texts))
+        return tuple(dict.fromkeys(removals))
 
 
 async def apply_nothing() -> None:

@@ -29,16 +29,25 @@ class InventoryStatus:
     needs_restart: tuple[str, ...] = ()  # changed fields that only a start of the daemon applies
     error: str = ""
     request: str = ""  # id of the last `quorate reload` that was answered
+    waiting_removals: tuple[str, ...] = ()  # of people and keys, by an edit that is broken or waits
+
+    @property
+    def removal_note(self) -> str:
+        """The sentence about waiting removals, to append to another; "" if there are none."""
+        removals = join_some(self.waiting_removals, "; ")
+        return removals and f". These removals wait too, so the people keep their rights and sessions: {removals}"
 
     @property
     def problem(self) -> str:
         """Why the file is not what is in force; "" if it is."""
         if self.outcome == BROKEN:
-            return f"the daemon cannot use {self.config} and keeps the previous inventory: {self.error}"
+            reason = self.error + self.removal_note
+            return f"the daemon cannot use {self.config} and keeps the previous inventory: {reason}"
         if self.outcome == FAILED:
             return f"the daemon's schedules and monitoring could not follow {self.config}: {self.error}"
         if self.outcome == WAITING:
-            return f"the edit of {self.config} waits for `quorate reload`: {join_some(self.weakening, '; ')}"
+            edits = join_some(self.weakening, "; ")
+            return f"the edit of {self.config} waits for `quorate reload`: {edits}{self.removal_note}"
         if self.needs_restart:
             return f"the daemon applies the change of {', '.join(self.needs_restart)} only when it starts"
         return ""
@@ -83,7 +92,10 @@ def describe_inventory_in_force(broken_file: Path) -> str:
     status = read_inventory_status(settings.state) if settings and is_daemon_running(settings) else None
     if status is None or Path(status.config).resolve() != broken_file.resolve():
         return ""
-    return "The daemon keeps its previous inventory and its schedules. It reads this file again when you save it."
+    return (
+        "The daemon keeps its previous inventory and its schedules. "
+        f"It reads this file again when you save it{status.removal_note}."
+    )
 
 
 def find_inventory_findings(settings: Settings) -> tuple[Finding, ...]:

@@ -1,4 +1,4 @@
-"""The console's files in the state directory: the key that signs sessions, login links, and ended sessions."""
+"""The console's files in the state directory: the key that signs sessions, login links, and sessions."""
 
 import hashlib
 import json
@@ -54,11 +54,21 @@ class ConsoleLogins:
     def remove_link(self, token: str) -> None:
         (self.directory / format_link_file(token)).unlink()
 
-    def end_session(self, session: LoginGrant) -> None:
-        self._write_grant(f"ended-{session.id}.json", session)
+    def add_session(self, session: LoginGrant) -> None:
+        self._write_grant(f"open-{session.id}.json", session)
 
-    def list_ended_sessions(self) -> set[str]:
-        return {grant.id for path in self.directory.glob("ended-*.json") if (grant := read_grant(path))}
+    def list_open_sessions(self) -> list[LoginGrant]:
+        return [grant for path in self.directory.glob("open-*.json") if (grant := read_grant(path))]
+
+    def end_session(self, session: LoginGrant) -> None:
+        """End a session for good. A rename needs no free space."""
+        try:
+            (self.directory / f"open-{session.id}.json").rename(self.directory / f"ended-{session.id}.json")
+        except FileNotFoundError:
+            self._write_grant(f"ended-{session.id}.json", session)
+
+    def has_ended(self, session: LoginGrant) -> bool:
+        return (self.directory / f"ended-{session.id}.json").exists()
 
     def write_file(self, name: str, data: bytes) -> Path:
         make_private_directory(self.directory)

@@ -1,9 +1,10 @@
 """Who may use the console, and the links that log a person in."""
 
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from pathlib import Path
 
 from quorate.advice import advise
 from quorate.audit import format_actor
@@ -11,9 +12,11 @@ from quorate.errors import BadInput, Failed, NoDaemon, Unreachable
 from quorate.inventory.console_settings import NAME_LENGTH_MAX
 from quorate.inventory.models import Inventory
 from quorate.ssh_signatures import PASSKEY_TYPE, Signer, format_fingerprint
-from worker.inventory_file import Settings
+from worker.inventory_file import Settings, find_inventory_path, salvage_settings
 from worker.runtime.daemon_status import is_daemon_running, read_daemon_record
+from worker.service.settings import open_settings
 from worker.state.console_logins import ConsoleLogins, LoginGrant
+from worker.state.state_directory import enter_state_directory
 
 # The methods of a login.
 LINK, PASSKEY, PROXY, INVITATION = "link", "passkey", "proxy", "invitation"
@@ -83,6 +86,34 @@ def list_identities(keys: Iterable[tuple[str, str | None]]) -> set[tuple[str, st
     return {(name, proof) for name, key in keys for proof in (None, format_fingerprint(key) if key else None)}
 
 
+def end_sessions_of_removed_keys(settings: Settings) -> None:
+    """End the sessions whose key has left the inventory, so that they stay ended if it is added again."""
+    logins = ConsoleLogins(settings.state)
+    if sessions := logins.list_open_sessions():
+        people = ConsolePeople(settings.inventory)
+        for session in sessions:
+            if people.find_person(session.name, session.login, session.key) is None:
+                logins.end_session(session)
+
+
+def find_settings_for_login(config: Path | None, warn: Callable[[str], None]) -> Settings:
+    """Return the settings. Of an invalid inventory the line with `state_dir` is enough, if the console runs."""
+    try:
+        return open_settings(config)
+    except BadInput as error:
+        if not (settings := salvage_settings(find_inventory_path(config))):
+            raise
+        enter_state_directory(settings.state, settings.path)
+        if not is_console_served(settings):
+            raise
+        warn(f"warning: {error}")
+        return settings
+
+
+def is_console_served(settings: Settings) -> bool:
+    return is_daemon_running(settings) and bool(read_daemon_record(settings).get("console"))
+
+
 def make_login_link(settings: Settings, name: str) -> ConsoleLink:
     """Make a link that logs an operator in once, over loopback."""
     return store_link(settings, read_local_address(settings), LoginGrant(name, LINK, time.time() + LINK_S))
@@ -115,7 +146,7 @@ def read_local_address(settings: Settings) -> str:
 
     The inventory's address would not do: if another account has taken that port, it would receive the link.
     """
-    if settings.inventory.console is None:
+    if settings.inventory.console is None and not is_console_served(settings):
         raise BadInput(f"the console is off; add the line `console: on` to {settings.path}", next=advise("reload"))
     if not is_daemon_running(settings):
         raise NoDaemon("the daemon serves the console, and no daemon runs", next=advise("up", "--detach"))
