@@ -51,7 +51,7 @@ class CopyActivities:
                 with self.uploads.storing(settings.place, manifest.key):
                     lacks = copy_snapshot(source, target, manifest, tick)
                 findings += (f"{why} {name}" for why in lacks)
-                if task.request.lock and settings.service:
+                if task.request.lock and settings.can_lock:
                     findings += (
                         f"the copy in {name}: {why}" for why in lock_objects(target, task.request.lock, manifest)
                     )

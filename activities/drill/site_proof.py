@@ -89,7 +89,7 @@ class SiteProof:
         name = f"{KIT_INVENTORY_FILE} in {drills.kit}"
         inventory = parse_inventory(decode_file_text(files[KIT_INVENTORY_FILE], name), name)
         kit = site_proof.select_kit_cluster(inventory, self.request.cluster)
-        if kit.store.service and (path := kit.store.service.ca):
+        if path := kit.store.ca:
             if f"{KIT_FILES_FOLDER}{path}" not in files:
                 raise Refusal(f"the kit does not have {path}, the authority of the store")
             (folder / "store-ca").write_bytes(files[f"{KIT_FILES_FOLDER}{path}"])

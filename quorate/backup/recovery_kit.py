@@ -78,7 +78,7 @@ def find_references(value: Any, where: str) -> Iterator[tuple[str, str]]:
 def list_kit_files(inventory: Inventory) -> tuple[str, ...]:
     """List files that the inventory names and that are not secret: pinned host keys, CAs of stores."""
     found = [path for each in inventory.clusters.values() for path in list_known_hosts_files(each)]
-    found += [store.service.ca for store in inventory.stores.values() if store.service and store.service.ca]
+    found += [store.ca for store in inventory.stores.values() if store.ca]
     return tuple(sorted(set(found)))
 
 

@@ -72,12 +72,10 @@ def parse_directory_address(address: str) -> str:
 
 def find_same_store(store: Store, known: Mapping[str, Store]) -> str:
     """Return the name of the known store at the same place, or "". A store without an endpoint matches any."""
-    endpoint = store.service.endpoint if store.service else None
     same = (
         name
         for name, each in known.items()
-        if each.url.rstrip("/") == store.url
-        and (not endpoint or (each.service and each.service.endpoint == endpoint))
+        if each.url.rstrip("/") == store.url and store.endpoint in {None, each.endpoint}
     )
     return next(same, "")
 

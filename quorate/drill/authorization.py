@@ -170,7 +170,7 @@ def list_missing_needs(scenario: Scenario, settings: Cluster, store: Store) -> I
     yield from list_missing_sandbox(scenario, settings)
     if scenario.needs.copies and not settings.backup.copies:
         yield "a second store (backup.copies)"
-    if any(stage.store == "away" for stage in scenario.stages) and not store.service:
+    if any(stage.store == "away" for stage in scenario.stages) and not store.can_redirect:
         yield "a store in S3 or Azure"
     # One approval is enough while the requester is absent. Without names the requester could give that one.
     lowers_approval = scenario.absent and settings.approval.people > 1

@@ -27,7 +27,7 @@ from quorate.scenario.fault import (
 from quorate.scenario.fields import Fault, Stage, SteadyCheck
 
 API_PROGRAM, ETCD_PROGRAM, PKI_PREFIX = "kube-apiserver", "etcd", f"{PKI_DIRECTORIES[0]}/"
-UNREACHABLE_ENDPOINT = "http://127.0.0.1:9"  # the discard port: no connection is accepted there
+UNREACHABLE_ENDPOINT = "127.0.0.1:9"  # the discard port: no connection is accepted there
 
 
 def choose_fault_members(fault: Fault, situation: DrillSituation) -> tuple[str, ...]:
@@ -136,6 +136,4 @@ def find_claim_owner(situation: DrillSituation) -> str:
 
 def replace_store_endpoint(store: Store) -> Store:
     """Return the store with an unreachable address, for one operation only."""
-    needs_tls = bool(store.azure)  # the token of a managed identity is sent only with TLS
-    endpoint = UNREACHABLE_ENDPOINT.replace("http:", "https:") if needs_tls else UNREACHABLE_ENDPOINT
-    return store.change_service({"endpoint": endpoint})
+    return store.redirect_requests(UNREACHABLE_ENDPOINT)

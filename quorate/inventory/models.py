@@ -252,7 +252,7 @@ class Inventory(StrictModel):
                         f"clusters.{name}.backup refers to the store {store!r}; stores that exist: {known}"
                     )
             store = cluster.backup.store
-            if cluster.backup.lock and not self.stores[store].service:
+            if cluster.backup.lock and not self.stores[store].can_lock:
                 raise ValueError(f"clusters.{name}.backup.lock needs a store in S3 or Azure: {store} is a directory")
         return self
 

@@ -1,7 +1,7 @@
 """Stores for backups."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Annotated, Literal, Self
 from urllib.parse import urlsplit
 
@@ -120,7 +120,10 @@ class Azure(StrictModel):
 
 
 class Store(StrictModel):
-    """The place of the backups: one of `s3`, `azure` and `directory`."""
+    """The place of the backups: one of `s3`, `azure` and `directory`.
+
+    Only this model and `activities/adapters/stores/` read these fields. Other code asks what the store can do.
+    """
 
     s3: S3 | None = None
     azure: Azure | None = Field(default=None, exclude_if=is_unset)
@@ -133,14 +136,62 @@ class Store(StrictModel):
         return self
 
     @property
-    def service(self) -> S3 | Azure | None:
-        """The settings of a store that is reached over the network and can lock objects; None for a directory."""
+    def _service(self) -> S3 | Azure | None:
         return self.s3 or self.azure
+
+    @property
+    def can_lock(self) -> bool:
+        return self._service is not None
+
+    @property
+    def can_redirect(self) -> bool:
+        return self._service is not None
+
+    @property
+    def endpoint(self) -> str | None:
+        """The URL of the server, if the inventory names one."""
+        return self._service.endpoint if self._service else None
+
+    @property
+    def ca(self) -> str | None:
+        """The file of the server's authority, if the inventory names one."""
+        return self._service.ca if self._service else None
+
+    @property
+    def dated_token(self) -> str | None:
+        """The reference to a credential that names its own end, as a SAS does."""
+        return self.azure.sas if self.azure else None
+
+    @property
+    def extra(self) -> str:
+        """The extra of Quorate that has the libraries for this store; "" if it needs none."""
+        return "azure" if self.azure else ""
+
+    @property
+    def keys_title(self) -> str:
+        """How messages name the store's credentials."""
+        return "the secret of the store" if self.azure else "the S3 keys"
+
+    def name_key_file(self, field: str) -> str:
+        """Name the file for the secret of a field, such as `s3-access-key`."""
+        return f"{'azure' if self.azure else 's3'}-{field.replace('_', '-')}"
+
+    def list_warnings(self) -> Iterator[tuple[tuple[str, ...], str]]:
+        """List the settings that are valid but probably not meant, each with the path of its field."""
+        if self.s3 and bool(self.s3.access_key) != bool(self.s3.secret_key):
+            yield ("s3",), "has only one of access_key and secret_key: name both, or neither"
+        if self.s3 and (problem := find_prefix_problem(self.s3.prefix)):
+            yield ("s3", "prefix"), f"{problem}: many S3 servers refuse such names or do not list them"
+
+    def redirect_requests(self, address: str) -> "Store":
+        """Return the store with its server at another `host:port`."""
+        scheme = "https" if self.azure else "http"  # the token of a managed identity is sent only with TLS
+        return self.change_service({"endpoint": f"{scheme}://{address}"})
 
     def change_service(self, fields: Mapping[str, str]) -> "Store":
         """Return the store with other values in these fields of its service."""
-        assert self.service, "a directory has no fields"
-        return self.model_copy(update={"s3" if self.s3 else "azure": self.service.model_copy(update=fields)})
+        assert self._service, "a directory has no fields"
+        return self.model_copy(update={"s3" if self.s3 else "azure": self._service.model_copy(update=fields)})
 
     @property
     def url(self) -> str:

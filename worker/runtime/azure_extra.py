@@ -9,6 +9,7 @@ from quorate.ports import SecretResolver
 if TYPE_CHECKING:
     from activities.adapters.stores.azure_clients import AzureStores
 
+AZURE_EXTRA = "azure"
 AZURE_PACKAGES = {"azure-identity": "1.27", "azure-storage-blob": "12.31"}  # lowest versions, as in pyproject.toml
 
 

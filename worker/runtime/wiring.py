@@ -21,16 +21,14 @@ from activities.adapters.local.sqlite_revision_clock import SqliteRevisionSample
 from activities.adapters.local.upload_files import FileUploads
 from activities.adapters.ssh.commands import SshHosts
 from activities.adapters.ssh.proxy import choose_proxy_shell
-from activities.adapters.stores.directory_store import DirectoryStore
+from activities.adapters.stores.kinds import StoreAdapters
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from activities.cluster.restore_survey import RestoreSurveyor
 from activities.cluster.survey import PatientClients, SurveyTimeouts, ignore_message
 from activities.cluster.tunnels import ForwardedDisks, ForwardedEtcds, forwarding_refusal
-from activities.engine.audited import AuditedHosts, AuditWriter
+from activities.engine.audited import AuditWriter
 from activities.engine.services import DEFAULT_FOLD_DIRECTORY, Services, build_services
 from activities.engine.step_tracker import track_nothing
-from activities.engine.store_wrappers import CacheInvalidatingStore, TimeLimitedStore
-from activities.engine.unsent_objects import StoreWithUnsent, get_unsent_directory, send_objects
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.mark_signatures import MarkCheck
 from quorate.backup.signers import TrustedSigners
@@ -44,6 +42,8 @@ from quorate.ports import ObjectStore, SecretResolver, StoreCache
 from quorate.remote.command import Node, Ticket, has_proxy_command
 from quorate.restore.untried_distributions import list_tried_distributions
 from worker.inventory_file import Settings
+from worker.runtime.azure_extra import load_azure_stores
+from worker.runtime.configured_stores import ConfiguredStores
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE
 from worker.runtime.own_outcome import seal_outcome
@@ -60,15 +60,12 @@ if TYPE_CHECKING:
     from activities.adapters.kube_api import KubeApis
     from activities.adapters.local.credential_files import LocalCredentialFiles
     from activities.adapters.local.release_files import LocalReleases
-    from activities.adapters.stores.azure_clients import AzureStores
-    from activities.adapters.stores.s3_store import S3Stores
     from activities.adapters.webhooks import HttpWebhooks
     from activities.backup.backup_removal import PruneActivities
     from activities.backup.backup_verification import VerifyActivities
     from activities.backup.snapshot_import import SnapshotImport
     from activities.cluster.api_rights import ApiRights
     from activities.cluster.claim_scan import ClaimScan
-    from activities.cluster.discovery import ClusterDiscovery, NodeFileSecrets
     from activities.cluster.health_details import HealthDetails
     from activities.cluster.host_key_trust import HostKeyTrust
     from activities.cluster.plan_activities import PlanActivities
@@ -88,64 +85,11 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 PROBE_TIMEOUT_S = 1.0  # for each answer to the probe of a drill
-UNSENT_RESERVE_BYTES = 128 << 20  # for the audit trail and Temporal, which share the state disk
 CLI_CHAIN = "cli"  # audit chain of commands
 # For nodes and stores that accept a connection and are slow.
 TERMINAL_TIMEOUTS = SurveyTimeouts(node_s=10.0, store_s=10.0, closer_s=15.0, settle_s=0.0)
 # Longer, because an operation would be refused if a busy node were taken for a dead one.
 OPERATION_TIMEOUTS = SurveyTimeouts(node_s=30.0, store_s=30.0, closer_s=30.0)
-
-
-@dataclass(frozen=True)
-class ConfiguredStores:
-    """Opens the adapter for a store's settings."""
-
-    secrets: SecretResolver
-    cache: StoreCache
-    state: Path  # where this machine notes the directory stores that it knows
-    is_interactive: bool = False  # a user waits at a terminal
-    hung_at: dict[str, float] = field(default_factory=dict)  # when a store last gave no answer, by place
-    defers_writes: bool = False  # new objects wait in the state directory
-
-    @cached_property
-    def s3(self) -> "S3Stores":
-        from activities.adapters.stores.s3_store import S3Stores
-
-        return S3Stores(self.secrets)
-
-    @cached_property
-    def azure(self) -> "AzureStores":
-        from worker.runtime.azure_extra import load_azure_stores
-
-        return load_azure_stores(self.secrets)
-
-    def at(self, settings: StoreSettings) -> ObjectStore:
-        return StoreWithUnsent(
-            self._open_store(settings),
-            DirectoryStore(get_unsent_directory(self.state, settings), reserve_bytes=UNSENT_RESERVE_BYTES),
-            self.defers_writes,
-        )
-
-    def send_unsent(self, settings: StoreSettings) -> int:
-        """Send the objects that wait for a store, and return their number."""
-        unsent = DirectoryStore(get_unsent_directory(self.state, settings))
-        return send_objects(unsent, lambda: self._open_store(settings))
-
-    def _open_store(self, settings: StoreSettings) -> ObjectStore:
-        store = (
-            TimeLimitedStore(self._open_adapter(settings), settings.place, hung_at=self.hung_at)
-            if self.is_interactive
-            else self._open_adapter(settings)
-        )
-        return CacheInvalidatingStore(store, self.cache, settings.place)
-
-    def _open_adapter(self, settings: StoreSettings) -> ObjectStore:
-        if settings.s3:
-            return self.s3.at(settings.s3)
-        if settings.azure:
-            return self.azure.at(settings.azure)
-        assert settings.directory is not None
-        return DirectoryStore(settings.directory, self.state)
 
 
 @dataclass(eq=False)
@@ -223,8 +167,9 @@ class Wiring:
 
     @cached_property
     def stores(self) -> ConfiguredStores:
+        adapters = StoreAdapters(self.secrets, load_azure_stores, self.settings.state)
         return ConfiguredStores(
-            self.secrets, self.store_cache, self.settings.state, is_interactive=self.chain == CLI_CHAIN
+            adapters.open_store, self.store_cache, self.settings.state, is_interactive=self.chain == CLI_CHAIN
         )
 
     @cached_property
@@ -257,7 +202,7 @@ class Wiring:
             lambda: self.signing_key,
             recipients=policy.recipients,
             identities=policy.identities,
-            lock=policy.lock if settings.service else None,
+            lock=policy.lock if settings.can_lock else None,
             read_backup_index=lambda objects, name: self.read_backup_index(objects, settings, name),
             known_records=self.known_log_records.setdefault((settings.place, cluster), {}),
         )
@@ -644,51 +589,3 @@ def build_ssh_hosts(secrets: SecretResolver, is_own_proxy_command: Callable[[str
     logging.getLogger("paramiko").setLevel(logging.CRITICAL)
     agent, shell = os.environ.get("SSH_AUTH_SOCK", ""), choose_proxy_shell(os.environ.get("SHELL", ""))
     return SshHosts(secrets, agent=agent, shell=shell, is_own_proxy_command=is_own_proxy_command)
-
-
-@dataclass(frozen=True)
-class InitWiring:
-    """The services of `quorate init`. There is no inventory yet, so all settings come from its options."""
-
-    operations: Path
-    operation: str
-    actor: str
-    build_node: Callable[[str], Node]  # from the address of a host
-    client_certificate: tuple[str, str, str] | None = None  # the files that the person has named
-
-    @cached_property
-    def journals(self) -> FileJournals:
-        return FileJournals(self.operations, "cli", time.time)
-
-    @property
-    def record_directory(self) -> Path:
-        return self.operations / self.operation
-
-    @cached_property
-    def hosts(self) -> SshHosts:
-        # Every proxy command comes from the options or the SSH configuration of the person who runs `init`.
-        return build_ssh_hosts(LocalSecrets(os.environ), lambda _command: True)
-
-    @cached_property
-    def node_file_secrets(self) -> "NodeFileSecrets":
-        """Secrets that are read from files on the nodes. Each read is recorded."""
-        from activities.cluster.discovery import NodeFileSecrets
-
-        hosts = AuditedHosts(self.hosts, self.journals.at, time)
-        return NodeFileSecrets(hosts, self.ticket, self.build_node, LocalSecrets(os.environ))
-
-    @property
-    def ticket(self) -> Ticket:
-        return Ticket(self.operation, 1, 1, "init", self.actor)
-
-    @property
-    def discovery(self) -> "ClusterDiscovery":
-        from activities.cluster.discovery import ClusterDiscovery
-
-        return ClusterDiscovery(
-            self.hosts, GrpcEtcds(self.node_file_secrets), self.hosts, self.build_node, self.client_certificate
-        )
-
-    def record_action(self, place: str, argv: tuple[str, ...], act: Callable[[], T]) -> T:
-        """Run and record an action on this machine."""
-        return AuditWriter(self.journals.at(self.operation), self.ticket, place, time).record_call(argv, act)

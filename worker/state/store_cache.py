@@ -2,10 +2,9 @@
 
 from contextlib import suppress
 from functools import partial
-from pathlib import Path
 
 from activities.adapters.local.sqlite_store_cache import SqliteStoreCache
-from activities.adapters.stores.directory_marker import DirectoryMarker
+from activities.adapters.stores.kinds import note_earlier_use
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from quorate.errors import QuorateError
 from quorate.inventory.models import Inventory
@@ -19,10 +18,8 @@ def open_store_cache(settings: Settings) -> StoreCache:
     """Open the cache. A directory in which it knows backups is noted as in use, before a listing can empty it."""
     cache = SqliteStoreCache(settings.state / CACHE_FILE)
     for name, store in settings.inventory.stores.items():
-        if store.directory:
-            marker = DirectoryMarker(Path(store.directory), settings.state)
-            with suppress(OSError, QuorateError):  # a restore must not depend on the state directory
-                marker.note_earlier_use(partial(has_cached_backups, cache, settings.inventory, name))
+        with suppress(OSError, QuorateError):  # a restore must not depend on the state directory
+            note_earlier_use(store, settings.state, partial(has_cached_backups, cache, settings.inventory, name))
     return cache
 
 

@@ -92,10 +92,9 @@ def describe_copies(options: InitOptions, result: InitResult) -> Iterator[tuple[
         names = ", ".join(path.name for path in result.copied_paths)
         yield "copied", f"{names} from a node to {folder}; they give full access to the cluster"
     if options.plan and options.plan.store.keys:
-        if options.plan.store.settings.azure:
-            yield "copied", f"the secret of the store from your environment to {folder}, where the daemon reads it"
-        else:
-            yield "copied", f"the S3 keys from your environment to {folder}, where the daemon reads them"
+        keys = options.plan.store.settings.keys_title
+        pronoun = "them" if len(options.plan.store.keys) > 1 else "it"
+        yield "copied", f"{keys} from your environment to {folder}, where the daemon reads {pronoun}"
 
 
 def describe_age_key(plan: ProtectionPlan) -> Iterator[str]:

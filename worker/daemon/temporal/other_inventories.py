@@ -5,7 +5,6 @@ The daemon that came first is never refused, and neither is one whose neighbour 
 
 import asyncio
 import json
-import os
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -13,6 +12,7 @@ import structlog
 from temporalio.client import ScheduleActionStartWorkflow, ScheduleDescription
 from temporalio.service import RPCError
 
+from activities.adapters.stores.kinds import may_have_backups
 from quorate.errors import Refusal
 from quorate.inventory.stores import Store
 from quorate.schedule.temporal_names import ServerNames, parse_schedule_cluster
@@ -94,11 +94,6 @@ async def refuse_same_place(
                     comment="after you renamed the cluster, or gave the store another prefix or directory",
                 ),
             )
-
-
-def may_have_backups(store: Store, cluster: str) -> bool:
-    """Look into a directory, since the same path on another machine is usually another store."""
-    return not store.directory or os.path.lexists(f"{store.directory}/{cluster}")
 
 
 def list_schedule_stores(description: ScheduleDescription) -> list[Store]:

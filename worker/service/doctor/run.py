@@ -106,7 +106,7 @@ def check_sas_ends(wiring: Wiring, name: str, cluster: Cluster) -> Iterator[Doct
         return check_sas_end(wiring.secrets.resolve(reference).decode(errors="replace"), datetime.now(UTC))
 
     stores = (wiring.settings.get_store(name, each) for each in cluster.backup.stores)
-    for reference in dict.fromkeys(each.azure.sas for each in stores if each.azure and each.azure.sas):
+    for reference in dict.fromkeys(each.dated_token for each in stores if each.dated_token):
         advice = advise("page", "azure", comment=f"and store a new SAS at {reference}")
         yield run_check("store", f"{name} {reference}", partial(check_reference, reference), advice)
 

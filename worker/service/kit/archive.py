@@ -40,7 +40,7 @@ from quorate.backup.restore_tools import (
 from quorate.errors import BadInput, Corrupt, Denied, QuorateError
 from quorate.inventory.writer import dump_inventory
 from worker.inventory_file import Settings
-from worker.runtime.azure_extra import AZURE_PACKAGES, require_azure_extra
+from worker.runtime.azure_extra import AZURE_EXTRA, AZURE_PACKAGES, require_azure_extra
 from worker.runtime.operations_client import get_version
 from worker.service.kit.wheels import build_wheels, describe_python, list_pages, zip_files
 
@@ -102,7 +102,7 @@ def collect_local_files(wiring: "Wiring") -> tuple[dict[str, bytes], list[str]]:
             contents[f"{KIT_FILES_FOLDER}{path}"] = check_no_private_key(path, read_user_file(Path(path)))
         except OSError as error:
             findings.append(f"{path} is not in the kit: {error.strerror}")
-    uses_azure = any(store.azure for store in wiring.settings.inventory.stores.values())
+    uses_azure = any(store.extra == AZURE_EXTRA for store in wiring.settings.inventory.stores.values())
     try:
         if uses_azure:
             require_azure_extra()

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
+from activities.adapters.stores.kinds import create_store
 from activities.cluster.discovery import format_node_reference
 from quorate.backup.catalogue import find_newest_backup
 from quorate.discovery.backup_settings import Protection
@@ -38,7 +39,7 @@ from quorate.text.encoding import decode_file_text
 from quorate.text.yaml_reader import read_yaml
 from worker.included_files import read_included
 from worker.inventory_file import Settings
-from worker.runtime.wiring import InitWiring
+from worker.runtime.init_wiring import InitWiring
 from worker.service.setup.access import NodeAccess
 from worker.service.setup.ca_keys import choose_ca_keys
 from worker.service.setup.destinations import Destinations
@@ -131,8 +132,7 @@ def create_inventory(
             trust = tuple(dict.fromkeys((signing_key, *draft_input.protection.trust)))
             draft_input = replace(draft_input, protection=replace(draft_input.protection, trust=trust))
             content = format_content(draft_inventory(draft_input, nodes), options)
-            if options.plan.store.settings.directory:
-                options.plan.store.objects.check()  # creates it
+            create_store(options.plan.store.settings)
         copied_paths = copy_node_files(options, wiring, nodes, files) if options.copies_from_node else ()
         save_inventory(options, content, files)
     result = InitResult(

@@ -10,7 +10,7 @@ from activities.cluster.queries import try_asking
 from quorate.errors import BadInput, Denied, HostKeyChanged, HostKeyUnknown, NoAnswer, NotApproved, Unreachable
 from quorate.remote.command import Node
 from quorate.remote.known_hosts import HostKey, PinnedKeys, find_pinned_keys
-from worker.runtime.wiring import InitWiring
+from worker.runtime.init_wiring import InitWiring
 from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.files import append_line
 

@@ -26,7 +26,7 @@ from quorate.site.new_entry import BlankMachine, build_new_entry, list_left_out_
 from quorate.site.node_names import HOSTNAME_FILE
 from quorate.site.plan import SITE_PAGE, require_supported
 from worker.inventory_file import Settings
-from worker.runtime.wiring import InitWiring
+from worker.runtime.init_wiring import InitWiring
 from worker.service.setup.access import NodeAccess
 from worker.service.setup.destinations import Destinations
 from worker.service.setup.dialog import SetupDialog, advise_repeat
@@ -160,7 +160,7 @@ def draft_site_inventory(options: InitOptions, entry: Mapping[str, Any], protect
     """Draft the file. The blank machines have nothing to back up, so no backup starts with the daemon."""
     assert options.plan
     assert options.plan.newest
-    dropped = {"first_at_once", *(() if protection.store.service else ("lock",))}
+    dropped = {"first_at_once", *(() if protection.store.can_lock else ("lock",))}
     backup = {name: value for name, value in entry["backup"].items() if name not in dropped}
     backup |= {"store": protection.store_name, "restore_from": options.plan.cluster}
     if backup.get("recipients"):

@@ -5,10 +5,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from activities.adapters.local.local_secrets import LocalSecrets
-from activities.adapters.stores.directory_store import DirectoryStore, map_disk_errors
+from activities.adapters.stores.kinds import StoreAdapters, check_bucket, open_for_trial
 from activities.cluster.cached_backup_index import read_manifests
 from quorate.backup.catalogue import BackupIndex, Manifest, build_backup_index, select_manifests
 from quorate.continuous.segment import LOG_FOLDER, format_log_prefix, parse_segment_key
@@ -24,7 +23,7 @@ from quorate.discovery.store_address import (
     parse_s3_address,
 )
 from quorate.engine.operation_records import load_lineages
-from quorate.errors import BadInput, Denied, QuorateError
+from quorate.errors import BadInput, QuorateError
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, StoredObject
 from worker.runtime.azure_extra import load_azure_stores
@@ -42,6 +41,11 @@ CREDENTIAL_VARIABLES = (
     "AWS_ROLE_ARN",
     "AWS_WEB_IDENTITY_TOKEN_FILE",
 )
+S3_RETRY_CONDITION = (
+    "after you checked the bucket, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or AWS_PROFILE, --s3-region and "
+    "--s3-endpoint"
+)
+AZURE_RETRY_CONDITION = f"after you checked the container, {' or '.join(SECRET_VARIABLES.values())}, and the flags"
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,21 +79,15 @@ class ChosenStore:
     keys: Mapping[str, str] = field(default_factory=dict, repr=False)  # lasting keys of the environment, by field
     note: str = ""  # what the daemon needs to use the store, beside the inventory
     finding: str = ""  # why the daemon cannot use the store for long
+    retry_condition: str = "after you corrected the store"  # if its first use fails
 
     @cached_property
     def objects(self) -> ObjectStore:
-        if self.settings.azure:
-            return load_azure_stores(LocalSecrets(os.environ)).at(self.settings.azure)
-        if self.settings.s3 is None:
-            return DirectoryStore(str(self.settings.directory))
-        from activities.adapters.stores.s3_store import S3Stores
-
-        return S3Stores(LocalSecrets(os.environ)).at(self.settings.s3)
+        return StoreAdapters(LocalSecrets(os.environ), load_azure_stores).open_store(self.settings)
 
     @cached_property
     def listing(self) -> tuple[StoredObject, ...]:
-        if self.settings.service:
-            self.objects.check()  # names a missing bucket more clearly than a listing does
+        check_bucket(self.settings, self.objects)
         return self.objects.ls("", skip=LOG_FOLDER)
 
     def list_cluster_names(self) -> tuple[str, ...]:
@@ -118,20 +116,12 @@ class ChosenStore:
 
     def check_writable(self, cluster: str) -> None:
         """Store, read and remove a test object. A directory that does not exist is not created yet."""
-        path = Path(self.settings.directory or "/")
-        if self.settings.service or os.access(path, os.F_OK):
-            check_store(self.objects, cluster)
-            return
-        parent = next(each for each in path.parents if os.access(each, os.F_OK))
-        if not parent.is_dir() or not os.access(parent, os.W_OK | os.X_OK):
-            raise Denied(f"{path} cannot be created, because this account cannot write to {parent}")
-        with map_disk_errors(f"directory {parent}"), TemporaryDirectory(prefix=".quorate-", dir=parent) as trial:
-            check_store(DirectoryStore(trial), cluster)
+        with open_for_trial(self.settings, self.objects) as objects:
+            check_store(objects, cluster)
 
     def refer_to_key_files(self, folder: Path) -> tuple[Store, Mapping[Path, str]]:
         """Return settings that read the keys from files, and those files. A daemon then needs no variables."""
-        kind = "azure" if self.settings.azure else "s3"
-        paths = {name: folder / f"{kind}-{name.replace('_', '-')}" for name in self.keys}
+        paths = {name: folder / self.settings.name_key_file(name) for name in self.keys}
         if not paths:
             return self.settings, {}
         settings = self.settings.change_service({name: f"file:{path}" for name, path in paths.items()})
@@ -139,16 +129,8 @@ class ChosenStore:
 
     def explain_error(self, error: QuorateError) -> QuorateError:
         """Name the store in an error of its first use, and say what to change."""
-        condition = "after you corrected the store"
-        if self.settings.s3 and self.is_new:
-            condition = (
-                "after you checked the bucket, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or "
-                "AWS_PROFILE, --s3-region and --s3-endpoint"
-            )
-        if self.settings.azure and self.is_new:
-            condition = f"after you checked the container, {' or '.join(SECRET_VARIABLES.values())}, and the flags"
         message = f"the store {self.settings.place} cannot be used, so nothing was written: {error}"
-        return type(error)(message, next=error.advice or advise_repeat(comment=condition))
+        return type(error)(message, next=error.advice or advise_repeat(comment=self.retry_condition))
 
 
 def choose_store(flags: StoreFlags, stores: Mapping[str, Store], dialog: SetupDialog) -> ChosenStore | None:
@@ -192,13 +174,13 @@ def build_store(flags: StoreFlags, stores: Mapping[str, Store]) -> ChosenStore:
     settings = build_s3_settings(flags) if is_s3_address(flags.address) else build_directory_settings(flags.address)
     if name := find_same_store(settings, stores):
         return ChosenStore(name, stores[name], is_new=False)
-    if settings.s3 is None:
+    if not is_s3_address(flags.address):
         note = "If this directory is on a disk of this machine, the backups are lost together with the machine."
         return ChosenStore(choose_store_name(stores), settings, is_new=True, note=note)
+    store = ChosenStore(choose_store_name(stores), settings, is_new=True, retry_condition=S3_RETRY_CONDITION)
     if finding := explain_expiring_credentials():
-        return ChosenStore(choose_store_name(stores), settings, is_new=True, finding=finding)
+        return replace(store, finding=finding)
     keys = {name: os.environ.get(variable, "") for name, variable in KEY_VARIABLES.items()}
-    store = ChosenStore(choose_store_name(stores), settings, is_new=True)
     return replace(store, keys=keys) if all(keys.values()) else replace(store, note=describe_credentials(os.environ))
 
 
@@ -208,12 +190,13 @@ def build_azure_store(flags: StoreFlags, stores: Mapping[str, Store]) -> ChosenS
     settings = parse_azure_address(flags.address, values)
     if name := find_same_store(settings, stores):
         return ChosenStore(name, stores[name], is_new=False)
+    store = ChosenStore(choose_store_name(stores), settings, is_new=True, retry_condition=AZURE_RETRY_CONDITION)
     if flags.azure_identity:
         note = "The store uses the identity of this machine. Run the daemon on a machine that has the same identity."
-        return ChosenStore(choose_store_name(stores), settings, is_new=True, note=note)
+        return replace(store, note=note)
     keys = read_azure_secret(os.environ)
     note = describe_sas_end(keys.get("sas", ""))
-    return ChosenStore(choose_store_name(stores), settings, is_new=True, keys=keys, note=note)
+    return replace(store, keys=keys, note=note)
 
 
 def build_directory_settings(address: str) -> Store:

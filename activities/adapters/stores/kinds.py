@@ -1,0 +1,84 @@
+"""What differs between the kinds of stores: which adapter opens one, and what a directory needs besides."""
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
+
+from activities.adapters.stores.directory_marker import DirectoryMarker
+from activities.adapters.stores.directory_store import DirectoryStore, map_disk_errors
+from quorate.errors import Denied
+from quorate.inventory.stores import Store
+from quorate.ports import ObjectStore, SecretResolver
+
+if TYPE_CHECKING:
+    from activities.adapters.stores.azure_clients import AzureStores
+    from activities.adapters.stores.s3_store import S3Stores
+
+
+@dataclass(frozen=True)
+class StoreAdapters:
+    """Opens the adapter for a store's settings. A library is loaded when the first store needs it."""
+
+    secrets: SecretResolver
+    load_azure: "Callable[[SecretResolver], AzureStores]"  # its libraries may not be installed
+    state: Path | None = None  # where this machine notes the directory stores that it knows
+
+    def open_store(self, store: Store) -> ObjectStore:
+        if store.s3:
+            return self._s3_stores.at(store.s3)
+        if store.azure:
+            return self._azure_stores.at(store.azure)
+        assert store.directory is not None
+        return DirectoryStore(store.directory, self.state)
+
+    @cached_property
+    def _s3_stores(self) -> "S3Stores":
+        from activities.adapters.stores.s3_store import S3Stores  # noqa: PLC0415 - it loads boto3
+
+        return S3Stores(self.secrets)
+
+    @cached_property
+    def _azure_stores(self) -> "AzureStores":
+        return self.load_azure(self.secrets)
+
+
+def create_store(store: Store) -> None:
+    """Create a directory. Quorate creates no bucket and no container."""
+    if store.directory:
+        DirectoryStore(store.directory).check()
+
+
+def check_bucket(store: Store, objects: ObjectStore) -> None:
+    """Name a missing bucket or container more clearly than a listing does. A directory may be created later."""
+    if not store.directory:
+        objects.check()
+
+
+@contextmanager
+def open_for_trial(store: Store, objects: ObjectStore) -> Iterator[ObjectStore]:
+    """Yield `objects`; for a directory that does not exist yet, a temporary one on the same file system."""
+    if not store.directory or os.access(store.directory, os.F_OK):
+        yield objects
+        return
+    path = Path(store.directory)
+    parent = next(each for each in path.parents if os.access(each, os.F_OK))
+    if not parent.is_dir() or not os.access(parent, os.W_OK | os.X_OK):
+        raise Denied(f"{path} cannot be created, because this account cannot write to {parent}")
+    with map_disk_errors(f"directory {parent}"), TemporaryDirectory(prefix=".quorate-", dir=parent) as trial:
+        yield DirectoryStore(trial)
+
+
+def note_earlier_use(store: Store, state: Path, has_backups: Callable[[], bool]) -> None:
+    """Note that a directory has held backups, so that an empty mount point is not taken for it."""
+    if store.directory:
+        DirectoryMarker(Path(store.directory), state).note_earlier_use(has_backups)
+
+
+def may_have_backups(store: Store, cluster: str) -> bool:
+    """Look into a directory, since the same path on another machine is usually another store."""
+    return not store.directory or os.path.lexists(f"{store.directory}/{cluster}")

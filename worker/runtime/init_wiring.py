@@ -1,0 +1,64 @@
+"""Connect the ports with their adapters for `quorate init`."""
+
+import os
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import TypeVar
+
+from activities.adapters.etcd.client import GrpcEtcds
+from activities.adapters.local.audit_files import FileJournals
+from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.ssh.commands import SshHosts
+from activities.cluster.discovery import ClusterDiscovery, NodeFileSecrets
+from activities.engine.audited import AuditedHosts, AuditWriter
+from quorate.remote.command import Node, Ticket
+from worker.runtime.wiring import CLI_CHAIN, build_ssh_hosts
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class InitWiring:
+    """The services of `quorate init`. There is no inventory yet, so all settings come from its options."""
+
+    operations: Path
+    operation: str
+    actor: str
+    build_node: Callable[[str], Node]  # from the address of a host
+    client_certificate: tuple[str, str, str] | None = None  # the files that the person has named
+
+    @cached_property
+    def journals(self) -> FileJournals:
+        return FileJournals(self.operations, CLI_CHAIN, time.time)
+
+    @property
+    def record_directory(self) -> Path:
+        return self.operations / self.operation
+
+    @cached_property
+    def hosts(self) -> SshHosts:
+        # Every proxy command comes from the options or the SSH configuration of the person who runs `init`.
+        return build_ssh_hosts(LocalSecrets(os.environ), lambda _command: True)
+
+    @cached_property
+    def node_file_secrets(self) -> NodeFileSecrets:
+        """Secrets that are read from files on the nodes. Each read is recorded."""
+        hosts = AuditedHosts(self.hosts, self.journals.at, time)
+        return NodeFileSecrets(hosts, self.ticket, self.build_node, LocalSecrets(os.environ))
+
+    @property
+    def ticket(self) -> Ticket:
+        return Ticket(self.operation, 1, 1, "init", self.actor)
+
+    @property
+    def discovery(self) -> ClusterDiscovery:
+        return ClusterDiscovery(
+            self.hosts, GrpcEtcds(self.node_file_secrets), self.hosts, self.build_node, self.client_certificate
+        )
+
+    def record_action(self, place: str, argv: tuple[str, ...], act: Callable[[], T]) -> T:
+        """Run and record an action on this machine."""
+        return AuditWriter(self.journals.at(self.operation), self.ticket, place, time).record_call(argv, act)
