@@ -9,6 +9,7 @@ from quorate.cluster.history import collect_member_data, find_newcomers, read_di
 from quorate.cluster.revision_loss import describe_lost_revisions
 from quorate.cluster.state import ClusterState
 from quorate.database.wal import LogPosition
+from quorate.digest_fields import Added
 from quorate.errors import BadInput
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.machines import Member
@@ -53,7 +54,7 @@ class MemberSource:
     member: str
     how: str  # STREAM | REPLAY | BARE | STAGED
     scratch: TemporaryEtcd | None = None
-    operation: str = ""  # replay the data that this operation has kept, not the member's current data
+    operation: Added[str] = ""  # replay the data that this operation has kept, not the member's current data
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,8 +1,10 @@
 """The part of a node's plan that only a restore onto new machines has."""
 
 from dataclasses import dataclass
+from typing import Annotated
 from urllib.parse import urlsplit
 
+from quorate.digest_fields import Added, Coverage, InnerFields
 from quorate.inventory.same_cluster import is_loopback
 from quorate.node.supervision.supervised_processes import SupervisedProcess
 
@@ -37,17 +39,20 @@ class SiteMove:
     old: tuple[SiteMachine, ...]
     new: tuple[SiteMachine, ...]
     authority: tuple[str, ...] = ()  # references to the certificate and the key in `etcd.authority`
-    controllers: tuple[SupervisedProcess, ...] = ()  # they stay stopped until a thaw
+    # They stay stopped until a thaw.
+    controllers: Annotated[tuple[SupervisedProcess, ...], InnerFields(Coverage.ALWAYS, "moved_root")] = ()
     enables: tuple[str, ...] = ()  # units that start at boot on the old machine, and not yet on this one
     has_kubelet: bool = False
     # The fields below are only for a distribution, whose one process runs etcd and the controllers.
-    held: tuple[str, ...] = ()  # the controllers that its settings switch off until a thaw
-    fetches: tuple[tuple[str, str], ...] = ()  # missing credentials of Quorate: the reference, and the server's file
-    leftovers: tuple[str, ...] = ()  # paths that do not exist yet, that the server writes, and that an undo removes
+    held: Added[tuple[str, ...]] = ()  # the controllers that its settings switch off until a thaw
+    # Missing credentials of Quorate: the reference, and the server's file.
+    fetches: Added[tuple[tuple[str, str], ...]] = ()
+    # Paths that do not exist yet, that the server writes, and that an undo removes.
+    leftovers: Added[tuple[str, ...]] = ()
     # The fields below are only for a cluster with a load balancer or a virtual IP.
-    endpoint: tuple[str, ...] = ()  # its old host and its new one, if it changes
-    endpoint_pods: tuple[str, ...] = ()  # the manifests that serve it, which the restore starts
-    endpoint_url: str = ""  # at which they answer then
+    endpoint: Added[tuple[str, ...]] = ()  # its old host and its new one, if it changes
+    endpoint_pods: Added[tuple[str, ...]] = ()  # the manifests that serve it, which the restore starts
+    endpoint_url: Added[str] = ""  # at which they answer then
 
     @property
     def stopped_controllers(self) -> tuple[str, ...]:

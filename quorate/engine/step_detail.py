@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from quorate.digest_fields import Added
 from quorate.node.firewall.api_drain import ApiDrain
 from quorate.node.flags.flag_edit import SettingsEdit
 from quorate.node.join.kubeadm_settings import JoinSettings
@@ -33,7 +34,8 @@ class StepDetail:
     release: EtcdRelease | None = None
     authority: AuthorityPlaces | None = None
     urls: tuple[str, ...] = ()  # of members: to dial, or to record for kubeadm
-    drains: tuple[ApiDrain, ...] = ()  # API servers that use other members during the step
-    join: JoinSettings | None = None  # of a node that kubeadm joins
-    accepted: tuple[str, ...] = ()  # differences between a new node and the present ones that a person has accepted
-    other_etcds: tuple[OtherEtcd, ...] = ()  # on all nodes; each restarts after the member beside it
+    drains: Added[tuple[ApiDrain, ...]] = ()  # API servers that use other members during the step
+    join: Added[JoinSettings | None] = None  # of a node that kubeadm joins
+    # Differences between a new node and the present ones that a person has accepted.
+    accepted: Added[tuple[str, ...]] = ()
+    other_etcds: Added[tuple[OtherEtcd, ...]] = ()  # on all nodes; each restarts after the member beside it

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from quorate.continuous.changes import Moment
+from quorate.digest_fields import Added
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,11 +98,12 @@ class Undeletion:
     creates: tuple[ObjectName, ...]
     binds: tuple[VolumeBinding, ...]
     completes: tuple[ObjectName, ...]  # they exist, and get their owners: orphans, or from an interrupted undelete
-    is_exact: bool = False
-    through_api: tuple[ObjectName, ...] = ()  # those of `creates` that the exact way does not write into etcd
-    later_revisions: tuple[int, ...] = ()  # of the further states, if named objects were deleted at different times
-    prefix: str = ""
-    keys: tuple[str, ...] = ()  # under `prefix`; they are written in place of objects
+    is_exact: Added[bool] = False
+    through_api: Added[tuple[ObjectName, ...]] = ()  # those of `creates` that the exact way does not write into etcd
+    # Of the further states, if named objects were deleted at different times.
+    later_revisions: Added[tuple[int, ...]] = ()
+    prefix: Added[str] = ""
+    keys: Added[tuple[str, ...]] = ()  # under `prefix`; they are written in place of objects
 
     @property
     def is_empty(self) -> bool:

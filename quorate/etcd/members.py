@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from hashlib import sha1
 
+from quorate.digest_fields import Added, NotApproved
 from quorate.inventory.distribution_files import locate_files
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
@@ -97,11 +98,12 @@ class EtcdTarget:
     cert: str = ""
     key: str = ""
     dial: str = ""  # host:port to connect to instead of the URL's, which is still the name in the certificate
-    through: Node | None = None  # node through which to connect
-    user: str = ""  # if authentication is enabled and the certificate's name is not the user
-    password: str = ""
-    member_names: tuple[tuple[str, str], ...] = ()  # (peer URL, name), if a distribution names the members itself
-    metrics: MetricsEndpoint | None = None  # if `url` serves none
+    through: NotApproved[Node | None] = None  # node through which to connect
+    user: Added[str] = ""  # if authentication is enabled and the certificate's name is not the user
+    password: Added[str] = ""
+    # (peer URL, name), if a distribution names the members itself.
+    member_names: NotApproved[tuple[tuple[str, str], ...]] = ()
+    metrics: NotApproved[MetricsEndpoint | None] = None  # if `url` serves none
 
 
 def build_etcd_target(settings: Cluster, member: Member) -> EtcdTarget:

@@ -5,6 +5,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, TypeAdapter, model_validator
 
+from quorate.digest_fields import Added
 from quorate.inventory.fields import (
     AbsolutePath,
     Duration,
@@ -89,13 +90,13 @@ class Ssh(StrictModel):
 
     user: User
     identity: Identity
-    certificate: Reference | None = None
+    certificate: Added[Reference | None] = None
     known_hosts: AbsolutePath
     port: Port = 22
     sudo: bool = True
     connect_timeout_s: Duration = 5.0
-    jump: Jumps = None
-    forward: bool = False
+    jump: Added[Jumps] = None
+    forward: Added[bool] = False
     proxy_command: ProxyCommand | None = Field(default=None, exclude_if=is_unset)
     host_name: Host | None = Field(default=None, exclude_if=is_unset)
     host_key_alias: Host | None = Field(default=None, exclude_if=is_unset)

@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 from pydantic import ValidationError
 
-from quorate.engine.approved_plan import ADDED_TO_SSH
 from quorate.engine.operation_records import encode_plan, get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.inventory.machines import Jump, Ssh
@@ -109,7 +108,7 @@ def test_plan_digest_ignores_unused_jump_host_fields() -> None:
     plan = small_plan()
     data = json.loads(encode_plan(plan))
     for share in data["chosen"]["shares"]:
-        for name in ADDED_TO_SSH:
+        for name in ("certificate", "forward", "jump"):
             del share["node"]["ssh"][name]
         del share["target"]["through"]
     assert get_type_adapter(Plan).validate_python(data).chosen.digest() == plan.chosen.digest()

@@ -9,7 +9,8 @@ from hypothesis import strategies as st
 
 from quorate.backup.catalogue import SnapshotSource
 from quorate.cluster.state import ClusterState, Lineage
-from quorate.engine.approved_plan import ADDED_TO_SHARE, ADDED_TO_STEP, NodePlan, Step
+from quorate.digest_fields import Coverage, read_digest_fields
+from quorate.engine.approved_plan import NodePlan, Step
 from quorate.engine.operation_records import encode_plan, get_type_adapter
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.step_input import ClusterStepInput
@@ -66,16 +67,20 @@ def test_plan_keeps_digest_through_serialization() -> None:
     assert get_type_adapter(Plan).validate_json(encode_plan(whole)).chosen.digest() == whole.chosen.digest()
 
 
+def list_added_fields(kind: type) -> list[str]:
+    return [name for name, each in read_digest_fields(kind).items() if each.coverage is Coverage.UNLESS_DEFAULT]
+
+
 def test_older_plan_without_new_fields_keeps_digest() -> None:
     whole = small_plan()
     steps = tuple(replace(step, admits=False, keeps=False, may_skip=False, member="") for step in RESTORE_STEPS)
     old = replace(whole, chosen=replace(whole.chosen, steps=steps))
     data = json.loads(encode_plan(old))
     for step in data["chosen"]["steps"]:
-        for name in ADDED_TO_STEP:
+        for name in list_added_fields(Step):
             del step[name]
     for share in data["chosen"]["shares"]:
-        for name in ADDED_TO_SHARE:
+        for name in list_added_fields(NodePlan):
             del share[name]
     assert (
         get_type_adapter(Plan).validate_python(data).chosen.digest() == old.chosen.digest() != whole.chosen.digest()

@@ -3,6 +3,8 @@
 from collections.abc import Collection
 from dataclasses import dataclass
 
+from quorate.digest_fields import NotApproved
+
 UNSIGNED_TOOL_GATE = "tool-unsigned"
 
 
@@ -16,7 +18,9 @@ class StoredTool:
     size_bytes: int
     sha256: str
     stored_sha256: str
-    unsigned: str = ""  # why no trusted key vouches for it; then it runs only if a person says so
+    # Why no trusted key vouches for it; then it runs only if a person says so. That depends on the keys of who looks,
+    # so the digest covers the hash and the override instead.
+    unsigned: NotApproved[str] = ""
 
     @property
     def is_local(self) -> bool:

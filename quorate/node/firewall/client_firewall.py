@@ -10,6 +10,7 @@ Where the API server starts together with etcd, its ports are among the client p
 from dataclasses import dataclass
 
 from quorate.converge import RemainingActs
+from quorate.digest_fields import Added, NotApproved
 from quorate.errors import Failed
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.supervision.systemd import FENCE_DIRECTORY
@@ -28,9 +29,11 @@ class ClientFirewall:
     unit: str
     ports: tuple[int, ...]
     firewall: bool = True
-    loaded_by_unit: bool = True  # False for a static pod: its unit is the kubelet's, which is not restarted
-    lets_in: tuple[str, ...] = ()  # addresses that verification connects from, if not from the node
-    outgoing: tuple[int, ...] = ()  # ports of other machines that the node must not reach: it would ask them for keys
+    loaded_by_unit: Added[bool] = True  # False for a static pod: its unit is the kubelet's, which is not restarted
+    # Measured: the plan may be verified on another machine than it was made on.
+    lets_in: NotApproved[tuple[str, ...]] = ()  # addresses that verification connects from, if not from the node
+    # Ports of other machines that the node must not reach: it would ask them for keys.
+    outgoing: Added[tuple[int, ...]] = ()
 
     @property
     def rules(self) -> str:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 
 from quorate.converge import RemainingActs, Wait
+from quorate.digest_fields import Added
 from quorate.errors import BadInput, CommandFailed, Refusal
 from quorate.etcd.members import get_minor_version
 from quorate.inventory.machines import Member
@@ -48,10 +49,10 @@ class TemporaryEtcd:
     data_dir: str
     wal_dir: str = ""  # if it is not inside the data directory
     tls: tuple[str, ...] = ()
-    beside: str = ""  # path beside which the copy is made, if the data directory is a mount point or a link
-    member: str = ""  # directory to copy, if it is not in the data directory: then no etcd runs on it
-    release: str = ""  # if the node has no etcd: the directory or archive on the daemon's machine that has one
-    minor_version: str = ""  # that the etcd of `release` must have
+    beside: Added[str] = ""  # path beside which the copy is made, if the data directory is a mount point or a link
+    member: Added[str] = ""  # directory to copy, if it is not in the data directory: then no etcd runs on it
+    release: Added[str] = ""  # if the node has no etcd: the directory or archive on the daemon's machine that has one
+    minor_version: Added[str] = ""  # that the etcd of `release` must have
 
     @property
     def source(self) -> str:

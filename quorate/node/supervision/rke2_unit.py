@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Self
 
 from quorate.converge import RemainingActs, Wait
+from quorate.digest_fields import Added
 from quorate.inventory.distribution_files import DEFAULT_FILES, locate_files
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID
 from quorate.node.facts.probe import NodeState, Probe
@@ -35,7 +36,7 @@ done; done; true"""
 class Rke2Unit(K3sUnit):
     """A server of RKE2. Its data directory is as that of K3s, with the member's name in it."""
 
-    moved_root: str = ""  # its `data-dir`, if that is not the usual one
+    moved_root: Added[str] = ""  # its `data-dir`, if that is not the usual one
 
     distribution = DISTRIBUTION_BY_ID["rke2"]
 
