@@ -74,23 +74,32 @@ from quorate.restore.leaving_members import LEAVE_RULE
 from quorate.restore.login_rehearsal import choose_rehearsal_source
 from quorate.restore.node_plans import build_node_plan, list_url_ports
 from quorate.restore.untried_distributions import UNTRIED_GATE
+from quorate.text.step_titles import get_stored_title
 
 GIB = 2**30
 COPY_S_PER_GIB = 300.0  # for each GiB that is copied and replayed on a slow disk
 
 # Steps that other runbooks use too.
 CLAIM_STEP = Step("claim", "Claim every node", "nodes.claim", undo="nodes.release", patience_s=30)
-BAR_STEP = Step("bar", "Bar etcd and the control plane from starting", "nodes.bar", undo="nodes.unbar", patience_s=30)
+BAR_STEP = Step(
+    "bar",
+    get_stored_title("Keep etcd and the control plane from starting"),
+    "nodes.bar",
+    undo="nodes.unbar",
+    patience_s=30,
+)
 FENCE_API_STEP = Step(
     "fence-api",
-    "Stop the control plane and see it gone",
+    get_stored_title("Stop the control plane"),
     "nodes.fence",
     roles="control-plane",
     undo="nodes.resume",
     expected_s=3,
 )
-FENCE_STEP = Step("fence", "Stop etcd and see it gone", "nodes.fence", undo="nodes.resume", expected_s=1)
-UNBAR_STEP = Step("unbar", "Lift the bars", "nodes.unbar", patience_s=30)
+FENCE_STEP = Step("fence", get_stored_title("Stop etcd"), "nodes.fence", undo="nodes.resume", expected_s=1)
+UNBAR_STEP = Step(
+    "unbar", get_stored_title("Allow normal starts again", stored="Lift the bars"), "nodes.unbar", patience_s=30
+)
 RELEASE_STEP = Step("release", "Release the nodes", "nodes.release", patience_s=30)
 
 RESTORE_STEPS = (
@@ -104,15 +113,21 @@ RESTORE_STEPS = (
         expected_s=10,
         keeps=True,
     ),
-    Step("compare", "Prove that every node staged the same content", "nodes.same", "cluster", patience_s=30),
-    Step("list", "List the keys that are there", "members.list", "cluster", patience_s=60),
+    Step(
+        "compare",
+        get_stored_title("Check that every node restored the same data"),
+        "nodes.same",
+        "cluster",
+        patience_s=30,
+    ),
+    Step("list", get_stored_title("Save the names of the current keys"), "members.list", "cluster", patience_s=60),
     BAR_STEP,
     FENCE_API_STEP,
     FENCE_STEP,
     Step("swap", "Swap the data directories", "nodes.swap", undo="nodes.put_back", patience_s=30),
     Step("start", "Start etcd", "nodes.start", undo="nodes.fence", commits=True, patience_s=180, expected_s=3),
     Step("verify", "Verify etcd", "members.verify", "cluster", patience_s=120, expected_s=2),
-    Step("admit", "Admit the clients", "nodes.admit", patience_s=30, admits=True),
+    Step("admit", get_stored_title("Let clients reach etcd again"), "nodes.admit", patience_s=30, admits=True),
     Step(
         "start-api",
         "Start the control plane",
@@ -124,20 +139,39 @@ RESTORE_STEPS = (
     ),
     Step("verify-api", "Verify Kubernetes", "kubernetes.verify", "cluster", patience_s=180, expected_s=15),
     Step("kubelets", "Restart the kubelets", "nodes.kubelets", patience_s=60, expected_s=2, may_skip=True),
-    Step("differ", "Compare with the keys of before", "members.differ", "cluster", patience_s=60, may_skip=True),
+    Step(
+        "differ",
+        get_stored_title("List what the restore changed"),
+        "members.differ",
+        "cluster",
+        patience_s=60,
+        may_skip=True,
+    ),
     UNBAR_STEP,
     RELEASE_STEP,
 )
 
 # Added if a node has no restore tool, but an image or the store has one.
-EQUIP_STEP = Step("equip", "Give the nodes their restore tools", "nodes.equip", undo="nodes.unequip", expected_s=2)
-UNEQUIP_STEP = Step("unequip", "Take these tools away again", "nodes.unequip", patience_s=30, may_skip=True)
+EQUIP_STEP = Step(
+    "equip",
+    get_stored_title("Copy the restore tools to the nodes"),
+    "nodes.equip",
+    undo="nodes.unequip",
+    expected_s=2,
+)
+UNEQUIP_STEP = Step(
+    "unequip",
+    get_stored_title("Remove the restore tools from the nodes"),
+    "nodes.unequip",
+    patience_s=30,
+    may_skip=True,
+)
 
 # Added to restore a member's own data: taken after the API servers are stopped, and before etcd is.
 MEMBER_SNAPSHOT_STEPS = (
     Step(
         "replay",
-        "Let etcd replay a copy of the member's data",
+        get_stored_title("Start a temporary etcd on a copy of the data"),
         "nodes.replay",
         "source",
         undo="nodes.forget",
@@ -146,13 +180,13 @@ MEMBER_SNAPSHOT_STEPS = (
     ),
     Step(
         "take",
-        "Take a snapshot of the member into the store",
+        get_stored_title("Store a snapshot of the member"),
         "members.take",
         "cluster",
         patience_s=3600,
         expected_s=10,
     ),
-    Step("forget", "Remove the copy", "nodes.forget", "source", patience_s=60),
+    Step("forget", get_stored_title("Remove the copy of the data"), "nodes.forget", "source", patience_s=60),
 )
 # Added on a distribution, whose server ends and starts again and again while it has no quorum.
 STOP_SOURCE_STEP = replace(FENCE_STEP, key="stop-source", title="Stop the server that has the data", place="source")
@@ -160,36 +194,53 @@ STOP_SOURCE_STEP = replace(FENCE_STEP, key="stop-source", title="Stop the server
 REHEARSAL_STEPS = (
     Step(
         "rehearse",
-        "Run etcd on a copy of what is staged",
+        get_stored_title("Start a temporary etcd on the restored data"),
         "nodes.replay",
         "rehearsal",
         undo="nodes.forget",
         patience_s=900,
         expected_s=3,
     ),
-    Step("log-in", "Log in to it as to the restored cluster", "members.log_in", "cluster", patience_s=60),
-    Step("strike", "Remove the copy", "nodes.forget", "rehearsal", patience_s=60),
+    Step(
+        "log-in", get_stored_title("Test the login on the temporary etcd"), "members.log_in", "cluster", patience_s=60
+    ),
+    Step("strike", get_stored_title("Remove the copy of the data"), "nodes.forget", "rehearsal", patience_s=60),
 )
 FIRST_STEPS = ("claim", "bar", "fence-api")
 
 # Added if a node is gone for good.
-BLOCK_STEP = Step("shut-out", "Shut out who is gone", "nodes.shut_out", undo="nodes.let_in", patience_s=30)
+BLOCK_STEP = Step(
+    "shut-out", get_stored_title("Block the lost nodes"), "nodes.shut_out", undo="nodes.let_in", patience_s=30
+)
 # Added if an earlier restore has blocked a node that is a member again.
-UNBLOCK_STEP = replace(BLOCK_STEP, title="Let in who was shut out before")
+UNBLOCK_STEP = replace(BLOCK_STEP, title=get_stored_title("Unblock the nodes that were blocked earlier"))
 UNLIST_STEP = Step(
     "unlist",
-    "Take who is gone out of the API servers' lists",
+    get_stored_title("Remove the lost members from --etcd-servers"),
     "nodes.unlist",
     undo="nodes.list_again",
     patience_s=30,
 )
 # Added if the restored data may describe another control plane than the one that runs.
-RECORD_STEP = Step("record", "Correct kubeadm's record", "kubernetes.correct_record", "cluster", may_skip=True)
+RECORD_STEP = Step(
+    "record",
+    get_stored_title("Update kubeadm's configuration", stored="Correct kubeadm's record"),
+    "kubernetes.correct_record",
+    "cluster",
+    may_skip=True,
+)
 ROLES_STEP = Step(
-    "roles", "Give new nodes their role again", "kubernetes.restore_roles", "cluster", expected_s=5, may_skip=True
+    "roles",
+    get_stored_title("Give the new nodes their role again"),
+    "kubernetes.restore_roles",
+    "cluster",
+    expected_s=5,
+    may_skip=True,
 )
 # Added if an aborted operation still claims the nodes.
-INHERIT_STEP = Step("inherit", "Take the nodes over from who was aborted", "nodes.inherit", patience_s=30)
+INHERIT_STEP = Step(
+    "inherit", get_stored_title("Take over the nodes from the aborted operation"), "nodes.inherit", patience_s=30
+)
 
 
 def build_survey_probe(cluster: Cluster) -> Probe:

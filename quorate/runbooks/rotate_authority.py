@@ -32,30 +32,57 @@ from quorate.runbooks.rolling_plan import (
     list_node_plans,
 )
 from quorate.runbooks.rotate_certificates import CHECK_STEP, LAY_STEP, OWN_STEP, SIGN_STEP, build_renewals
+from quorate.text.step_titles import get_stored_title
 
 MAKE_STEP = Step(
-    "make", "Make the new authority", "authority.make", "cluster", undo="authority.discard", patience_s=120
+    "make",
+    get_stored_title("Create the new certificate authority"),
+    "authority.make",
+    "cluster",
+    undo="authority.discard",
+    patience_s=120,
 )
 SIGN_ANEW_STEP = replace(SIGN_STEP, verb="authority.sign", patience_s=300)
 OWN_TRUST_STEP = Step(
-    "own-trust", "Let Quorate trust both", "authority.trust_own", "cluster", undo="authority.restore_own"
+    "own-trust",
+    get_stored_title("Let Quorate trust both authorities"),
+    "authority.trust_own",
+    "cluster",
+    undo="authority.restore_own",
 )
 TRUST_STEP = replace(
-    RESTART_STEP, key="trust", title="Restart, trusting both", verb="authority.trust", patience_s=600
+    RESTART_STEP,
+    key="trust",
+    title=get_stored_title("Restart and trust both authorities"),
+    verb="authority.trust",
+    patience_s=600,
 )
 ACCEPTED_STEP = Step(
-    "accepted", "Prove that every port accepts the new pairs", "authority.accepted", "cluster", patience_s=120
+    "accepted",
+    get_stored_title("Check that every port accepts the new certificates"),
+    "authority.accepted",
+    "cluster",
+    patience_s=120,
 )
-PLACE_STEP = replace(LAY_STEP, title="Put the new pairs into place")
-SERVED_STEP = replace(CHECK_STEP, title="Check that it serves with them")
+PLACE_STEP = replace(LAY_STEP, title=get_stored_title("Install the new certificates"))
+SERVED_STEP = replace(CHECK_STEP, title=get_stored_title("Check that the member uses the new certificates"))
 OWN_PAIR_STEP = replace(OWN_STEP, title="Renew Quorate's own certificate", verb="authority.renew_own")
 DISTRUST_STEP = replace(
-    TRUST_STEP, key="distrust", title="Restart, trusting the new one alone", verb="authority.distrust"
+    TRUST_STEP,
+    key="distrust",
+    title=get_stored_title("Restart and trust only the new authority"),
+    verb="authority.distrust",
 )
 REFUSED_STEP = Step(
-    "refused", "Prove that every port refuses the old pairs", "authority.refused", "cluster", patience_s=120
+    "refused",
+    get_stored_title("Check that every port refuses the old certificates"),
+    "authority.refused",
+    "cluster",
+    patience_s=120,
 )
-KEYS_STEP = Step("keys", "Put the new key into place", "authority.finish", "cluster", commits=True)
+KEYS_STEP = Step(
+    "keys", get_stored_title("Install the key of the new authority"), "authority.finish", "cluster", commits=True
+)
 AUTHORITY_STEPS = (
     *FIRST_STEPS,
     MAKE_STEP,

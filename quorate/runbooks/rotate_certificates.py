@@ -32,10 +32,11 @@ from quorate.rolling.shared_files import list_users_of
 from quorate.runbooks.freeze import build_fence_node_plans, build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 from quorate.runbooks.rolling_plan import list_node_plans
+from quorate.text.step_titles import format_stored_title, get_stored_title
 
 SIGN_STEP = Step(
     "sign",
-    "Make and sign the new pairs",
+    get_stored_title("Create and sign the new certificates"),
     "certificates.sign",
     "cluster",
     undo="certificates.discard",
@@ -52,15 +53,21 @@ OWN_STEP = Step(
 )
 LAY_STEP = Step(
     "lay",
-    "Put the new pairs into place, one member after another",
+    get_stored_title("Install the new certificates, member by member"),
     "certificates.place",
     undo="certificates.put_back",
     patience_s=60,
 )
 CHECK_STEP = Step(
-    "check", "Check that each member serves with them", "certificates.check", patience_s=60, expected_s=2
+    "check",
+    get_stored_title("Check that each member uses the new certificates"),
+    "certificates.check",
+    patience_s=60,
+    expected_s=2,
 )
-READY_STEP = Step("ready", "Write through the API servers", "kubernetes.ready", "cluster", patience_s=120)
+READY_STEP = Step(
+    "ready", get_stored_title("Test a write through the API servers"), "kubernetes.ready", "cluster", patience_s=120
+)
 ROTATE_STEPS = (
     CLAIM_STEP,
     SIGN_STEP,
@@ -150,11 +157,21 @@ def order_rotation_steps(case: RotationContext, members: tuple[str, ...]) -> Ite
     lay = replace(LAY_STEP, commits=expired, may_skip=expired)
     check = replace(CHECK_STEP, patience_s=OUTAGE_PATIENCE_S, may_skip=True) if expired else CHECK_STEP
     lays = [
-        replace(lay, key=f"lay:{name}", title=f"Put the new pairs into place on {name}", member=name)
+        replace(
+            lay,
+            key=f"lay:{name}",
+            title=format_stored_title("Install the new certificates", member=name),
+            member=name,
+        )
         for name in members
     ]
     checks = [
-        replace(check, key=f"check:{name}", title=f"Check that {name} serves with them", member=name)
+        replace(
+            check,
+            key=f"check:{name}",
+            title=format_stored_title("Check that the member uses the new certificates", member=name),
+            member=name,
+        )
         for name in members
         if name in case.seen.etcd
     ]

@@ -38,27 +38,59 @@ from quorate.runbooks.rolling_plan import (
     build_rolling_plan,
     list_node_plans,
 )
+from quorate.text.step_titles import get_stored_title
 
-CHECK_STEP = Step("check", "Try its program, flags and certificates", "nodes.check", patience_s=120, expected_s=4)
-DISK_STEP = Step("disk", "Measure its disk", "members.measure_disk", "cluster", patience_s=120, expected_s=12)
+CHECK_STEP = Step(
+    "check",
+    get_stored_title("Test the etcd program, flags and certificates"),
+    "nodes.check",
+    patience_s=120,
+    expected_s=4,
+)
+DISK_STEP = Step(
+    "disk", get_stored_title("Measure the disk"), "members.measure_disk", "cluster", patience_s=120, expected_s=12
+)
 ADD_STEP = Step(
     "add",
-    "Add it as a learner",
+    get_stored_title("Add the member as a learner"),
     "members.add_learner",
     "cluster",
     undo="members.take_back",
     patience_s=180,
     expected_s=5,
 )
-JOIN_STEP = Step("join", "Let it receive the data", "nodes.join", undo="nodes.unjoin", patience_s=1800, expected_s=5)
+JOIN_STEP = Step(
+    "join",
+    get_stored_title("Let the learner receive the data"),
+    "nodes.join",
+    undo="nodes.unjoin",
+    patience_s=1800,
+    expected_s=5,
+)
 SWAP_STEP = Step("swap", "Put the data in place", "nodes.swap", undo="nodes.put_back")
-START_STEP = Step("start", "Start its etcd", "nodes.start", undo="nodes.fence", patience_s=180, expected_s=2)
+START_STEP = Step(
+    "start",
+    get_stored_title("Start etcd on the node"),
+    "nodes.start",
+    undo="nodes.fence",
+    patience_s=180,
+    expected_s=2,
+)
 # Its undo comes before that of the start: of two voters none may stop before it is removed.
 PROMOTE_STEP = Step(
-    "promote", "Give it its vote", "members.promote_learner", "cluster", undo="members.take_back", patience_s=600
+    "promote",
+    get_stored_title("Promote the learner"),
+    "members.promote_learner",
+    "cluster",
+    undo="members.take_back",
+    patience_s=600,
 )
 START_API_STEP = replace(
-    START_STEP, key="start-api", title="Start its control plane", roles="control-plane", expected_s=8
+    START_STEP,
+    key="start-api",
+    title=get_stored_title("Start the control plane on the node"),
+    roles="control-plane",
+    expected_s=8,
 )
 KUBEADM_STEP = Step(
     "kubeadm",
@@ -71,7 +103,7 @@ KUBEADM_STEP = Step(
 )
 PROVE_STEP = Step(
     "prove",
-    "Compare it with the others, and prove that it serves",
+    get_stored_title("Verify the new member"),
     "members.prove",
     "cluster",
     patience_s=180,
@@ -79,12 +111,23 @@ PROVE_STEP = Step(
     may_skip=True,
 )
 STOP_API_STEP = Step(
-    "stop-api", "Stop its control plane", "nodes.fence", roles="control-plane", commits=True, may_skip=True
+    "stop-api",
+    get_stored_title("Stop the control plane on the node"),
+    "nodes.fence",
+    roles="control-plane",
+    commits=True,
+    may_skip=True,
 )
 REMOVE_STEP = Step(
-    "remove", "Remove it from the cluster", "members.retire", "cluster", patience_s=300, expected_s=12, commits=True
+    "remove",
+    get_stored_title("Remove the member from the cluster"),
+    "members.retire",
+    "cluster",
+    patience_s=300,
+    expected_s=12,
+    commits=True,
 )
-RETIRE_STEP = Step("retire", "Keep its etcd from starting", "nodes.fence", may_skip=True)
+RETIRE_STEP = Step("retire", get_stored_title("Stop the removed member for good"), "nodes.fence", may_skip=True)
 SCALE_STEPS = (
     *FIRST_STEPS,
     CHECK_STEP,
@@ -192,7 +235,12 @@ class MembershipOrder:
         if case.joins_by_kubeadm(member):
             yield assign_step(KUBEADM_STEP, name, replace(detail, join=case.choose_join_settings(member)))
         else:
-            yield assign_step(replace(BAR_STEP, title="Bar it from starting"), name)
+            yield assign_step(
+                replace(
+                    BAR_STEP, title=get_stored_title("Keep the member from starting", stored="Bar it from starting")
+                ),
+                name,
+            )
             yield assign_step(ADD_STEP, name, detail)
             yield assign_step(JOIN_STEP, name, replace(detail, joiner=self._build_joiner(member)))
             yield assign_step(SWAP_STEP, name)

@@ -38,10 +38,11 @@ from quorate.runbooks.rolling_plan import (
     build_rolling_plan,
 )
 from quorate.text.age import format_age
+from quorate.text.step_titles import get_stored_title
 
 EQUIP_STEP = Step(
     "equip",
-    "Bring the new version and try its flags",
+    get_stored_title("Copy the new version and test the flags with it"),
     "upgrade.equip",
     "cluster",
     undo="upgrade.unequip",
@@ -54,7 +55,7 @@ V2_STEP = Step(
 V2_UNCHECKED = "unchecked"  # the fact with which that step names a member for which there is no tool
 REHEARSE_STEP = Step(
     "rehearse",
-    "Start it on the backup in the sandbox",
+    get_stored_title("Test the new version on the backup in the sandbox"),
     "upgrade.rehearse",
     "cluster",
     undo="upgrade.clear",
@@ -71,10 +72,19 @@ DOWNGRADE_STEP = Step(
     patience_s=300,
     expected_s=10,
 )
-CANCEL_STEP = Step("cancel", "End the downgrade that is enabled", "upgrade.raise", "cluster", commits=True)
+CANCEL_STEP = Step(
+    "cancel", get_stored_title("Cancel the enabled downgrade"), "upgrade.raise", "cluster", commits=True
+)
 SWITCH_STEP = replace(RESTART_STEP, title="Restart etcd with the new version")
 SOAK_STEP = Step("soak", "Wait before the last member", "upgrade.soaked", "cluster", patience_s=300)
-VERSION_STEP = Step("version", "See the cluster's version", "upgrade.agree", "cluster", patience_s=180, may_skip=True)
+VERSION_STEP = Step(
+    "version",
+    get_stored_title("Check the cluster's version"),
+    "upgrade.agree",
+    "cluster",
+    patience_s=180,
+    may_skip=True,
+)
 UNEQUIP_STEP = Step("unequip", "Remove the copies of the programs", "upgrade.unequip", "cluster", may_skip=True)
 SANDBOX_VERBS = (REHEARSE_STEP.verb, CLEAR_STEP.verb)
 UPGRADE_STEPS = (*FIRST_STEPS, EQUIP_STEP, REHEARSE_STEP, SWITCH_STEP, VERSION_STEP, *LAST_STEPS)

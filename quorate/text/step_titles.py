@@ -1,10 +1,12 @@
-"""The titles of steps as people read them.
+"""The titles of steps that are printed in other words than they are stored.
 
-A step's own title is part of the plan's digest, so it never changes. Whatever prints a title for a person passes it
-through `reword_step_title`. JSON output and stored records keep the step's own title.
+The stored title is part of the plan's digest, so it never changes; JSON output and records have it too. A step that
+was reworded names its printed title in `get_stored_title`, so that a search finds the step. Whatever prints a title
+passes it through `reword_step_title`. A new step needs no entry here.
 """
 
 UNDO_PREFIX = "Undo: "
+# The stored title, and the printed one.
 PLAIN_TITLES = {
     # Every operation
     "Look at every node": "Inspect every node",
@@ -109,6 +111,19 @@ PLAIN_TITLES_AROUND_MEMBER = (
     ("Put the new pairs into place on ", "", "Install the new certificates"),
     ("Check that ", " serves with them", "Check that the member uses the new certificates"),
 )
+
+
+def get_stored_title(printed: str, *, stored: str = "") -> str:
+    """Return the title that plans store for a printed one. `stored` chooses among several that print alike."""
+    titles = [title for title, plain in PLAIN_TITLES.items() if plain == printed and stored in {"", title}]
+    if len(titles) != 1:
+        raise ValueError(f"PLAIN_TITLES has {len(titles)} stored titles for {printed!r}, and exactly one is needed")
+    return titles[0]
+
+
+def format_stored_title(printed: str, *, member: str) -> str:
+    """Return the stored title that has the name of the member inside."""
+    return {plain: before + member + after for before, after, plain in PLAIN_TITLES_AROUND_MEMBER}[printed]
 
 
 def reword_step_title(title: str) -> str:

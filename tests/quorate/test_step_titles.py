@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.text.step_titles import PLAIN_TITLES, reword_step_title
+from quorate.text.step_titles import PLAIN_TITLES, get_stored_title, reword_step_title
 
 ROOT = Path(__file__).parents[2]
 
@@ -26,10 +26,22 @@ def test_title_is_reworded_and_keeps_its_member(title, printed):
     assert reword_step_title(title) == printed
 
 
+def read_step_source() -> str:
+    folders = ("quorate/runbooks", "quorate/site", "workflows")
+    return "".join(path.read_text() for folder in folders for path in (ROOT / folder).glob("*.py"))
+
+
 def test_every_reworded_title_belongs_to_a_step():
-    files = [*(ROOT / "quorate/runbooks").glob("*.py"), *(ROOT / "workflows").glob("*.py")]
-    source = "".join(path.read_text() for path in files)
-    assert [title for title in PLAIN_TITLES if f'"{title}"' not in source] == []
+    source = read_step_source()
+    assert [
+        title for title, plain in PLAIN_TITLES.items() if f'"{title}"' not in source and f'"{plain}"' not in source
+    ] == []
+
+
+@pytest.mark.parametrize("printed", ["Allow normal starts again", "No such title"])
+def test_ambiguous_or_unknown_title_is_refused(printed):
+    with pytest.raises(ValueError, match="exactly one"):
+        get_stored_title(printed)
 
 
 def test_rewording_twice_changes_nothing():
