@@ -47,7 +47,7 @@ class DigestField:
 
 
 @cache
-def read_digest_fields(kind: type) -> dict[str, DigestField]:
+def read_digest_fields(kind: type[Any]) -> dict[str, DigestField]:
     """Read the fields of a dataclass or of a model, by name."""
     if issubclass(kind, BaseModel):
         declared = [(name, each.default, each.metadata) for name, each in kind.model_fields.items()]
