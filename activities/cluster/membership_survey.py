@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from activities.cluster.queries import PARALLEL
 from quorate.inventory.machines import Member
-from quorate.node.facts.kubelet_pods import PODS_QUERY, parse_dependent_pods
+from quorate.node.facts.running_services import PODS_QUERY, parse_dependent_pods
 from quorate.node.join.kubeadm_forecast import JoinForecast, build_forecast_command, parse_forecast
 from quorate.node.join.kubeadm_settings import build_kubeadm_query, parse_kubeadm_node
 from quorate.node.process_setup import build_setup_query, parse_setup_answers

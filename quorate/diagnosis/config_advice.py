@@ -12,9 +12,9 @@ from quorate.diagnosis.finding import Finding, join_names
 from quorate.diagnosis.versions import get_etcd_versions
 from quorate.etcd.members import get_minor_version, parse_vendor_version
 from quorate.node.facts import effective_flags
+from quorate.node.facts.flag_values import V2_FLAG, serves_v2_api
 from quorate.node.facts.probe import UnitState
 from quorate.node.flags.unknown_flags import is_renamed_flag, list_dropped_flags, list_unknown_flags
-from quorate.node.flags.v2_keys import V2_FLAG, serves_v2_api
 
 GIB, MIB = 2**30, 2**20
 

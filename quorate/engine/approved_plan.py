@@ -16,8 +16,8 @@ from quorate.etcd.members import EtcdTarget
 from quorate.inventory.stores import Store
 from quorate.node.controllers.controller_leases import LeaderElection
 from quorate.node.data.data_directory import DataDir, NodeClaim
+from quorate.node.facts.file_listing import TextSearch
 from quorate.node.facts.stored_tool import StoredTool
-from quorate.node.facts.text_search import TextSearch
 from quorate.node.firewall.block_removed import BlockedAddresses
 from quorate.node.firewall.client_firewall import ClientFirewall
 from quorate.node.firewall.peer_firewall import PeerFirewall

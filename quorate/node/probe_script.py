@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Iterator
 
-from quorate.node.facts import containers, diagnostics, effective_flags, processes, static_pod_state, text_search
+from quorate.node.facts import containers, diagnostics, effective_flags, file_listing, processes, static_pod_state
 from quorate.node.facts.probe import UNIT_PROPERTIES, Probe
 from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.node.supervision.supervised_processes import get_process
@@ -81,8 +81,8 @@ def _build_system_lines(probe: Probe) -> Iterator[str]:
         yield static_pod_state.IMAGES_SCRIPT if probe.pods and not probe.programs else ""
 
 
-def build_mention_script(mention: text_search.TextSearch) -> str:
-    return text_search.build_search_script(mention, get_process(mention.where).build_settings_words())
+def build_mention_script(mention: file_listing.TextSearch) -> str:
+    return file_listing.build_search_script(mention, get_process(mention.where).build_settings_words())
 
 
 def _build_diagnostics_lines(request: diagnostics.DiagnosticsRequest, configs: dict[str, str]) -> Iterator[str]:

@@ -29,9 +29,9 @@ from quorate.errors import NoAnswer
 from quorate.etcd.heartbeats import count_heartbeats
 from quorate.etcd.key_differences import LiveKeys
 from quorate.etcd.members import EtcdTarget, HashKV, ListedMember
+from quorate.node.facts.flag_values import V2_NOTE, serves_v2_api
 from quorate.node.facts.probe import NodeState
 from quorate.node.flags.flag_comparison import record_flags
-from quorate.node.flags.v2_keys import V2_NOTE, serves_v2_api
 from quorate.runbooks.backup_shrink_check import BackupBaseline, list_shrink_suspicions
 from quorate.text.step_titles import get_stored_title
 

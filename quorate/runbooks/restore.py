@@ -39,6 +39,7 @@ from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.controllers.controller_hold import ControllerHold
 from quorate.node.facts.diagnostics import DiagnosticsRequest
+from quorate.node.facts.flag_values import V2_FLAG, serves_v2_api
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.facts.processes import KUBELET_KUBECONFIG
 from quorate.node.firewall.block_removed import (
@@ -50,7 +51,6 @@ from quorate.node.firewall.block_removed import (
     list_return_risks,
 )
 from quorate.node.firewall.client_firewall import NFT_PATH
-from quorate.node.flags.v2_keys import V2_FLAG, serves_v2_api
 from quorate.node.supervision.supervised_processes import (
     build_process_probe,
     get_etcd_process,

@@ -11,8 +11,8 @@ from quorate.engine.step_detail import StepDetail
 from quorate.engine.step_input import ClusterStepInput
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.machines import ApiServer, Component, Member
-from quorate.node.facts.kubelet_pods import NODE_GRACE_S
 from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.node.facts.running_services import NODE_GRACE_S
 from quorate.node.firewall.client_firewall import ClientFirewall
 from quorate.node.join.kubeadm_settings import API_PORT
 from quorate.node.supervision.supervised_processes import SupervisedProcess, get_process

@@ -8,9 +8,9 @@ import pytest
 
 from quorate.inventory.machines import Component, Member
 from quorate.inventory.models import Cluster
+from quorate.node.facts.file_listing import TextSearch, parse_search_results
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.facts.processes import PodManifest
-from quorate.node.facts.text_search import TextSearch, parse_search_results
 from quorate.node.flags.etcd_servers_flag import EtcdServersEdit, find_listed_urls, list_url_searches
 from quorate.node.probe_script import build_mention_script
 from quorate.runbooks.restore import add_node_steps, select_restore_steps

@@ -13,9 +13,9 @@ from quorate.engine.operation_records import encode_plan, get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.etcd.members import ListedMember
 from quorate.kubernetes.kubeadm_record import read_etcd_servers, set_etcd_servers
-from quorate.node.facts.kubelet_pods import parse_dependent_pods
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.facts.processes import KUBELET_KUBECONFIG
+from quorate.node.facts.running_services import parse_dependent_pods
 from quorate.node.join.kubeadm_forecast import build_forecast_command, parse_forecast
 from quorate.node.join.kubeadm_join import KubeadmJoin, find_joined_member, format_join_config
 from quorate.node.join.kubeadm_settings import JoinSettings, KubeadmNode, parse_kubeadm_node

@@ -23,8 +23,8 @@ from quorate.kubernetes.kubeadm_fields import (
     list_record_edits,
     list_record_fields,
 )
+from quorate.node.facts.flag_values import V2_NOTE
 from quorate.node.flags.unknown_flags import drop_removed_arguments
-from quorate.node.flags.v2_keys import V2_NOTE
 from quorate.runbooks.backup import (
     BackupSource,
     BackupStepInput,

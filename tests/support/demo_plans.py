@@ -10,8 +10,8 @@ from quorate.engine.approved_plan import NO_SNAPSHOT, ApprovedPlan, MemberReplac
 from quorate.engine.plan import Plan
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.stores import Store
+from quorate.node.facts.file_listing import TextSearch
 from quorate.node.facts.stored_tool import StoredTool
-from quorate.node.facts.text_search import TextSearch
 from quorate.node.firewall.block_removed import BlockedAddresses
 from quorate.node.firewall.client_firewall import ClientFirewall
 from quorate.node.join.member_join import JoiningEtcd

@@ -1,6 +1,8 @@
-"""Read whole text files of a node, each under its real path."""
+"""Read text files of a node: list their content, or search them as part of a probe."""
 
 import base64
+import shlex
+from typing import NamedTuple
 
 from quorate.remote.command import Command
 
@@ -17,3 +19,21 @@ def parse_file_listing(printed: str) -> dict[str, str]:
     """Return the files by their real paths. Each byte is one character, so that any encoding is written back."""
     rows = (line.partition("\t") for line in printed.splitlines())
     return {path: base64.b64decode(text).decode("latin-1") for path, _, text in rows}
+
+
+class TextSearch(NamedTuple):
+    """A text to find in the files in which the settings of the process `where` are written."""
+
+    where: str
+    text: str
+
+
+def build_search_script(mention: TextSearch, files: str) -> str:
+    """Build a POSIX shell script that prints a line for each of `files`, which is shell text, that has the text."""
+    text = shlex.quote(mention.text)
+    return rf"""for f in {files}; do
+  grep -qF -- {text} "$f" 2>/dev/null && printf 'mention\t%s\t%s\n' "$f" {text}; done"""
+
+
+def parse_search_results(rows: list[list[str]]) -> frozenset[TextSearch]:
+    return frozenset(TextSearch(*row[1:]) for row in rows if row[0] == "mention" and len(row) == 3)

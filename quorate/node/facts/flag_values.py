@@ -1,12 +1,18 @@
-"""Compare the values of flags by their meaning to etcd, not by their spelling."""
+"""Read and compare the values of flags by their meaning to etcd, not by their spelling."""
 
 import re
+from collections.abc import Mapping
 from posixpath import normpath
 from urllib.parse import urlsplit
+
+from quorate.etcd.members import parse_vendor_version
 
 BOOLEAN_VALUES = {"t": "1", "true": "1", "f": "0", "false": "0"}  # as Go parses them; 1 and 0 are valid too
 UNIT_SECONDS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 _DURATION = r"(\d+(?:\.\d+)?)(ns|us|µs|ms|s|m|h)"
+V2_FLAG = "enable-v2"
+V2_NOTE = f"etcd runs with --{V2_FLAG}: keys of the v2 API are in no snapshot, and a restore removes them"
+V2_REMOVED_IN = (3, 6, 0)  # later versions ignore the setting in a variable or a file
 
 
 def is_same_value(one: str, other: str) -> bool:
@@ -35,3 +41,9 @@ def normalize_path(path: str) -> str:
 def normalize_url(url: str) -> str:
     parts = urlsplit(url.strip())
     return f"{parts.scheme.lower()}://{parts.netloc.lower()}{parts.path.rstrip('/')}"
+
+
+def serves_v2_api(flags: Mapping[str, str], version: str) -> bool:
+    """Tell whether a member may hold keys of the v2 API. One of unknown version is taken by its flag."""
+    removed = bool(version) and parse_vendor_version(version) >= V2_REMOVED_IN
+    return is_same_value(flags.get(V2_FLAG, "false").lower(), "true") and not removed

@@ -6,12 +6,12 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
 from quorate.inventory.distributions import find_unit_distribution
-from quorate.node.facts import containers, diagnostics, effective_flags, processes, static_pod_state, text_search
+from quorate.node.facts import containers, diagnostics, effective_flags, file_listing, processes, static_pod_state
 from quorate.node.facts.diagnostics import DiagnosticsRequest, NodeDiagnostics
+from quorate.node.facts.file_listing import TextSearch
 from quorate.node.facts.flag_values import normalize_path
 from quorate.node.facts.processes import NodePrograms, PodManifest
 from quorate.node.facts.stored_tool import StoredTool
-from quorate.node.facts.text_search import TextSearch
 from quorate.node.facts.unit_command import is_program, resolve_unit_command
 
 UNIT_PROPERTIES = (
@@ -238,7 +238,7 @@ def parse_probe_output(output: str) -> NodeState:
         dials=diagnostics.parse_dial_results(rows),
         kept={r[1]: int(r[2]) for r in rows if r[0] == "kept" and len(r) == 3 and r[2].isdigit()},
         directories={r[1]: _parse_directory(*r[2:]) for r in rows if r[0] == "directory" and len(r) == 4},
-        mentions=text_search.parse_search_results(rows),
+        mentions=file_listing.parse_search_results(rows),
         images=frozenset(r[1] for r in rows if r[0] == "image" and len(r) == 2),
         keepalived_units={r[1]: processes.parse_service_name(r[2]) for r in rows if r[0] == "keepalived"},
         noexec_tools=frozenset(r[1] for r in rows if r[0] == "noexec" and len(r) == 2),

@@ -14,8 +14,8 @@ from quorate.converge import RemainingActs
 from quorate.etcd.members import compute_quorum
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
+from quorate.node.facts.file_listing import TextSearch
 from quorate.node.facts.probe import NodeState, Probe, UnitState
-from quorate.node.facts.text_search import TextSearch
 from quorate.node.firewall.client_firewall import NFT_PATH, build_rule_load, build_rule_trial
 from quorate.node.supervision.supervised_processes import NodeServices, get_process
 from quorate.node.supervision.systemd import FENCE_DIRECTORY

@@ -13,8 +13,8 @@ from quorate.converge import RemainingActs
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.facts.effective_flags import parse_arguments
+from quorate.node.facts.file_listing import TextSearch
 from quorate.node.facts.probe import NodeState, Probe, UnitState
-from quorate.node.facts.text_search import TextSearch
 from quorate.node.supervision.supervised_processes import get_process
 from quorate.remote.command import Command
 
