@@ -13,6 +13,7 @@ from quorate.backup.recovery_kit import TEMPORAL_PACKAGE
 from quorate.errors import BadInput, NoDaemon
 from tests.support.demo_cluster import INVENTORY
 from tests.support.repository import ROOT
+from worker.daemon.process.state_guard import StateGuard
 from worker.daemon.temporal.server_connection import connect_to_server
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.temporal_connection import read_retention_s
@@ -78,7 +79,8 @@ async def test_embedded_server_keeps_closed_workflows_as_the_inventory_says(sett
     settings = add_temporal_section(settings, fields)
     settings.state.mkdir(mode=0o700)
     async with AsyncExitStack() as stack:
-        assert await read_retention_s(settings, await connect_to_server(settings, stack)) == days * 86400
+        client = await connect_to_server(settings, stack, StateGuard(lambda: settings))
+        assert await read_retention_s(settings, client) == days * 86400
 
 
 @pytest.mark.parametrize(

@@ -27,6 +27,7 @@ from worker.daemon.monitoring.metrics_server import MetricBoard, serve_metrics
 from worker.daemon.monitoring.unsent_watch import keep_sending_objects
 from worker.daemon.process.health import DaemonReadiness, notify_systemd, watch_health
 from worker.daemon.process.logging_setup import configure_logging, configure_temporal_logging
+from worker.daemon.process.state_guard import StateGuard
 from worker.daemon.process.task_threads import ThreadPerTask
 from worker.daemon.record_exchange import RecordExchange, make_heads_reader
 from worker.daemon.temporal.leadership import DaemonLeadership, DaemonLease, run_candidate
@@ -57,20 +58,23 @@ def run_daemon(settings: Settings, *, standby: bool = False) -> None:
     ctypes.CDLL(None).mallopt(M_ARENA_MAX, 2)  # otherwise every thread keeps an arena: 10 MiB more for a backup
     gc.set_threshold(GC_OBJECTS)
     with daemon_status.lock_state_directory(settings):
-        asyncio.run(serve_inventory(InventoryWatch(InventoryInForce(settings)), standby=standby))
+        inventory = InventoryInForce(settings)
+        guard = StateGuard(lambda: inventory.settings)
+        with guard.watch_directory():
+            asyncio.run(serve_inventory(InventoryWatch(inventory), guard, standby=standby))
 
 
-async def serve_inventory(inventory_watch: InventoryWatch, *, standby: bool) -> None:
+async def serve_inventory(inventory_watch: InventoryWatch, guard: StateGuard, *, standby: bool) -> None:
     """Connect to Temporal, check that this daemon may work there, and work until it is stopped."""
     stop, settings = asyncio.Event(), inventory_watch.inventory.settings
-    handle_signals(stop, inventory_watch)
+    handle_signals(stop, inventory_watch, guard)
     asyncio.get_running_loop().set_default_executor(ThreadPerTask("asyncio"))
     async with AsyncExitStack() as stack:
         await stack.enter_async_context(inventory_watch.run_in_background())
         previous_ownership = prepare_ownership(settings)
         for warning in list_trust_warnings(settings):
             log.warning("untrusted signing key", warning=warning)
-        client = await connect_to_server(settings, stack)
+        client = await connect_to_server(settings, stack, guard)
         operations = OperationsClient(settings, client)
         stack.enter_context(inventory_watch.inventory.keep_current(operations))
         await refuse_incompatible_operations(operations)
@@ -79,6 +83,7 @@ async def serve_inventory(inventory_watch: InventoryWatch, *, standby: bool) -> 
         readiness = stack.enter_context(
             watch_health(settings, lambda: temporal_connection.read_retention_s(settings, client))
         )
+        readiness.stop_if_state_replaced = guard.stop_if_replaced
         console = ConsoleEndpoint(Wiring(settings, make_chain_name()), operations, readiness)
         stack.enter_context(inventory_watch.inventory.keep_current(console.wiring))
         await stack.enter_async_context(console.run_in_background())
@@ -109,7 +114,7 @@ async def serve_inventory(inventory_watch: InventoryWatch, *, standby: bool) -> 
                 announce_stop(settings)
 
 
-def handle_signals(stop: asyncio.Event, inventory_watch: InventoryWatch) -> None:
+def handle_signals(stop: asyncio.Event, inventory_watch: InventoryWatch, guard: StateGuard) -> None:
     """Stop at SIGTERM and SIGINT, and reload at SIGHUP.
 
     A daemon that was asked to stop dies of SIGHUP, which `quorate down` relies on. These handlers also run while the
@@ -120,6 +125,7 @@ def handle_signals(stop: asyncio.Event, inventory_watch: InventoryWatch) -> None
     def request_stop(*_: object) -> None:
         signal.signal(signal.SIGHUP, signal.SIG_DFL)
         if not loop.is_closed():
+            loop.call_soon_threadsafe(guard.stop_if_replaced)
             loop.call_soon_threadsafe(stop.set)
 
     signal.signal(signal.SIGHUP, lambda *_: inventory_watch.note_signal())

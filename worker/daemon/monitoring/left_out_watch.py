@@ -14,7 +14,7 @@ import structlog
 from activities.engine.audited import AuditedHosts
 from activities.restore.left_out_fence import LeftOutFence, LeftOutNode, is_fenced
 from quorate.cluster.left_out_members import LeftOutMember
-from quorate.engine.operation_records import CLUSTER_FILE
+from quorate.engine.record_layout import CLUSTER_FILE
 from quorate.errors import Failed, QuorateError, Unreachable
 from quorate.inventory.models import Cluster
 from quorate.monitoring.metrics import MetricSample

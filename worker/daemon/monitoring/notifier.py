@@ -83,6 +83,7 @@ class Notifier:
 
     def is_resolved(self, notification: Notification) -> bool:
         """Return whether the checks have shown that the notification's incident is over."""
+        self.readiness.stop_if_state_replaced()  # without its records, every incident would seem to be over
         if notification.outcome == NOT_IN_FORCE_OUTCOME and not notification.operation:
             return self.inventory_notice.differs_since is None
         if notification.incident in self.obstacles.incident_starts or self.readiness.find_own_obstacle():

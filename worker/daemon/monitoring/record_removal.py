@@ -10,7 +10,8 @@ from itertools import islice
 
 import structlog
 
-from quorate.engine.operation_records import OUTCOME_KEY, get_record_directory, read_record
+from quorate.engine.operation_records import read_record
+from quorate.engine.record_layout import OUTCOME_KEY, get_record_directory
 from quorate.errors import Missing, QuorateError
 from quorate.monitoring.record_retention import find_needed_records, is_routine_before
 from quorate.ports import ObjectStore

@@ -110,9 +110,7 @@ class WebhookReceiver:
 
     @property
     def name(self) -> str:
-        """A stable name for logs, metrics and the outbox. It contains no secret."""
-        references = f"{self.settings.url or ''} {self.settings.key or ''}"
-        return f"{self.settings.form}-{hashlib.sha256(references.encode()).hexdigest()[:6]}"
+        return format_webhook_name(self.settings)
 
     @property
     def pending(self) -> tuple[Notification, ...]:
@@ -158,12 +156,23 @@ class WebhookReceiver:
                 yield build_resolution(last_sent, time.time())
 
     def _send_notification(self, notification: Notification) -> None:
-        settings = self.settings
-        url = self.secrets.resolve(settings.url).decode() if settings.url else PAGERDUTY_URL
-        key = self.secrets.resolve(settings.key).decode().strip() if settings.key else ""
-        body = json.dumps(build_webhook_body(settings.form, notification, key, self.get_link_base())).encode()
-        self.webhooks.call(f"webhook {self.name}", url.strip(), body)
+        post_notification(self.settings, notification, self.webhooks, self.secrets, self.get_link_base())
         self.outbox.mark_done(self.name, notification, time.time())
+
+
+def format_webhook_name(webhook: Webhook) -> str:
+    """Format a stable name for logs, metrics and the outbox. It contains no secret."""
+    references = f"{webhook.url or ''} {webhook.key or ''}"
+    return f"{webhook.form}-{hashlib.sha256(references.encode()).hexdigest()[:6]}"
+
+
+def post_notification(
+    webhook: Webhook, notification: Notification, sender: WebhookSender, secrets: SecretResolver, link_base: str = ""
+) -> None:
+    url = secrets.resolve(webhook.url).decode() if webhook.url else PAGERDUTY_URL
+    key = secrets.resolve(webhook.key).decode().strip() if webhook.key else ""
+    body = json.dumps(build_webhook_body(webhook.form, notification, key, link_base)).encode()
+    sender.call(f"webhook {format_webhook_name(webhook)}", url.strip(), body)
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,6 +36,7 @@ class DaemonReadiness:
     has_embedded_server: bool = False  # whether the Temporal server is the daemon's own
     machine_obstacle: BackupObstacle | None = None
     cluster_obstacles: tuple[BackupObstacle, ...] = ()  # set by the monitor
+    stop_if_state_replaced: Callable[[], None] = field(default=lambda: None)
 
     def find_own_obstacle(self) -> BackupObstacle | None:
         """Return what prevents the backups of all clusters. A full disk comes first: it silences Temporal."""
@@ -75,6 +76,7 @@ def watch_health(settings: Settings, query_temporal: Callable[[], Awaitable[obje
 
         async def check_machine() -> None:
             while True:
+                readiness.stop_if_state_replaced()
                 rotate_logs(settings.state)
                 readiness.machine_obstacle = find_machine_obstacle(settings.state)
                 own_obstacle = readiness.find_own_obstacle()

@@ -8,6 +8,7 @@ from temporalio.api.workflowservice.v1 import UpdateNamespaceRequest
 from temporalio.client import Client
 
 from quorate.errors import Denied, Unreachable
+from worker.daemon.process.state_guard import StateGuard
 from worker.daemon.temporal.database_trial import try_server
 from worker.inventory_file import Settings
 from worker.runtime import temporal_connection, temporal_server
@@ -17,22 +18,23 @@ RETENTION_S = 90 * 86400
 log = structlog.get_logger("quorate.daemon")
 
 
-async def connect_to_server(settings: Settings, stack: AsyncExitStack) -> Client:
+async def connect_to_server(settings: Settings, stack: AsyncExitStack, guard: StateGuard) -> Client:
     """Connect to the address in the inventory, or to an embedded server that is kept alive."""
     if settings.inventory.temporal.address:
         client = await wait_for_connection(settings, settings.inventory.temporal.address)
         await check_namespace(settings, client)
         return client
     server = await asyncio.to_thread(temporal_server.ensure_server, settings, try_server)
+    guard.watch_server(server)
     log.info("temporal", pid=server.pid, address=server.address, version=server.version)
-    keep_alive_task = asyncio.create_task(keep_server_alive(settings))
+    keep_alive_task = asyncio.create_task(keep_server_alive(settings, guard))
     stack.callback(stop_own_server, settings, keep_alive_task)
     client = await wait_for_connection(settings, server.address)
     await set_retention(client, settings.inventory.temporal.keep_history or RETENTION_S)
     return client
 
 
-async def keep_server_alive(settings: Settings) -> None:
+async def keep_server_alive(settings: Settings, guard: StateGuard) -> None:
     """Restart a server that has died, with the same database and port."""
     while True:
         await asyncio.sleep(0.5)
@@ -40,9 +42,13 @@ async def keep_server_alive(settings: Settings) -> None:
         if server:
             temporal_server.reap_child(server.pid)
         if server is None or not await asyncio.to_thread(temporal_server.is_healthy, settings.state, server):
+            guard.stop_if_replaced()
+            if guard.server:  # it may still run, if only its record or its socket was removed
+                await asyncio.to_thread(temporal_server.stop_server, guard.server)
+            guard.stop_if_replaced()
             log.warning("temporal is gone and is started again")
             try:
-                await asyncio.to_thread(temporal_server.ensure_server, settings, try_server)
+                guard.watch_server(await asyncio.to_thread(temporal_server.ensure_server, settings, try_server))
             except Unreachable as error:
                 log.error("temporal did not start", error=str(error))  # noqa: TRY400 - the reason, not our stack
 
