@@ -3,6 +3,7 @@
 etcd records no times. So both ends are known only within bounds, from the revision clock and the change log.
 """
 
+import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
@@ -23,6 +24,10 @@ class LossEstimate:
         """Round outwards, so that both bounds stay true."""
         least = f" and at least {format_age(int(self.least_s))}" if self.least_s >= 1 else ""
         return f"at most {format_age_limit(self.most_s)}{least} of writes"
+
+    def restate(self, text: str) -> str:
+        """Put this estimate in the place of an earlier one that `describe` has written into the text."""
+        return re.sub(r"at most [\w .]+? of writes", self.describe(), text, count=1)
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,6 +12,7 @@ from quorate.backup.marks import MarkState
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.member_polls import fingerprint_members
 from quorate.errors import NoAnswer
+from quorate.etcd.data_loss import LossEstimate
 from tests.support.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST
 from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import prod_manifest
@@ -102,6 +103,15 @@ def test_one_poll_overrules_a_healthy_survey(statuses, quorum, finding, state):
     summary = summarize(statuses, health=build_health())
     assert (summary.quorum.text, list_ids(summary), summary.state) == (quorum, [finding], state)
     assert str(summary.urgent_finding.advice) == "quorate inspect demo"
+
+
+@pytest.mark.parametrize(("survey_age_s", "figure"), [(0, "at most 44 s"), (60, "at most 35 s")])
+def test_cluster_and_its_best_restore_show_the_newest_figure_of_the_loss(survey_age_s, figure):
+    outage = replace(build_health(survey=QUORUM_LOST), loss=LossEstimate(0, 44))
+    summary = summarize(QUORUM_LOST.etcd, health=outage, loss=LossEstimate(0, 35), survey_age_s=survey_age_s)
+    (way,) = (each for each in summary.urgent_finding.ways if each.id == "backup")
+    assert summary.format_loss() == figure
+    assert f": {figure} of writes" in way.loses
 
 
 def test_survey_of_the_outage_adds_the_ways_to_recover_until_the_members_return():

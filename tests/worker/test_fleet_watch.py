@@ -224,7 +224,8 @@ def test_schedule_that_differs_until_a_restart_leads_to_the_restart(settings):
     write_inventory_status(settings.state, InventoryStatus("", "unchanged", needs_restart=("temporal",)))
     differs = Finding("schedule-differs", "WARN", "it differs", "", advise("reload"))
     overview = build_overview(settings, [build_health("demo")], ServerState({}, {"demo": (differs,)}))
-    assert [each.advice for each in overview.cluster_findings] == [RESTART_ADVICE]
+    assert [each.advice for each in overview.machine_findings] == [RESTART_ADVICE]
+    assert (overview.clusters[0].state, overview.has_findings) == ("OK", True)  # as the daemon shows it
 
 
 def test_large_fleet_fits_one_screen_with_the_worst_first():

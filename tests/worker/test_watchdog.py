@@ -17,6 +17,7 @@ from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.monitoring.obstacles import BackupObstacle
 from tests.support.demo_cluster import INVENTORY
+from tests.support.sample_fleet import build_health
 from worker.daemon.process.health import DaemonReadiness, watch_health
 from worker.daemon.process.logging_setup import LOG_MAX_BYTES
 from worker.inventory_file import Settings, load_settings
@@ -120,3 +121,14 @@ def test_obstacle_of_the_daemon_is_a_finding_of_the_clusters_concerned(
         (health,) = build_overview(settings, [ClusterHealth(case, ())], ServerState()).clusters
     expected = [("daemon-blocked", "the key is wrong", "quorate doctor")] if is_shown else []
     assert [(each.id, each.evidence, str(each.advice)) for each in health.findings] == expected
+
+
+async def test_full_state_disk_fails_the_machine_and_its_clusters(
+    settings: Settings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for limit in ("LOW_BYTES", "FULL_BYTES"):
+        monkeypatch.setattr(f"worker.state.state_disk.{limit}", 1 << 62)
+    with lock_state_directory(settings), watch_health(settings, lambda: asyncio.sleep(0)):
+        await asyncio.sleep(0)
+        overview = build_overview(settings, [build_health()], ServerState())
+    assert (overview.machine_findings[0].level, overview.clusters[0].state) == ("FAIL", "FAIL")

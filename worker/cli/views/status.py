@@ -120,7 +120,11 @@ def render_next_command(overview: Overview, style: ViewStyle, *, is_short: bool)
     elif not is_short and overview.cluster_findings:
         text += render_first_command(overview.cluster_findings, style)
     elif worst and worst.state != "OK":
-        advice = advise("status", "--name", worst.name) if worst.state == "WARN" else advise("inspect", worst.name)
+        finding = worst.urgent_finding
+        needs_overview = worst.state == "WARN" or (
+            finding and finding.level == "FAIL" and finding.id == "daemon-blocked"
+        )
+        advice = advise("status", "--name", worst.name) if needs_overview else advise("inspect", worst.name)
         text += f"\n\nstart with {worst.name}:\n{style.format_next(advice, 2)}"
     return text.lstrip("\n")
 

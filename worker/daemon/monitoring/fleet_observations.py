@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 
 from quorate.advice import advise
 from quorate.backup.catalogue import BackupIndex
+from quorate.cluster.revision_loss import account_backup_loss
 from quorate.cluster.state import ClusterState, Lineage
 from quorate.continuous.follower_state import FollowerState
 from quorate.diagnosis.context import DiagnosisContext
@@ -29,6 +30,7 @@ from quorate.etcd.data_loss import LossEstimate
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState
+from quorate.restore.moments import MOMENT_OPTION
 from quorate.runbooks.prove import get_last_proof_time
 from worker.daemon.monitoring.pacing import DEFAULT_PACING
 from worker.service.health.cluster_health import (
@@ -77,10 +79,13 @@ class SurveyResult:
     awaits_site_restore: bool
     has_timed_out: bool
     store_error: str
+    loss: LossEstimate | None
+    is_loss_final: bool  # the survey has seen that the cluster takes no more writes
+    backup_id: str  # of the newest backup
 
 
 def reduce_survey(health: ClusterHealth, started_at: float) -> SurveyResult:
-    survey = health.survey
+    survey, newest = health.survey, health.context.newest
     polled_ids = {each.id for each in (*diagnose_store(select_members(health.context)), *diagnose_records(health))}
     answers = (*survey.nodes.values(), *survey.etcd.values())
     return SurveyResult(
@@ -91,6 +96,9 @@ def reduce_survey(health: ClusterHealth, started_at: float) -> SurveyResult:
         {name: NodeState(claim=node.claim) for name, node in survey.reachable.items() if node.holder},
         survey.lineages,
         store_error=survey.store,
+        loss=health.loss,
+        is_loss_final=bool(newest and account_backup_loss(survey, newest).ended_before),
+        backup_id=newest.id if newest else "",
         awaits_site_restore=health.context.awaits_site_restore,
         has_timed_out=bool(survey.late_reads) or any(isinstance(each, NoAnswer) and each.late for each in answers),
     )
@@ -125,6 +133,15 @@ def reduce_listing(seen: ClusterState, listed_at: float) -> ClusterState:
         proved=seen.proved,
         compared=listed_at,
     )
+
+
+def restate_loss(finding: Finding, health: ClusterHealth) -> Finding:
+    """Give the best restore the cluster's present loss. Its own figure is as old as the survey."""
+    if not (finding.ways and health.loss):
+        return finding
+    best, loss = MOMENT_OPTION if health.follower else "backup", health.loss
+    ways = tuple(replace(way, loses=loss.restate(way.loses)) if way.id == best else way for way in finding.ways)
+    return replace(finding, ways=ways)
 
 
 def diagnose_store(context: DiagnosisContext) -> Iterator[Finding]:
@@ -221,7 +238,9 @@ class ClusterObservations:
     ) -> ClusterSummary:
         context, quorum = self._build_context(now, limits)
         is_loss_known = self._is_poll_recent(now) and context.newest and not context.is_newest_unlinked
-        health = ClusterHealth(context, (), self.loss if is_loss_known else None, drills=drills, follower=follower)
+        health = ClusterHealth(
+            context, (), self._choose_loss() if is_loss_known else None, drills=drills, follower=follower
+        )
         health = mark_running_claim(
             replace(health, findings=self._collect_findings(health, quorum)), self.node_operation
         )
@@ -248,6 +267,14 @@ class ClusterObservations:
             return summary
         quorum = replace(summary.quorum, observed_at=self.polled_at)
         return replace(summary, quorum=quorum, loss=self.loss if summary.loss else None)
+
+    def _choose_loss(self) -> LossEstimate | None:
+        """Without a quorum, prefer a survey that is newer than the poll, or that has seen the end of the writes."""
+        survey = self.valid_survey
+        if not (survey and survey.loss and self.loss) or survey.quorum.holds:
+            return self.loss
+        is_closer = survey.is_loss_final and survey.loss.most_s < self.loss.most_s
+        return survey.loss if is_closer or survey.started_at > self.polled_at else self.loss
 
     def _is_poll_recent(self, now: float) -> bool:
         return now - self.polled_at <= DEFAULT_PACING.poll_stale_s
@@ -302,7 +329,8 @@ class ClusterObservations:
                 replace(each, advice=advice)
                 for each in (*diagnose_polled_members(context, quorum.state), *diagnose_alarms(context))
             )
-        findings += self.survey_findings
+        is_same_backup = survey and context.newest and survey.backup_id == context.newest.id
+        findings += (restate_loss(each, health) if is_same_backup else each for each in self.survey_findings)
         # Only a survey reads which restores link a new cluster id with the backups.
         is_undecided = survey.awaits_site_restore if survey else context.is_newest_unlinked
         if self.store_error or not (context.seen.store or is_undecided):

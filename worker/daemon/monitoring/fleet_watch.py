@@ -280,7 +280,9 @@ class FleetWatch:
     def _summarize_cluster(self, cluster: ClusterObservations, now: float, limits: AgeLimits) -> ClusterSummary:
         name = cluster.name
         summary = cluster.build_summary(now, limits, self.drills.get(name, ()), self.wiring.follower_states.get(name))
-        return add_daemon_findings(summary, self.schedule_findings.get(name, ()), self.obstacles)
+        return add_daemon_findings(
+            summary, self.schedule_findings.get(name, ()), self.obstacles, self.draft.machine_findings
+        )
 
     def exchange_files(self) -> None:
         """Read what `quorate` reads about the daemon and its machine, and write the file of the fleet."""
@@ -290,6 +292,8 @@ class FleetWatch:
             with self.lock:
                 for each in {*obstacles} ^ {*self.obstacles}:
                     self._outdate_summaries([each.cluster] if each.cluster else self.clusters)
+                if findings != self.draft.machine_findings:
+                    self._outdate_summaries(self.schedule_findings)
                 self.obstacles, self.draft = obstacles, replace(self.draft, machine_findings=findings)
             write_fleet_file(settings.state, self.publisher.fleet)
         except OSError as error:

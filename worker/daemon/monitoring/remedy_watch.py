@@ -26,6 +26,7 @@ from quorate.diagnosis.remedy_guards import (
     is_confirmed,
 )
 from quorate.diagnosis.remedy_wait import RemedyWait
+from quorate.engine.gates import list_gates
 from quorate.engine.operation import OperationRequest
 from quorate.engine.runbook import Lock
 from quorate.errors import NoAnswer
@@ -36,7 +37,6 @@ from quorate.monitoring.metrics import RunOutcome
 from quorate.monitoring.notifications import MENDING_OUTCOME, PROPOSED_OUTCOME, Notification
 from quorate.node.facts.probe import Probe
 from quorate.remote.command import build_node
-from quorate.rolling.rolling_gates import list_gates
 from quorate.runbooks import get_runbook
 from worker.daemon.monitoring.pacing import get_pacing
 from worker.runtime.operations_client import OperationsClient

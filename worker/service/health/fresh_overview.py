@@ -1,7 +1,7 @@
 """Build the overview afresh: ask the nodes, the stores and the Temporal server."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
@@ -16,7 +16,6 @@ from worker.inventory_file import Settings
 from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.daemon_status import is_daemon_running
 from worker.runtime.health_file import read_daemon_obstacles
-from worker.runtime.inventory_status import find_inventory_findings
 from worker.runtime.survey_wiring import open_survey_wiring
 from worker.runtime.wiring import Wiring
 from worker.service.health.cluster_health import (
@@ -92,27 +91,18 @@ def build_overview(
     summaries = (
         summarize_health(mark_running_claim(each, server.get_running_operation(each.name))) for each in healths
     )
-    causes = find_inventory_findings(settings)
+    machine_findings = find_machine_findings(settings)
     clusters = fleet_filter.select_clusters(
-        add_daemon_findings(each, explain_differences(server.schedule_findings.get(each.name, ()), causes), obstacles)
+        add_daemon_findings(each, server.schedule_findings.get(each.name, ()), obstacles, machine_findings)
         for each in summaries
     )
     return Overview(
         clusters,
         server,
-        find_machine_findings(settings),
+        machine_findings,
         has_daemon=server.error is None or is_daemon_running(settings),
         hidden_count=len(settings.inventory.clusters) - len(clusters),
     )
-
-
-def explain_differences(schedule_findings: Iterable[Finding], causes: Sequence[Finding]) -> Iterator[Finding]:
-    """Give a schedule that differs the cause and the advice of the inventory that is not in force."""
-    for each in schedule_findings:
-        if causes and each.id == "schedule-differs":
-            yield replace(each, evidence=causes[0].evidence, advice=causes[0].advice)
-        else:
-            yield each
 
 
 async def read_server_state(settings: Settings, names: Sequence[str], warn: Callable[[str], None]) -> ServerState:

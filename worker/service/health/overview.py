@@ -101,11 +101,25 @@ def choose_shown_statuses(statuses: Iterable[OperationStatus]) -> dict[str, Oper
 
 
 def add_daemon_findings(
-    cluster: ClusterSummary, schedule_findings: Iterable[Finding], obstacles: "Iterable[BackupObstacle]"
+    cluster: ClusterSummary,
+    schedule_findings: Iterable[Finding],
+    obstacles: "Iterable[BackupObstacle]",
+    machine_findings: Iterable[Finding],
 ) -> ClusterSummary:
-    """Add what keeps the daemon from taking backups. A store that cannot be read has a finding already."""
+    """Add what keeps the daemon from taking backups. A store that cannot be read has a finding already.
+
+    An edit that is not in force is a finding of the machine alone: only the file differs from the schedules.
+    """
+    if any(each.id == "inventory-not-in-force" for each in machine_findings):
+        schedule_findings = (each for each in schedule_findings if each.id != "schedule-differs")
     blocked = (
-        Finding("daemon-blocked", "WARN", "the daemon cannot take a backup", each.message, each.advice)
+        Finding(
+            "daemon-blocked",
+            "FAIL" if each.cause == "state-disk" else "WARN",
+            "the daemon cannot take a backup",
+            each.message,
+            each.advice,
+        )
         for each in obstacles
         if not each.cluster or (each.cluster == cluster.name and cluster.store.is_known)
     )
@@ -121,9 +135,15 @@ def find_disk_findings(settings: Settings) -> tuple[Finding, ...]:
     """Return findings about Quorate's own machine: without space for its records no backup starts."""
     if (free_bytes := state_disk.get_free_bytes(settings.state)) >= state_disk.LOW_BYTES:
         return ()
-    message = (
-        state_disk.explain_full_disk(settings.state)
-        or f"the disk of {settings.state} is nearly full: {format_size(free_bytes)} free"
-    )
+    full = state_disk.explain_full_disk(settings.state)
+    message = full or f"the disk of {settings.state} is nearly full: {format_size(free_bytes)} free"
     evidence = "when it is full, no backup and no restore can start, since neither could be recorded"
-    return (Finding("state-disk", "WARN", message, evidence, state_disk.advise_freeing_disk(settings.state)),)
+    return (
+        Finding(
+            "state-disk",
+            "FAIL" if full else "WARN",
+            message,
+            evidence,
+            state_disk.advise_freeing_disk(settings.state),
+        ),
+    )
