@@ -13,7 +13,7 @@ from quorate.backup.recovery_kit import TEMPORAL_PACKAGE
 from quorate.errors import BadInput, NoDaemon
 from tests.support.demo_cluster import INVENTORY
 from tests.support.repository import ROOT
-from worker.daemon.process.state_guard import StateGuard
+from worker.daemon.state_guard import StateGuard
 from worker.daemon.temporal.server_connection import connect_to_server
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.temporal_connection import read_retention_s

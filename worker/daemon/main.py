@@ -27,9 +27,9 @@ from worker.daemon.monitoring.metrics_server import MetricBoard, serve_metrics
 from worker.daemon.monitoring.unsent_watch import keep_sending_objects
 from worker.daemon.process.health import DaemonReadiness, notify_systemd, watch_health
 from worker.daemon.process.logging_setup import configure_logging, configure_temporal_logging
-from worker.daemon.process.state_guard import StateGuard
 from worker.daemon.process.task_threads import ThreadPerTask
 from worker.daemon.record_exchange import RecordExchange, make_heads_reader
+from worker.daemon.state_guard import StateGuard
 from worker.daemon.temporal.leadership import DaemonLeadership, DaemonLease, run_candidate
 from worker.daemon.temporal.namespace import build_worker_identity, claim_names, is_shared
 from worker.daemon.temporal.other_inventories import refuse_collisions

@@ -8,7 +8,7 @@ from temporalio.api.workflowservice.v1 import UpdateNamespaceRequest
 from temporalio.client import Client
 
 from quorate.errors import Denied, Unreachable
-from worker.daemon.process.state_guard import StateGuard
+from worker.daemon.state_guard import StateGuard
 from worker.daemon.temporal.database_trial import try_server
 from worker.inventory_file import Settings
 from worker.runtime import temporal_connection, temporal_server
