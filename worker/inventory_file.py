@@ -8,19 +8,36 @@ from dataclasses import dataclass, field
 from difflib import get_close_matches
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING, Protocol
 
 from activities.user_files import read_user_file
 from quorate.advice import Advice, advise
 from quorate.errors import BadInput
 from quorate.inventory.fields import join_some
-from quorate.inventory.models import Cluster, Inventory
-from quorate.inventory.parser import parse_files, parse_inventory
-from quorate.inventory.stores import Store
 from quorate.text.encoding import decode_file_text
 from worker.included_files import read_included
 
+if TYPE_CHECKING:  # it would delay the overview of a large fleet
+    from quorate.inventory.models import Cluster, Inventory
+    from quorate.inventory.stores import Store
+
 CONFIG_PLACES = ("quorate.yaml", "/etc/quorate/quorate.yaml")
 STATE_DIR_LINE = re.compile(r"""^state_dir:[ \t]*(["']?)(/.*?)\1[ \t]*(?:[ \t]#.*)?$""", re.MULTILINE)
+
+
+class HasState(Protocol):
+    """Names a state directory. That is enough to read the files of its daemon."""
+
+    @property
+    def state(self) -> Path: ...
+
+
+@dataclass(frozen=True, slots=True)
+class UnparsedSettings:
+    """An inventory file of which only `state_dir` has been read."""
+
+    path: Path
+    state: Path
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +45,7 @@ class Settings:
     """An inventory, and the files that it was read from."""
 
     path: Path
-    inventory: Inventory
+    inventory: "Inventory"
     list_warnings: Callable[[], tuple[str, ...]] = field(default=tuple, compare=False)
     source: Path | None = None  # the path as it was given: a symbolic link may later lead to another file
     include: tuple[str, ...] = ()
@@ -52,7 +69,7 @@ class Settings:
         """The address with which links to the console begin; "" without a console."""
         return self.inventory.console.link_base if self.inventory.console else ""
 
-    def get_cluster(self, name: str) -> Cluster:
+    def get_cluster(self, name: str) -> "Cluster":
         """Return a cluster. BadInput lists the existing ones, the most similar first."""
         if name not in self.inventory.clusters:
             existing = sorted(self.inventory.clusters)
@@ -64,7 +81,7 @@ class Settings:
         """Return the file in which a cluster is written."""
         return Path(self.cluster_files.get(name, self.path))
 
-    def get_store(self, cluster: str, name: str = "") -> Store:
+    def get_store(self, cluster: str, name: str = "") -> "Store":
         """Return the primary store, or the copy of this name. BadInput lists the stores of the cluster."""
         stores = self.get_cluster(cluster).backup.stores
         if name and name not in stores:
@@ -90,6 +107,8 @@ def find_inventory_path(config_option: Path | None) -> Path:
 
 
 def load_settings(config_option: Path | None) -> Settings:
+    from quorate.inventory.parser import parse_files
+
     path = find_inventory_path(config_option)
     data = read_main_bytes(path)
     parsed = parse_files(decode_file_text(data, str(path)), str(path), partial(read_included, path))
@@ -98,8 +117,10 @@ def load_settings(config_option: Path | None) -> Settings:
     )
 
 
-def parse_edited_inventory(main: Path, edits: Mapping[Path, bytes]) -> Inventory:
+def parse_edited_inventory(main: Path, edits: Mapping[Path, bytes]) -> "Inventory":
     """Parse the inventory as it would be if some of its files had these contents."""
+    from quorate.inventory.parser import parse_inventory
+
     included = {str(path): data for path, data in edits.items() if path != main}
     text = decode_file_text(edits.get(main) or read_main_bytes(main), str(main))
     return parse_inventory(text, str(main), lambda pattern: read_included(main, pattern) | included)
@@ -112,7 +133,7 @@ def read_main_bytes(path: Path) -> bytes:
         raise BadInput(f"{path}: {error.strerror}") from error
 
 
-def salvage_settings(path: Path) -> Settings | None:
+def read_unparsed_settings(path: Path) -> UnparsedSettings | None:
     """Read only `state_dir` to find the daemon; the rest may be invalid. None unless a daemon has run there."""
     try:
         match = STATE_DIR_LINE.search(read_user_file(path).decode(errors="replace"))
@@ -120,5 +141,16 @@ def salvage_settings(path: Path) -> Settings | None:
         return None
     if not match or not os.path.lexists(f"{match[2]}/daemon.lock"):
         return None
-    inventory = Inventory.model_construct(apiVersion="quorate/v1", state_dir=match[2], stores={}, clusters={})
-    return Settings(path.resolve(), inventory)
+    return UnparsedSettings(path.resolve(), Path(match[2]))
+
+
+def salvage_settings(path: Path) -> Settings | None:
+    """Return settings with the state directory of an inventory that may be invalid, and without any cluster."""
+    from quorate.inventory.models import Inventory
+
+    if not (unparsed := read_unparsed_settings(path)):
+        return None
+    inventory = Inventory.model_construct(
+        apiVersion="quorate/v1", state_dir=str(unparsed.state), stores={}, clusters={}
+    )
+    return Settings(unparsed.path, inventory)

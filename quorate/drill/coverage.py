@@ -6,10 +6,10 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from quorate.engine.recovery_times import DrillVerdict
-from quorate.inventory.models import Inventory
 from quorate.text.age import format_age
 
 if TYPE_CHECKING:  # it would delay the overview of a large fleet
+    from quorate.inventory.models import Inventory
     from quorate.monitoring.metrics import RunOutcome
 
 PASSING_VERDICTS = (DrillVerdict.PASSED, DrillVerdict.FINDINGS)
@@ -43,7 +43,7 @@ class DrillCoverage:
     why_due: str = ""
 
 
-def list_drill_coverage(inventory: Inventory, held: Iterable[DrillRun], now: datetime) -> tuple[DrillCoverage, ...]:
+def list_drill_coverage(inventory: "Inventory", held: Iterable[DrillRun], now: datetime) -> tuple[DrillCoverage, ...]:
     """List every scenario that was held on a cluster of the inventory or that its policy names."""
     last: dict[tuple[str, str], DrillRun] = {}
     good: dict[tuple[str, str], DrillRun] = {}

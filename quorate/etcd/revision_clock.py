@@ -2,8 +2,11 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
-from quorate.etcd.members import EtcdStatus
+if TYPE_CHECKING:  # it would delay the overview of a large fleet
+    from quorate.etcd.members import EtcdStatus
+
 
 NO_QUORUM = ""  # in place of a cluster id: no quorum existed from `asked` until `heard`
 SAMPLE_EVERY_S = 10.0
@@ -26,7 +29,7 @@ class RevisionSample:
     led: bool = False
 
 
-def build_revision_samples(seen: Iterable[EtcdStatus], asked: float, heard: float) -> tuple[RevisionSample, ...]:
+def build_revision_samples(seen: Iterable["EtcdStatus"], asked: float, heard: float) -> tuple[RevisionSample, ...]:
     """Return the highest revision of each cluster id among the members that answered, learners included."""
     by_id: dict[str, list[EtcdStatus]] = {}
     for each in seen:

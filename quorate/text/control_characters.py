@@ -10,7 +10,7 @@ LINE_CHARACTERS = re.compile("[\t\n\r\u2028\u2029]")
 
 def show_invisible(text: str) -> str:
     """Replace invisible characters and those that change the text direction by their numbers."""
-    return INVISIBLE_CHARACTERS.sub(format_number, text)
+    return text if text.isprintable() else INVISIBLE_CHARACTERS.sub(format_number, text)
 
 
 def show_on_one_line(text: str) -> str:

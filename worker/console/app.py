@@ -163,7 +163,8 @@ def compress_body(response: Response) -> Response:
     """Compress here and not in a middleware, so that an answer that many pages share is compressed once."""
     is_text = (response.media_type or "").startswith(("text/", "application/json"))
     if is_text and len(getattr(response, "body", b"")) >= COMPRESSED_BYTES_MIN:
-        response.body = gzip.compress(response.body, compresslevel=3)
+        # With `mtime`, this is one call of zlib and not two. After each, the page waits for the interpreter.
+        response.body = gzip.compress(response.body, compresslevel=3, mtime=0)
         response.headers.update(
             {"Content-Encoding": "gzip", "Content-Length": str(len(response.body)), "Vary": "Accept-Encoding"}
         )

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from quorate.advice import advise
 from quorate.errors import Busy
-from worker.inventory_file import Settings
+from worker.inventory_file import HasState, Settings
 from worker.runtime import temporal_server
 
 STATUS_FILE, LOCK_FILE, LOG_FILE = "daemon.json", "daemon.lock", "daemon.log"  # relative to the state directory
@@ -38,7 +38,7 @@ def read_daemon_state(settings: Settings, summary: str) -> DaemonState:
     return DaemonState(summary, pid if isinstance(pid, int) else None, settings.state, get_log_path(settings))
 
 
-def get_log_path(settings: Settings) -> Path:
+def get_log_path(settings: HasState) -> Path:
     return settings.state / LOG_FILE
 
 
@@ -83,7 +83,7 @@ def is_daemon_ready(settings: Settings) -> bool:
     return bool(record.get("ready")) and is_daemon_running(settings) and not is_process_ending(record.get("pid"))
 
 
-def is_standby(settings: Settings) -> bool:
+def is_standby(settings: HasState) -> bool:
     """Whether another daemon of this inventory is the active one."""
     return bool(read_daemon_record(settings).get("standby"))
 
@@ -103,7 +103,7 @@ def is_process_ending(pid: object) -> bool:
     )
 
 
-def is_daemon_running(settings: Settings) -> bool:
+def is_daemon_running(settings: HasState) -> bool:
     try:
         with (settings.state / LOCK_FILE).open("a") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -114,7 +114,7 @@ def is_daemon_running(settings: Settings) -> bool:
     return False
 
 
-def read_daemon_record(settings: Settings) -> dict[str, object]:
+def read_daemon_record(settings: HasState) -> dict[str, object]:
     """Read what the daemon has published about itself, such as `pid` and `ready`."""
     return read_status_file(settings.state / STATUS_FILE)
 

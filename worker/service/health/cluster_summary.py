@@ -6,6 +6,8 @@ It is small, and it loads no adapter. Times are Unix times; 0 means that the fig
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
+from itertools import chain
+from operator import attrgetter
 
 from quorate.diagnosis.finding import Finding
 from quorate.drill.coverage import DrillCoverage
@@ -86,7 +88,7 @@ class ClusterSummary:
 
     @property
     def urgent_finding(self) -> Finding | None:
-        return choose_urgent_finding(self.findings)
+        return choose_urgent_finding(self.findings) if self.findings else None
 
     def format_newest_backup(self, now: float) -> str:
         if (newest := self.store.newest) is None:
@@ -131,9 +133,16 @@ def format_quorum(state: str, *, answering: int, members: int) -> str:
     return f"{'LOST' if state == 'lost' else state}, {answering} of {members} answer"
 
 
+def group_by_state(clusters: Iterable[ClusterSummary]) -> dict[str, list[ClusterSummary]]:
+    """Group by state, the worst first. Within one state, clusters without a quorum come first."""
+    groups: dict[str, list[ClusterSummary]] = {state: [] for state in STATES}
+    for each in sorted(clusters, key=attrgetter("quorum.holds", "name")):
+        groups[each.state].append(each)
+    return groups
+
+
 def sort_worst_first(clusters: Iterable[ClusterSummary]) -> tuple[ClusterSummary, ...]:
-    """Sort by state. Within one state, clusters without a quorum come first."""
-    return tuple(sorted(clusters, key=lambda each: (STATES.index(each.state), each.quorum.holds, each.name)))
+    return tuple(chain(*group_by_state(clusters).values()))
 
 
 def count_states(clusters: Iterable[ClusterSummary]) -> dict[str, int]:

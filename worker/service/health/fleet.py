@@ -3,24 +3,24 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from itertools import chain
 from typing import TYPE_CHECKING, Protocol, get_args
 
 from quorate.diagnosis.finding import Finding
 from quorate.drill.coverage import DrillCoverage
 from quorate.errors import BadInput
-from quorate.inventory.models import Cluster
 from worker.runtime.operation_status import OperationStatus
-from worker.service.health.cluster_summary import STATES, ClusterSummary, count_states, sort_worst_first
+from worker.service.health.cluster_summary import STATES, ClusterSummary, group_by_state
 from worker.service.operations.open_operation import get_awaited_answer
 
 if TYPE_CHECKING:  # `quorate` reads a fleet without loading an adapter
+    from quorate.inventory.models import Cluster
     from quorate.monitoring.metrics import RunOutcome
     from worker.service.health.cluster_health import ClusterHealth
     from worker.service.records.operation_history import FinishedOperation
     from worker.service.schedules.schedule_status import SchedulesById
 
 FEW_CLUSTERS = 10  # up to so many, `quorate` asks the nodes itself and shows every finding in full
-ENVIRONMENTS: tuple[str, ...] = get_args(Cluster.model_fields["environment"].annotation)
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class FleetFilter:
     def __bool__(self) -> bool:
         return bool(self.name or self.states or self.environments or self.labels)
 
-    def matches_settings(self, name: str, cluster: Cluster | ClusterSummary) -> bool:
+    def matches_settings(self, name: str, cluster: "Cluster | ClusterSummary") -> bool:
         """Apply the conditions that the inventory alone decides."""
         return (
             self.name.lower() in name.lower()
@@ -58,7 +58,7 @@ def parse_fleet_filter(
     return FleetFilter(
         name.strip(),
         tuple(parse_choice(each, "state", STATES) for each in split_at_commas(states)),
-        tuple(parse_choice(each, "environment", ENVIRONMENTS) for each in split_at_commas(environments)),
+        tuple(map(parse_environment, split_at_commas(environments))),
         tuple(map(parse_label_condition, split_at_commas(labels))),
     )
 
@@ -72,6 +72,12 @@ def parse_choice(text: str, subject: str, choices: tuple[str, ...]) -> str:
         if choice.lower() == text.lower():
             return choice
     raise BadInput(f"there is no {subject} {text!r}; choose from {', '.join(choices)}")
+
+
+def parse_environment(text: str) -> str:
+    from quorate.inventory.models import Cluster
+
+    return parse_choice(text, "environment", get_args(Cluster.model_fields["environment"].annotation))
 
 
 def parse_label_condition(text: str) -> tuple[str, str | None]:
@@ -105,12 +111,16 @@ class Fleet:
         return bool(self.operations_observed_at) and self.temporal_silent_since is None
 
     @cached_property
+    def by_state(self) -> dict[str, list[ClusterSummary]]:
+        return group_by_state(self.clusters.values())
+
+    @cached_property
     def worst_first(self) -> tuple[ClusterSummary, ...]:
-        return sort_worst_first(self.clusters.values())
+        return tuple(chain(*self.by_state.values()))
 
     @cached_property
     def state_counts(self) -> dict[str, int]:
-        return count_states(self.clusters.values())
+        return {state: len(group) for state, group in self.by_state.items()}
 
     @cached_property
     def environments(self) -> tuple[str, ...]:
