@@ -27,7 +27,7 @@ ZONED_TIME = r"[\d-]+ [\d:]+ \S+ \(([\d-]+ [\d:]+ UTC)\)"  # of `format_zoned_ti
 BACKUP_ID = r"(?:[a-z0-9.-]+/){0,2}(\d{8}T\d{6}Z)-\d+"
 OPERATION_ID = rf"(?:[a-z]+-)*[{ULID_LETTERS}]{{26}}"
 JOINED_TIME = r"(20\d\d-?\d\d-?\d\d)[-_T]?(\d\d)([-:]?)(\d\d)\3(\d\d)"  # in names of files: date +%F_%H-%M-%S
-ISO_TIME = r"(?P<day>\d{4}-?(?:\d\d-?\d\d|W\d\d(?:-?\d)?))(?P<clock>[Tt _].+)?"
+ISO_TIME = r"(?P<day>\d{4}-?(?:\d\d-?\d\d|W\d\d(?:-?\d)?))(?P<clock>[Tt _].+|-\d\d:\d\d.*|-\d{4}(?:\d\d)?(?: ?[Z+].*)?)?"
 UNIX_UNITS_BY_DIGITS = {10: 1, 13: 10**3, 16: 10**6, 19: 10**9}
 BARE_SECONDS_AGE_MAX_S = 366 * 86400  # revisions also have ten digits once a restore has raised them
 NIGHT_RANGE_MAX_MIN = 240
@@ -77,8 +77,8 @@ def _expand_iso_time(words: str, *, date_is_midnight: bool) -> str:
     iso = re.fullmatch(ISO_TIME, words)
     if iso and (iso["clock"] or date_is_midnight):
         with suppress(ValueError):
-            words = f"{date.fromisoformat(iso['day'])}{iso['clock'] or 'T00'}"
-            is_range = re.search(r"[ _]\d+-", words)
+            words = str(date.fromisoformat(iso["day"])) + re.sub(r"^-", "T", iso["clock"] or "T00")
+            is_range = re.search(r"[ _](\d\d-\d\d(:\d\d)?|\d{4}-\d{4})$", words)
             if not (is_range or re.fullmatch(CLOCK_TIME, words)):
                 return datetime.fromisoformat(words).isoformat()
     return words
@@ -136,10 +136,10 @@ def _parse_clock_time(parts: re.Match[str], now: float, local_zone: tzinfo | Non
 
 def _refuse_range(parts: re.Match[str]) -> None:
     """Refuse `09:00-10:00`. The end is an offset after ISO's `T`, or if only the start has seconds."""
-    end = re.fullmatch(r"-(\d\d?):(\d\d)(:\d\d)?", parts["zone"] or "")
+    end = re.fullmatch(r"-(\d\d?)(?::(\d\d)(:\d\d)?)?", parts["zone"] or "")
     if not end or parts["separator"] in {"T", "t"} or (parts["second"] and not end[3]):
         return
-    length_min = 60 * (int(end[1]) - int(parts["hour"])) + int(end[2]) - int(parts["minute"] or 0)
+    length_min = 60 * (int(end[1]) - int(parts["hour"])) + int(end[2] or 0) - int(parts["minute"] or 0)
     if length_min >= 0 or length_min + 24 * 60 <= NIGHT_RANGE_MAX_MIN:
         raise ValueError("write one time, not a range; for an offset from UTC, put a space before the minus sign")
 
