@@ -12,7 +12,6 @@ from quorate.inventory.backup_policy import RETENTION_S_MIN, Backup
 from quorate.inventory.fields import format_setting_duration
 from quorate.inventory.mistakes import KEEPS_QUOTES, Mistake, has_curly_quotes
 from quorate.inventory.models import Cluster, Inventory
-from quorate.inventory.stores import find_prefix_problem
 from quorate.ssh_signatures import parse_public_key
 from quorate.text.yaml_reader import FieldPath
 
@@ -60,13 +59,7 @@ def list_warnings(
 
 def list_store_warnings(inventory: Inventory) -> Iterator[Mistake]:
     for name, store in inventory.stores.items():
-        if store.s3 and bool(store.s3.access_key) != bool(store.s3.secret_key):
-            yield ("stores", name, "s3"), "has only one of access_key and secret_key: name both, or neither"
-        if store.s3 and (problem := find_prefix_problem(store.s3.prefix)):
-            yield (
-                ("stores", name, "s3", "prefix"),
-                f"{problem}: many S3 servers refuse such names or do not list them",
-            )
+        yield from ((("stores", name, *path), warning) for path, warning in store.list_warnings())
 
 
 def list_member_warnings(cluster: Cluster) -> Iterator[str]:
