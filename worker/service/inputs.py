@@ -5,6 +5,7 @@ import time
 
 from quorate.errors import BadInput
 from quorate.operation_ids import format_operation_id
+from quorate.text.actor_names import claims_proof
 from quorate.text.control_characters import show_on_one_line
 
 
@@ -14,6 +15,8 @@ def get_actor(option: str) -> str:
 
     if show_on_one_line(option) != option:
         raise BadInput(f"--as {show_on_one_line(option)}: a name has no line breaks or control characters")
+    if claims_proof(option):
+        raise BadInput(f"--as {option}: give only the name; Quorate adds how it was proved")
     return option or getpass.getuser()
 
 

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from quorate.advice import AdviceFormat
+from quorate.text.actor_names import NOT_PROVED
 from quorate.text.control_characters import show_on_one_line
 from worker.cli.views.step_tree import format_step_line
 from worker.cli.views.terminal import join_lines
@@ -61,7 +62,7 @@ def format_approval(
     awaiting: "AwaitedApproval", operation: str, format_advice: AdviceFormat, console_url: str = ""
 ) -> str:
     """Show who has approved, who may, the deadline, the reason, and how to approve."""
-    from quorate.engine.approval import UNPROVED_APPROVAL, format_expiry  # it would delay the start of an operation
+    from quorate.engine.approval import format_expiry  # it would delay the start of an operation
 
     approvers = ", ".join(awaiting.approved_by) or "none"
     candidates = ", ".join(awaiting.remaining_approvers) or (
@@ -74,7 +75,7 @@ def format_approval(
     if not needs_passkey(awaiting):
         ways.append(f"  {format_advice(advise_approval(awaiting, operation))}")
     keys = describe_signing_keys(signers)
-    proof = f", with {keys}" if keys else f" ({UNPROVED_APPROVAL}: the inventory lists no SSH keys)"
+    proof = f", with {keys}" if keys else f" ({NOT_PROVED}: the inventory lists no SSH keys)"
     count = f"{len(awaiting.approved_by)} of {awaiting.people} approved ({approvers})"
     return join_lines(
         (
