@@ -27,7 +27,10 @@ ZONED_TIME = r"[\d-]+ [\d:]+ \S+ \(([\d-]+ [\d:]+ UTC)\)"  # of `format_zoned_ti
 BACKUP_ID = r"(?:[a-z0-9.-]+/){0,2}(\d{8}T\d{6}Z)-\d+"
 OPERATION_ID = rf"(?:[a-z]+-)*[{ULID_LETTERS}]{{26}}"
 JOINED_TIME = r"(20\d\d-?\d\d-?\d\d)[-_T]?(\d\d)([-:]?)(\d\d)\3(\d\d)"  # in names of files: date +%F_%H-%M-%S
-ISO_TIME = r"(?P<day>\d{4}-?(?:\d\d-?\d\d|W\d\d(?:-?\d)?))(?P<clock>[Tt _].+|-\d\d:\d\d.*|-\d{4}(?:\d\d)?(?: ?[Z+].*)?)?"
+ISO_TIME = (
+    r"(?P<day>\d{4}-?(?:\d\d-?\d\d|W\d\d(?:-?\d)?))"
+    r"(?P<clock>[Tt _].+|-\d\d:\d\d.*|-\d{4}(?:\d\d)?(?: ?[Z+].*)?)?"  # after a hyphen, nothing that may be a day
+)
 UNIX_UNITS_BY_DIGITS = {10: 1, 13: 10**3, 16: 10**6, 19: 10**9}
 BARE_SECONDS_AGE_MAX_S = 366 * 86400  # revisions also have ten digits once a restore has raised them
 NIGHT_RANGE_MAX_MIN = 240
