@@ -30,7 +30,7 @@ with workflow.unsafe.imports_passed_through():
         select_steady_checks,
     )
     from quorate.drill.verdict import build_drill_result
-    from quorate.engine.decisions import CANCEL_EFFECT_BY_KIND
+    from quorate.engine.decisions import CANCEL_EFFECT_BY_KIND, build_reason_option, format_cancellation
     from quorate.engine.recovery_times import Check, CreatedResource, ProbeResult
     from quorate.errors import Refusal
     from quorate.runbooks import lay
@@ -121,11 +121,11 @@ class Drill(DrillStages):
             self.work.cancel()
             await asyncio.gather(self.work, return_exceptions=True)
         except asyncio.CancelledError:
-            self.add_observations(stopped=f"cancelled by {self.cancelled_by or 'Temporal'}")
+            self.add_observations(stopped=self.cancellation or "cancelled by Temporal")
             self.work.cancel()
             await asyncio.gather(self.work, return_exceptions=True)
         if self.cancelled_by:
-            self.add_observations(stopped=f"cancelled by {self.cancelled_by}")
+            self.add_observations(stopped=self.cancellation)
         self.observations = replace(self.observations, ended=workflow.time())
         if probe:
             probe.cancel()
@@ -389,16 +389,16 @@ class Drill(DrillStages):
             self.observations = replace(self.observations, lost=loss)
 
     @workflow.update
-    def cancel(self, actor: str, login: str = "") -> str:
+    def cancel(self, actor: str, login: str = "", reason: str = "") -> str:
         """Stop the drill. Faults are lifted first; the verdict is `stopped`."""
         assert self.work, "the validator has checked it"
-        self.cancelled_by = actor
-        self.decision_log.note_decision("cancel", actor=actor, login=login)
+        self.cancelled_by, self.cancellation = actor, format_cancellation(actor, login, reason)
+        self.decision_log.note_decision("cancel", *build_reason_option(reason), actor=actor, login=login)
         self.work.cancel()
         return CANCEL_EFFECT_BY_KIND[RUNBOOK.name]
 
     @cancel.validator
-    def validate_cancel(self, actor: str, login: str = "") -> None:  # noqa: ARG002 - a validator has the parameters of its Update
+    def validate_cancel(self, actor: str, login: str = "", reason: str = "") -> None:  # noqa: ARG002 - a validator has the parameters of its Update
         if self.work is None or self.work.done():
             raise ApplicationError("no fault is active: the drill is starting or about to end", type=Refusal.kind)
 

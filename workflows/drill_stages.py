@@ -67,7 +67,7 @@ class DrillStages:
         self.titles: dict[str, str] = {}
         self.title = DRILL_STEPS[0].title
         self.work: asyncio.Task[None] | None = None
-        self.cancelled_by = ""
+        self.cancelled_by = self.cancellation = ""
         self.decision_log = DecisionLog(request.operation, request.cluster)
         self.bundle_snapshot = ""  # the backup from whose bundle hidden files are laid
 

@@ -14,8 +14,10 @@ from temporalio.exceptions import ActivityError, ApplicationError, FailureError,
 
 with workflow.unsafe.imports_passed_through():
     from quorate.converge import Receipt
+    from quorate.diagnosis.option_comparison import judge_other_ways, summarize_losses
     from quorate.engine.approval import ApprovalCheck, ApprovalVerdict, EmergencyOverride, format_expiry
     from quorate.engine.approved_plan import ApprovedPlan, Step
+    from quorate.engine.decisions import build_reason_option, format_cancellation, name_decider
     from quorate.engine.operation import (
         AdoptedOperation,
         AwaitedApproval,
@@ -66,6 +68,7 @@ class PlanExecution:
         self.hold: Hold | None = None
         self.awaited_approval: AwaitedApproval | None = None
         self.cancelled_by = ""
+        self.cancellation = ""  # the first cancel in words, with its reason
         self.is_committed = self.is_rolled_back = self.has_waited = self.is_taken_over = False
         self.decisions: list[str] = []
         self.decision_log = DecisionLog(operation, cluster)
@@ -92,17 +95,23 @@ class PlanExecution:
             message = f"the plan has changed since it was shown: {difference}"
             return "; ".join((message, *(compare_plans(shown_plan, plan.chosen) if shown_plan else ())))
         until = workflow.time() + self.approval_s
-        if shown_plan and (refusal := await self.record_confirmation(AwaitedApproval(digest, people, (), until))):
+        unconfirmed = AwaitedApproval(digest, people, (), until, reason=plan.reason)
+        if shown_plan and (refusal := await self.record_confirmation(unconfirmed)):
             return refusal
         self.decisions += [f"approved by {self.actor}"] if confirmed_digest else []
         if emergency:
             await workflow.execute_activity("approvals.break_glass", emergency, **timeouts.build_record_options())
             self.decisions.append(str(emergency))
             people = 1
-        approved_by = (self.actor,) if confirmed_digest else ()
-        loss = next((each for each in plan.losses if plan.loss and each.startswith("every write")), "")
-        awaiting = AwaitedApproval(
-            digest, people, approved_by, until, plan.chosen.approvers, plan.chosen.signers, plan.reason, loss
+        awaiting = replace(
+            unconfirmed,
+            people=people,
+            approved_by=(self.actor,) if confirmed_digest else (),
+            approvers=plan.chosen.approvers,
+            signers=plan.chosen.signers,
+            requester=self.actor,
+            loss=summarize_losses(plan),
+            other_way=". ".join(judge_other_ways(plan) or ()),
         )
         self.show_awaited_approval(awaiting)
         try:
@@ -118,7 +127,7 @@ class PlanExecution:
             if workflow.in_workflow():  # not when Python closes a coroutine that the worker has evicted
                 self.show_awaited_approval(None)
         if self.cancelled_by:
-            return f"cancelled by {self.cancelled_by}"
+            return self.cancellation
         self.approved_at = workflow.time()
         return ""
 
@@ -334,7 +343,8 @@ class PlanExecution:
     @workflow.update
     def resolve(self, resolution: HoldResolution) -> None:
         assert self.hold is not None
-        self.decisions.append(f"{resolution.choice} at step {self.hold.step} by {resolution.actor}")
+        person = name_decider(resolution.actor, resolution.login)
+        self.decisions.append(f"{resolution.choice} at step {self.hold.step} by {person}")
         place = ("--hold", str(self.hold.number), "--step", self.hold.step)
         self.decision_log.note_decision(resolution.choice, *place, actor=resolution.actor, login=resolution.login)
         self.show_hold(None)
@@ -378,21 +388,22 @@ class PlanExecution:
         return verdict
 
     @workflow.update
-    def cancel(self, actor: str, login: str = "") -> str:
+    def cancel(self, actor: str, login: str = "", reason: str = "") -> str:
         """Stop between steps, and only before the point of no return. Return what will happen."""
-        self.record_cancel(actor, login)
+        self.record_cancel(actor, login, reason)
         return describe_cancel(self.phase, self.title)
 
     @cancel.validator
-    def validate_cancel(self, actor: str, login: str = "") -> None:  # noqa: ARG002 - a validator has the parameters of its Update
+    def validate_cancel(self, actor: str, login: str = "", reason: str = "") -> None:  # noqa: ARG002 - a validator has the parameters of its Update
         raise_refusal(self.find_cancel_refusal())
 
     def find_cancel_refusal(self) -> str:
         return find_cancel_refusal(self.phase, committed=self.is_committed, taken_over=self.is_taken_over)
 
-    def record_cancel(self, actor: str, login: str = "") -> None:
-        self.decision_log.note_decision("cancel", actor=actor, login=login)
-        self.decisions.append(f"cancelled by {actor}")
+    def record_cancel(self, actor: str, login: str = "", reason: str = "") -> None:
+        self.decision_log.note_decision("cancel", *build_reason_option(reason), actor=actor, login=login)
+        self.decisions.append(format_cancellation(actor, login, reason))
+        self.cancellation = self.cancellation or self.decisions[-1]
         self.cancelled_by = self.cancelled_by or actor
 
     async def run_despite_cancel(self, work: Coroutine[Any, Any, T]) -> T:

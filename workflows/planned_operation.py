@@ -141,8 +141,7 @@ class PlannedOperation(PlanExecution):
             new_plan = await self.make_plan()
         except ActivityError as error:
             return build_operation_error(self.request.cluster, error)
-        cancellation = f"cancelled by {self.cancelled_by}" if self.cancelled_by else ""
-        if refusal := find_void_reason(approved_plan, new_plan) or cancellation:
+        if refusal := find_void_reason(approved_plan, new_plan) or self.cancellation:
             return build_not_approved(refusal)
         self.plan = new_plan
         await self.write_record("ledger.write", "plan-again.json", encode_plan(new_plan))
@@ -161,11 +160,7 @@ class PlannedOperation(PlanExecution):
         """Build the result. Runbooks share steps, so what a step has measured is reported for each of them."""
         receipts = {key: self.list_receipts(key) for key in self.answers}
         measurements = measure_restore(receipts)
-        cancel_error = (
-            OperationError("cancelled", f"cancelled by {self.cancelled_by}", exit_code=9)
-            if self.cancelled_by
-            else None
-        )
+        cancel_error = OperationError("cancelled", self.cancellation, exit_code=9) if self.cancelled_by else None
         return OperationResult(
             operation=plan.operation,
             outcome=outcome,

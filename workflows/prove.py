@@ -10,7 +10,7 @@ from temporalio.exceptions import ActivityError, ApplicationError
 
 with workflow.unsafe.imports_passed_through():
     from quorate.continuous.changes import Moment
-    from quorate.engine.decisions import CANCEL_EFFECT_BY_KIND
+    from quorate.engine.decisions import CANCEL_EFFECT_BY_KIND, build_reason_option, format_cancellation
     from quorate.engine.operation import OperationProgress, StepRecord
     from quorate.errors import Busy, Corrupt, Failed, Refusal
     from quorate.runbooks.prove import (
@@ -52,7 +52,7 @@ class Prove(LinearOperation):
         self.finished_steps: list[str] = []
         self.has_claim = False
         self.work: asyncio.Task[str] | None = None
-        self.cancelled_by = ""
+        self.cancelled_by = self.cancellation = ""
         self.decision_log = DecisionLog(request.operation, request.cluster)
 
     @workflow.run
@@ -87,7 +87,7 @@ class Prove(LinearOperation):
         if isinstance(cause, ApplicationError):
             message, kind, details = cause.message, cause.type, cause.details
         else:
-            message, kind, details = f"cancelled by {self.cancelled_by or 'Temporal'}", Failed.kind, ()
+            message, kind, details = self.cancellation or "cancelled by Temporal", Failed.kind, ()
         return ApplicationError(
             "; ".join(filter(None, (message, leftovers))), *details, type=kind, non_retryable=True
         )
@@ -221,16 +221,16 @@ class Prove(LinearOperation):
         return answer
 
     @workflow.update
-    def cancel(self, actor: str, login: str = "") -> str:
+    def cancel(self, actor: str, login: str = "", reason: str = "") -> str:
         """Stop. The sandbox is emptied as after any other outcome."""
         assert self.work, "the validator has checked it"
-        self.cancelled_by = actor
-        self.decision_log.note_decision("cancel", actor=actor, login=login)
+        self.cancelled_by, self.cancellation = actor, format_cancellation(actor, login, reason)
+        self.decision_log.note_decision("cancel", *build_reason_option(reason), actor=actor, login=login)
         self.work.cancel()
         return CANCEL_EFFECT_BY_KIND[RUNBOOK.name]
 
     @cancel.validator
-    def validate_cancel(self, actor: str, login: str = "") -> None:  # noqa: ARG002 - a validator has the parameters of its Update
+    def validate_cancel(self, actor: str, login: str = "", reason: str = "") -> None:  # noqa: ARG002 - a validator has the parameters of its Update
         if self.work is None or self.work.done():
             raise ApplicationError(
                 "there is nothing to remove from the sandbox: the proof is starting or about to end",

@@ -22,6 +22,7 @@ from quorate.engine.approval import (
     judge_approval,
     require_approval_namespace,
 )
+from quorate.engine.decisions import build_reason_option
 from quorate.engine.operation import AwaitedApproval, GivenApproval
 from quorate.errors import NotApproved
 from quorate.runbooks.drill import ApproveInput
@@ -53,6 +54,7 @@ class ApprovalActivities:
             "--expires",
             format_expiry(approval.until),
             *signature_words,
+            *build_reason_option(request.awaiting.reason),
         )
         verdict, evidence = self._judge_approval(request)
         act = AuditedAct(request.operation, APPROVAL_STEP, request.cluster, argv, approval.actor)

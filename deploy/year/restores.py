@@ -60,7 +60,9 @@ class JudgedRestore:
         self._note_plan("restore", site.cluster, *words, "--dry-run", is_loss_known=is_loss_known)
         delay_s = random.Random(f"{site.lab.spec.shape} {site.number}").choice(APPROVAL_DELAYS_S)
         with require_second_person(site) if delay_s else nullcontext(), ThreadPoolExecutor(1) as pool:
-            result = pool.submit(site.run_operation, "restore", *words, outcome="restored", gates=gates)
+            result = pool.submit(
+                site.run_operation, "restore", *words, "--as", "ann", outcome="restored", gates=gates
+            )
             if delay_s:
                 time.sleep(delay_s)  # the delay is the fault
                 poll_until(

@@ -12,6 +12,7 @@ from typing import TypeVar
 from quorate.advice import advise
 from quorate.backup.request import BackupRequest, build_backup_request
 from quorate.drill.authorization import build_drill_request
+from quorate.engine.approval import check_requester_name
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan
 from quorate.engine.operation import AdoptedOperation, OperationRequest, apply_authority
 from quorate.engine.options import RestoreOptions
@@ -42,6 +43,9 @@ def admit_request(request: R, inventory: Inventory) -> R:
         raise OtherInventory(
             f"the request differs from the daemon's inventory in {', '.join(differing)} of {request.cluster}"
         )
+    planned = own.restore if isinstance(own, DrillRequest) else own
+    if isinstance(planned, OperationRequest) and not planned.incident:
+        check_requester_name(own.actor, inventory.cluster(own.cluster).approval)
     assert isinstance(own, type(request))
     return own
 

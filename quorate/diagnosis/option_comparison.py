@@ -2,6 +2,7 @@
 
 import re
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from quorate.engine.plan import Plan
 from quorate.engine.recovery_option import RecoveryOption
@@ -19,6 +20,37 @@ class OptionComparison:
     others: tuple[RecoveryOption, ...]
     is_best: bool  # False also if the diagnosis has not ranked the plan
     newer: tuple[RecoveryOption, ...] = ()  # if the plan is not ranked: the restores of data that is surely newer
+
+
+class OtherWayVerdict(NamedTuple):
+    word: str  # Yes, No, Perhaps or Unknown
+    sentence: str
+
+
+def summarize_losses(plan: Plan) -> str:
+    """Return the main loss of any plan, which is that of writes if it has one, and count the others."""
+    if not plan.losses:
+        return "the plan names no loss"
+    main = next((each for each in plan.losses if each.startswith("every write")), plan.losses[0])
+    return f"{main} (and {len(plan.losses) - 1} more in the plan)" if plan.losses[1:] else main
+
+
+def judge_other_ways(plan: Plan) -> OtherWayVerdict | None:
+    """Say in short whether another way loses less; None unless the plan is a restore."""
+    if plan.chosen.runbook != "restore":
+        return None
+    comparison = compare_recovery_options(plan)
+    if way := next(iter(comparison.better), None):
+        return OtherWayVerdict(
+            "Yes", f"This loses {'nothing' if way.is_lossless else 'less or the same'}: {way.what}"
+        )
+    if comparison.newer:
+        return OtherWayVerdict("Yes", f"This has newer data: {comparison.newer[0].what}")
+    if comparison.is_best:
+        return OtherWayVerdict("No", "Quorate has found no way that loses less")
+    if plan.had_quorum:
+        return OtherWayVerdict("Perhaps", "The cluster had a quorum, and loses nothing without a restore")
+    return OtherWayVerdict("Unknown", "Quorate could not rank this plan among the ways to recover")
 
 
 def compare_recovery_options(plan: Plan) -> OptionComparison:

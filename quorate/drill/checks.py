@@ -26,7 +26,7 @@ def check_operation_outcome(stage: str, ended: OperationResult) -> Check:
 
 def list_manual_decisions(ended: OperationResult) -> tuple[str, ...]:
     """Report holds that a person had to resolve: in a real outage at night none may be available."""
-    decided = [each for each in ended.decisions if " at step " in each]
+    decided = [each for each in ended.decisions if " at step " in each.partition(" by ")[0]]
     return (f"{ended.operation} was held and needed a person to continue: {'; '.join(decided)}",) if decided else ()
 
 

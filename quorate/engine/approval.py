@@ -4,10 +4,13 @@ import re
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
+from quorate.advice import NO_ADVICE, Advice
 from quorate.audit import SignedApproval
 from quorate.engine.operation import AwaitedApproval, GivenApproval, find_approval_refusal
-from quorate.errors import NotApproved
+from quorate.errors import NotApproved, Refusal
+from quorate.inventory.people import Approval
 from quorate.ssh_signatures import SshSignature, format_fingerprint, format_signature
+from quorate.text.actor_names import NOT_PROVED, find_account_refusal, warn_of_unlisted_requester
 
 APPROVAL_NAMESPACE = "quorate-approve"
 UNPROVED_APPROVAL = "not proved"
@@ -40,7 +43,7 @@ class ApprovalVerdict:
     def __str__(self) -> str:
         if self.why_not:
             return f"denied: {self.why_not}"
-        proof = f" with the key {self.key}" if self.key else f" ({UNPROVED_APPROVAL})" if self.unproved else ""
+        proof = f" with the key {self.key}" if self.key else f" ({NOT_PROVED})" if self.unproved else ""
         return f"approved by {self.name}{proof}"
 
 
@@ -92,9 +95,23 @@ def judge_approval(check: ApprovalCheck, signature: SshSignature | None, now: fl
             name, f"it arrived after the approval expired at {format_expiry(check.awaiting.until)}", key
         )
     refusal = find_approval_refusal(approval, check.awaiting)
+    if check.awaiting.approved_by:  # the name of the requester was checked when the request was admitted
+        refusal = refusal or find_account_refusal(name, check.awaiting.approvers)
     if approval.login:
         refusal = refusal or find_browser_refusal(name, check.requester, check.awaiting)
     return ApprovalVerdict(name, refusal, key, unproved=not key and name != check.requester)
+
+
+def check_requester_name(name: str, rules: Approval, advice: Advice = NO_ADVICE) -> None:
+    """Refuse a shared account as the first of two people. The person behind it could approve under their own name."""
+    if rules.people > 1 and (refusal := find_account_refusal(name, rules.names)):
+        raise Refusal(f"{refusal}; nothing was started", next=advice)
+
+
+def describe_requester(awaiting: AwaitedApproval) -> str:
+    """Name the requester for an approver. No request is signed, so the name is never proved."""
+    warning = warn_of_unlisted_requester(awaiting.requester, awaiting.approvers)
+    return "; ".join(filter(None, (f"requested by {awaiting.requester} ({NOT_PROVED})", warning)))
 
 
 def find_browser_refusal(name: str, requester: str, awaiting: AwaitedApproval) -> str:

@@ -2,8 +2,10 @@
 
 from dataclasses import dataclass
 
+from quorate.audit import format_actor
 from quorate.engine.operation import Hold
 from quorate.engine.plan import HoldChoice
+from quorate.text.actor_names import PROVING_LOGINS
 
 # `describe_cancel` has the effect for the runbooks that change nodes.
 CANCEL_EFFECT_BY_KIND = {
@@ -23,6 +25,19 @@ class Decision:
     login: str  # how the actor had logged in to the console; "" at a terminal
     at: float  # when the operation accepted it
     arguments: tuple[str, ...] = ()
+
+
+def build_reason_option(reason: str) -> tuple[str, ...]:
+    return ("--reason", reason) if reason else ()
+
+
+def name_decider(actor: str, login: str) -> str:
+    """Name the person in the text of a decision, with their login if that proves the name."""
+    return format_actor(actor, login) if login in PROVING_LOGINS else actor
+
+
+def format_cancellation(actor: str, login: str = "", reason: str = "") -> str:
+    return ": ".join(filter(None, (f"cancelled by {name_decider(actor, login)}", reason)))
 
 
 def describe_consequence(choice: HoldChoice, hold: Hold) -> str:

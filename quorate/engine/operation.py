@@ -30,6 +30,7 @@ from quorate.inventory.machines import Authority
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
 from quorate.ssh_signatures import Signer
+from quorate.text.actor_names import is_same_person
 from quorate.text.step_titles import reword_step_title
 
 SIGNATURE_MAX = 8192
@@ -211,8 +212,10 @@ class AwaitedApproval:
     until: float
     approvers: tuple[str, ...] = ()  # empty: anyone may approve
     signers: tuple[Signer, ...] = ()
-    reason: str = ""  # why a gate is overridden, in the words of the person who asked for the operation
-    loss: str = ""  # of a restore, as its plan describes it
+    reason: str = ""  # in the words of the person who asked for the operation
+    loss: str = ""  # the main loss, as the plan describes it
+    requester: str = ""
+    other_way: str = ""  # of a restore: whether another way loses less
 
     @property
     def remaining_approvers(self) -> tuple[str, ...]:
@@ -325,7 +328,7 @@ def find_approval_refusal(approval: GivenApproval, awaiting: AwaitedApproval) ->
         return f"the plan that awaits approval has digest {awaiting.digest[:12]}, not {approval.digest[:12]}"
     if approval.until != awaiting.until:
         return "it has another expiry time than the plan that awaits approval"
-    if approval.actor in awaiting.approved_by:
+    if any(is_same_person(approval.actor, name) for name in awaiting.approved_by):
         return f"{approval.actor} has already approved; a second person has to approve"
     if awaiting.approvers and approval.actor not in awaiting.approvers:
         return f"{approval.actor} is not among the approvers: {', '.join(awaiting.approvers)}"

@@ -7,10 +7,11 @@ from typing import Any, Literal
 from urllib.parse import quote
 
 from quorate.advice import PROGRAM, Advice, advise, decode_advice
-from quorate.engine.approval import format_expiry
+from quorate.engine.approval import describe_requester, format_expiry
 from quorate.engine.operation import AwaitedApproval, Hold
 from quorate.monitoring.metrics import RunOutcome
 from quorate.monitoring.obstacles import BackupObstacle
+from quorate.text.control_characters import show_invisible, show_on_one_line
 
 WebhookForm = Literal["json", "slack", "pagerduty"]
 Severity = Literal["critical", "warning", "info"]
@@ -169,9 +170,14 @@ def build_approval_notification(
 ) -> Notification:
     """Build one notification for each plan. Its next command shows the plan and how to approve it."""
     who = ", ".join(awaiting.remaining_approvers) or "any other person"
-    why = f"{who} may approve it until {format_expiry(awaiting.until)}"
-    why += f"; reason: {awaiting.reason}" if awaiting.reason else ""
-    why += f"; it loses {awaiting.loss}" if awaiting.loss else ""
+    facts = (
+        awaiting.requester and describe_requester(awaiting),
+        awaiting.loss and f"what will be lost: {awaiting.loss}",
+        awaiting.other_way and f"does another way lose less? {awaiting.other_way}",
+        f"{who} may approve it until {format_expiry(awaiting.until)}",
+        awaiting.reason and f"reason: {awaiting.reason}",  # last, so that a long one cuts off no other fact
+    )
+    why = show_on_one_line("; ".join(filter(None, facts)))
     return Notification(
         f"{operation}/approval-{awaiting.digest[:12]}",
         began,
@@ -197,16 +203,23 @@ def build_webhook_body(form: WebhookForm, notice: Notification, key: str = "", l
 def get_notification_fields(notice: Notification, link: str) -> dict[str, Any]:
     names = ("id", "time", "severity", "cluster", "operation", "kind", "outcome", "snapshot", "title", "why")
     fields = {name: getattr(notice, name) for name in names}
-    return fields | {"next": str(notice.advice), "incident": notice.incident, "link": link}
+    fields |= {"title": show_on_one_line(notice.title), "why": show_invisible(notice.why)[:WHY_MAX]}
+    return fields | {"next": show_on_one_line(str(notice.advice)), "incident": notice.incident, "link": link}
 
 
 def format_slack_text(notice: Notification, link: str) -> str:
-    """Format a Slack message. Slack requires exactly these three characters to be escaped."""
+    """Format a Slack message. Further lines of the reason are marked, so that none passes for a line of Quorate."""
+    title = f"*{escape_slack_line(notice.title)}*"
     if notice.outcome == RESOLVED_OUTCOME:
-        return f"*{notice.title}*"
-    why = notice.why.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
-    anchor = link and f"<{link}|{notice.link_text}>"
-    return "\n".join(filter(None, (f"*{notice.title}* ({notice.severity})", why, anchor, f"`{notice.advice}`")))
+        return title
+    why = "\n| ".join(map(escape_slack_line, notice.why.rstrip("\n").split("\n")))
+    anchor, command = link and f"<{link}|{notice.link_text}>", escape_slack_line(str(notice.advice))
+    return "\n".join(filter(None, (f"{title} ({notice.severity})", why, anchor, f"`{command}`")))
+
+
+def escape_slack_line(text: str) -> str:
+    """Slack requires exactly these three characters to be escaped."""
+    return show_on_one_line(text).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
 
 
 def build_pagerduty_event(notice: Notification, key: str, link: str) -> dict[str, Any]:
@@ -219,7 +232,7 @@ def build_pagerduty_event(notice: Notification, key: str, link: str) -> dict[str
         "dedup_key": notice.incident or notice.operation or notice.id,
         "links": [{"href": link, "text": notice.link_text}] if link else [],
         "payload": {
-            "summary": notice.title,
+            "summary": show_on_one_line(notice.title),
             "source": notice.cluster or notice.incident,
             "severity": notice.severity,
             "timestamp": notice.time,

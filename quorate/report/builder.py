@@ -43,6 +43,14 @@ from quorate.report.record_checks import build_report_checks
 from quorate.runbooks import find_runbook
 from quorate.runbooks.undelete import PAUSE_STEP, WRITE_STEP
 from quorate.sandbox.wording import describe_proof_facts
+from quorate.text.actor_names import (
+    NOT_PROVED,
+    PROVING_LOGINS,
+    is_unproved,
+    mark_decision,
+    mark_unproved,
+    warn_of_unlisted_requester,
+)
 from quorate.text.step_titles import reword_step_title
 
 PEOPLE_BAR, MACHINE_BAR = "people", "machine"
@@ -88,7 +96,7 @@ def build_report(told: ReportInput, made_at: float, made_by: str, version: str) 
         checks=seen,
         log=tuple(build_act_entry(act) for act in told.acts),
         deviations=tuple(list_deviations(told)),
-        decisions=told.stepped.decisions if told.stepped else (),
+        decisions=tuple(list_decisions(told)),
         resources=resources,
         findings=found,
         retest_due=retest,
@@ -120,6 +128,8 @@ def list_scope(told: ReportInput) -> Iterator[ReportFact]:
         yield ReportFact("etcd", told.plan.chosen.snapshot.etcd_version)
     if told.plan and told.plan.incident:
         yield ReportFact("Incident", told.plan.incident)
+    if told.plan and told.plan.reason:
+        yield ReportFact("Reason", told.plan.reason)
     if told.drill and told.drill.operations:
         yield ReportFact("Operations", ", ".join(told.drill.operations))
     if told.where:
@@ -167,16 +177,31 @@ def explain_missing_time(told: ReportInput, name: str) -> str:
 
 def list_participants(told: ReportInput) -> Iterator[Participant]:
     if told.drill and told.drill.people:
-        yield from (Participant(each, "") for each in told.drill.people)
+        yield from (Participant(mark_decision(each), "") for each in told.drill.people)
         return
     if told.actor:
-        yield Participant(told.actor, "requested it")
+        approvers = told.plan.chosen.approvers if told.plan and told.plan.chosen.people > 1 else ()
+        parts = (describe_part(told.actor, "requested it"), warn_of_unlisted_requester(told.actor, approvers))
+        yield Participant(told.actor, "; ".join(filter(None, parts)))
     for each in told.stepped.decisions if told.stepped else ():
         if each.startswith("approved by "):
             name, _, key = each.removeprefix("approved by ").partition(" with the key ")
-            yield Participant(name, f"approved it, signed with {key}" if key else "approved it")
+            name = name.removesuffix(f" ({NOT_PROVED})")
+            yield Participant(name, f"approved it, signed with {key}" if key else describe_part(name, "approved it"))
     if told.plan and told.plan.incident:
         yield Participant(told.actor, f"used break-glass for {told.plan.incident}: no second approval was awaited")
+
+
+def describe_part(name: str, part: str) -> str:
+    return f"{part} (the name is {NOT_PROVED})" if is_unproved(name) else part
+
+
+def list_decisions(told: ReportInput) -> Iterator[str]:
+    """List the decisions with their proof. In older records, only the audit trail has the login."""
+    acts = [act for act in told.acts if act.step == DECISION_STEP]
+    proved_names = {act.actor for act in acts} - {act.actor for act in acts if act.login not in PROVING_LOGINS}
+    for each in told.stepped.decisions if told.stepped else ():
+        yield mark_decision(each, () if each.startswith(("approved", "break-glass", "adopted")) else proved_names)
 
 
 def list_time_notes(told: ReportInput, clock: RecoveryTimes) -> Iterator[str]:
@@ -184,7 +209,7 @@ def list_time_notes(told: ReportInput, clock: RecoveryTimes) -> Iterator[str]:
         yield f"no time of people: a {told.noun} needs no approval"
     if told.stepped and clock.people_s is not None and clock.detected is None:
         yield "the time of people includes the survey and the plan, which are not recorded separately"
-    if told.stepped and any(" at step " in each for each in told.stepped.decisions):
+    if told.stepped and any(" at step " in each.partition(" by ")[0] for each in told.stepped.decisions):
         yield "the operation was held; the time until a person decided counts as time of machines"
     if told.stepped and told.stepped.outage_s is not None:
         yield (
@@ -291,7 +316,7 @@ def list_manifest_facts(found: Manifest) -> Iterator[ReportFact]:
     yield ReportFact(
         "Taken", f"{format_utc(found.created_at.timestamp())} from {found.source.name}, etcd {found.source.version}"
     )
-    yield ReportFact("Created by", f"{found.actor or 'unknown'}, operation {found.operation}")
+    yield ReportFact("Created by", f"{mark_unproved(found.actor) or 'unknown'}, operation {found.operation}")
     yield ReportFact("Encrypted for", ", ".join(found.recipients) or "not encrypted")
     yield ReportFact("Outcome", "; ".join((found.outcome, *found.findings)))
     if found.keys:

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 
 from quorate.engine.runbook import Judgement
 from quorate.report.compliance import SECTION_HEADINGS
-from quorate.report.html_markup import SafeMarkup, build_tag
+from quorate.report.html_markup import SafeMarkup, build_tag, escape_markup
 
 JUDGEMENT_SIGNS = {
     Judgement.PASSED: ("✓", "good"),
@@ -40,10 +40,15 @@ def render_html_table(
     head = [
         build_tag("th", name, scope="col", class_="num" if at in numbers else None) for at, name in enumerate(names)
     ]
-    lines = (build_tag("tr", *row) for row in rows)
+    lines = (build_tag("tr", *map(label_cell, row, names)) for row in rows)
     return build_tag(
         "table", build_tag("thead", build_tag("tr", *head)), build_tag("tbody", *lines), class_=kind or None
     )
+
+
+def label_cell(cell: SafeMarkup, name: str) -> SafeMarkup:
+    """Give a cell the name of its column, which a phone shows in place of the table's head."""
+    return SafeMarkup(cell.replace(">", f' data-label="{escape_markup(name)}">', 1))
 
 
 def render_list(said: Iterable[str]) -> Iterator[SafeMarkup]:

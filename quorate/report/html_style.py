@@ -7,7 +7,8 @@ PAGE_STYLE = """
 html{background:#e9ecf0;-webkit-text-size-adjust:100%}
 body{margin:0 auto;max-width:1064px;padding:44px 52px 56px;background:var(--ground);color:var(--ink);
 font:15px/1.5 "Inter","Segoe UI","Helvetica Neue",Helvetica,Arial,"Liberation Sans","DejaVu Sans",sans-serif}
-p{margin:0 0 10px;max-width:76ch}
+p{margin:0 0 10px;max-width:76ch}p,li,.sign-off{overflow-wrap:anywhere}
+nav a{display:inline-block;margin:-12px 0 8px;padding:10px 0;color:var(--deep)}
 h1{margin:0;font-size:30px;line-height:1.2;font-weight:650;letter-spacing:-.01em;overflow-wrap:anywhere}
 h2{margin:44px 0 12px;padding-top:14px;border-top:2px solid var(--ink);font-size:19px;line-height:1.3;font-weight:650}
 h3{margin:22px 0 6px;font-size:15px;font-weight:650}
@@ -22,7 +23,7 @@ header.top p{margin:0;color:var(--soft);font-size:13px;text-align:right;white-sp
 .opening>div{padding:18px 22px 16px;border-left:1px solid var(--line)}
 .opening>div:first-child{border-left:0}
 .verdict{color:#fff;background:var(--ink);print-color-adjust:exact;-webkit-print-color-adjust:exact}
-.verdict.good{background:var(--good)}.verdict.warn{background:var(--warn)}.verdict.bad{background:var(--bad)}
+.verdict.good{background:#17633a}.verdict.warn{background:#805000}.verdict.bad{background:#9c1c1c}
 .verdict .word{display:block;font-size:25px;line-height:1.15;font-weight:700}
 .verdict .sign{font-size:21px;margin-right:9px}
 .verdict p{margin:10px 0 0;font-size:14px;line-height:1.4}
@@ -50,14 +51,15 @@ ul{margin:4px 0 12px;padding-left:20px}li{margin:2px 0}
 .drawing{display:block;width:100%;height:auto;margin:8px 0 14px;overflow:hidden}
 .drawing text{font-size:13px;fill:var(--ink)}
 .drawing .small{font-size:11.5px}.drawing .soft{fill:var(--soft)}
-.drawing .halo{paint-order:stroke;stroke:#fff;stroke-width:4px;stroke-linejoin:round}
+.drawing .halo{paint-order:stroke;stroke:var(--ground);stroke-width:4px;stroke-linejoin:round}
 .patterns{position:absolute}
 .bar{stroke:var(--ink);stroke-width:1}.bar.machine{fill:var(--deep)}
-.ground{fill:#fff}.plate{fill:#fff;stroke:var(--ink);stroke-width:1}.stroke{stroke:var(--ink);stroke-width:1.3;fill:none}.dot{fill:var(--soft)}
+.ground{fill:var(--ground)}.plate{fill:var(--ground);stroke:var(--ink);stroke-width:1}
+.stroke{stroke:var(--ink);stroke-width:1.3;fill:none}.dot{fill:var(--soft)}
 .grid{stroke:var(--line);stroke-width:1}.through{stroke:var(--deep);stroke-width:4}
 .reading{stroke:var(--soft);stroke-width:1;stroke-dasharray:3 3}
 .middle{stroke:var(--soft);stroke-dasharray:5 4}.trend{fill:none;stroke:var(--deep);stroke-width:2}
-.point{fill:#fff;stroke:var(--deep);stroke-width:2.5}
+.point{fill:var(--ground);stroke:var(--deep);stroke-width:2.5}
 .legend{display:flex;flex-wrap:wrap;gap:4px 22px;margin:0 0 4px;color:var(--soft);font-size:12.5px}
 .legend svg{width:26px;height:13px;margin-right:6px;vertical-align:-2px}
 details{margin:8px 0}
@@ -67,7 +69,16 @@ summary{cursor:pointer;padding:8px 12px;background:var(--wash);border:1px solid 
 .sign-off div{border-top:1px solid var(--ink);padding-top:6px;min-height:96px;font-size:12.5px;color:var(--soft)}
 @media screen and (max-width:820px){body{padding:24px 20px}.opening{grid-template-columns:1fr}
 .opening>div{border-left:0;border-top:1px solid var(--line)}header.top{display:block}
-header.top p{text-align:left;margin-top:8px}}
+header.top p{text-align:left;margin-top:8px;white-space:normal}h1{font-size:24px}.word{white-space:normal}
+table,tbody,tr,tbody th,td{display:block}thead,td:empty{display:none}
+tr{padding:7px 0;border-bottom:1px solid var(--line)}.facts th{width:auto}
+tbody tr th,tbody tr td,.log td{padding:1px 0;border:0}tr .num,tr .nowrap{text-align:left;white-space:normal;
+overflow-wrap:anywhere}
+[data-label]:not([data-label=""])::before{content:attr(data-label) ": ";color:var(--soft);font-weight:400}
+.frame{overflow-x:auto}.drawing{min-width:720px}.sign-off{grid-template-columns:1fr;gap:0}}
+@media screen and (prefers-color-scheme:dark){
+:root{color-scheme:dark;--ink:#e4e9ee;--soft:#9eabb8;--line:#303c49;--ground:#11171e;--wash:#19222b;--deep:#6fa3d2;
+--good:#74cd98;--warn:#efba62;--bad:#ff9f96}html{background:#0a0e13}}
 @page{size:A4;margin:16mm 15mm 17mm}
 @media print{
 html{background:#fff}body{max-width:none;padding:0;font-size:10pt;line-height:1.42}
@@ -80,6 +91,6 @@ table{font-size:8.8pt}thead{display:table-header-group}tr,.opening,.drawing,.sig
 .log td{font-size:7.4pt}.id{font-size:7pt}.facts th{width:92pt}
 .drawing text{font-size:14.4px}.drawing .small{font-size:12.8px}
 .bar,.ground,.plate{print-color-adjust:exact;-webkit-print-color-adjust:exact}
-summary{background:none}a{color:inherit}
+summary{background:none}nav{display:none}
 }
 """

@@ -16,11 +16,12 @@ PROBE_LANES = (("etcd", "read"), ("etcd", "write"), ("apiserver", "read"), ("api
 
 
 def draw_svg(height: float, title: str, *inside: object) -> SafeMarkup:
-    """Draw an image; a screen reader reads its title."""
+    """Draw an image; a screen reader reads its title. On a phone it scrolls in its frame, and stays readable."""
     view = f"0 0 {CHART_WIDTH:g} {height:g}"
-    return build_tag(
+    image = build_tag(
         "svg", build_tag("title", title), *inside, viewBox=view, role="img", class_="drawing", width="100%"
     )
+    return build_tag("div", image, class_="frame", tabindex="0")
 
 
 def draw_patterns() -> SafeMarkup:

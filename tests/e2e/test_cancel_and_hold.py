@@ -73,7 +73,7 @@ def test_second_person_approves_with_ssh_key_from_other_machine(quorate: Quorate
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(tmp_path / name)], check=True)
     kim = {"name": "kim", "ssh_key": (tmp_path / "kim.pub").read_text().strip()}
     before = digest(quorate.lab)
-    with two_people(quorate, approvers=[kim]), quorate.begin_restore(*OVERRIDE) as waiting:
+    with two_people(quorate, approvers=[kim]), quorate.begin_restore(*OVERRIDE, "--as", "ann") as waiting:
         operation = wait_for_operation(quorate, waiting)
         wait_until((quorate.state / "operations" / operation / "plan.json").exists)
         approve = ("approve", operation, "--digest", quorate.json("operations", "show", operation)["digest"])
@@ -108,7 +108,7 @@ def test_second_person_approves_with_ssh_key_from_other_machine(quorate: Quorate
 @pytest.mark.long
 def test_restore_cancelled_before_approval_changes_nothing(quorate: QuorateCli) -> None:
     before = digest(quorate.lab)
-    with two_people(quorate), quorate.begin_restore(*OVERRIDE) as waiting:
+    with two_people(quorate), quorate.begin_restore(*OVERRIDE, "--as", "ann") as waiting:
         operation = wait_for_operation(quorate, waiting)
         cancelled = quorate.json("cancel", operation)
         code, result = wait_for_result(waiting)

@@ -36,7 +36,10 @@ def test_lay_dry_run_names_the_lost_file_and_does_not_put_it_back(alone: Quorate
 
 def test_dry_runs_beside_a_waiting_operation_approve_nothing_and_exit_busy(alone: QuorateCli) -> None:
     alone.backup()
-    with temporary_cluster_fields(alone, approval={"people": 2}), alone.begin_restore(*OVERRIDE) as waiting:
+    with (
+        temporary_cluster_fields(alone, approval={"people": 2}),
+        alone.begin_restore(*OVERRIDE, "--as", "ann") as waiting,
+    ):
         operation = wait_for_operation(alone, waiting)
         try:
             wait_until(lambda: alone.run("approve", operation, "--dry-run").returncode == 0, poll_s=0.5)

@@ -53,7 +53,9 @@ async def test_restore_is_approved_and_retried_from_the_links_of_a_webhook(bare,
 
     with temporary_cluster_fields(bare, approval={"people": 2, "approvers": approvers}):
         with without_etcd_program(bare, bare.lab.nodes[1]):
-            command = bare.begin_restore("--override-gate", "quorum-healthy", "--reason", "a namespace is gone")
+            command = bare.begin_restore(
+                "--override-gate", "quorum-healthy", "--reason", "a namespace is gone", "--as", "ann"
+            )
             request.addfinalizer(command.kill)
             await page.goto(await asyncio.to_thread(wait_for_link, site, "awaiting-approval"))
             await page.get_by_role("button", name="Log in with your passkey").click()

@@ -54,7 +54,9 @@ def test_object_whose_content_changes_before_the_approval_is_left_alone(cluster)
     shop.patch("db/orders", spec={"restoreFrom": "wrong"})
     with (
         temporary_fields(cli, {"clusters": {"prod": {"approval": {"people": 2}}}}),
-        cluster.start_operation("revert", "--namespace", "shop", "cm/web", "database/orders") as operation,
+        cluster.start_operation(
+            "revert", "--namespace", "shop", "cm/web", "database/orders", "--as", "ann"
+        ) as operation,
     ):
         shop.patch("configmap/web", data={"size": "small"})
         shop.patch("db/orders --subresource=status", status={"restoreId": "later"})

@@ -121,7 +121,10 @@ def test_deleted_namespace_comes_back_from_newest_backup_that_has_it(shop: Quora
 def test_single_object_waits_for_second_person(shop: QuorateCli) -> None:
     kubectl(shop, "delete", "deployment/web", "configmap/prices", *SHOP)
     earlier = list_operations(shop)
-    with temporary_cluster_fields(shop, approval={"people": 2}), start_undelete(shop, *SHOP, "deploy/web") as running:
+    with (
+        temporary_cluster_fields(shop, approval={"people": 2}),
+        start_undelete(shop, *SHOP, "deploy/web", "--as", "ann") as running,
+    ):
         wait_until(lambda: bool(list_operations(shop) - earlier) or running.poll() is not None, deadline_s=300)
         (operation,) = list_operations(shop) - earlier
         assert "web" not in kubectl(shop, "get", "deployments", *SHOP)

@@ -155,7 +155,7 @@ async def test_restore_waits_for_the_passkey_of_a_second_person(protected, brows
             "clusters": {"prod": {"approval": {"people": 2, "approvers": approvers}}},
             "notify": {"webhooks": [{"url": f"file:{tmp_path}/webhook"}]},
         }
-        restore = f"quorate restore prod --revision {moment.revision} {OVERRIDE} --confirm prod"
+        restore = f"quorate restore prod --revision {moment.revision} {OVERRIDE} --as ann --confirm prod"
         with journal.keep_writing(), temporary_fields(cli, settings), protected.begin_typing(restore) as command:
             asked_at = time.monotonic()
             request = await asyncio.to_thread(wait_for_approval_request, webhook)

@@ -39,7 +39,7 @@ class SteeredRestore(RestoreOnFakes):
 
     @property
     def plan(self):
-        return replace(super().plan, losses=(LOSS,), had_quorum=False)
+        return replace(super().plan, losses=(LOSS,), had_quorum=False, reason="INC-7")
 
     def ledger(self):
         writer = RecordWriter(self.root, self.journals.at, self.console.backend.wiring.stores)

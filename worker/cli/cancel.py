@@ -1,5 +1,7 @@
 """`quorate cancel`: stop a running operation and undo it."""
 
+from typing import Annotated
+
 import typer
 
 from worker.cli.common.context import get_cli_context
@@ -8,11 +10,19 @@ from worker.cli.common.options import ActorOption, OperationId, OutputOption
 from worker.cli.common.output import OutputForm
 from worker.service.inputs import get_actor
 
+CancelReasonOption = Annotated[
+    str,
+    typer.Option(
+        "--reason", metavar="TEXT", help="Say why. The requester, the audit trail and the report get this text."
+    ),
+]
+
 
 def cancel(
     ctx: typer.Context,
     operation: OperationId,
     *,
+    reason: CancelReasonOption = "",
     actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
@@ -22,5 +32,8 @@ def cancel(
     stops at once, and its files in the sandbox are removed.
     """
     return run_steering_command(
-        get_cli_context(ctx), operation, lambda control: control.cancel(get_actor(actor_option)), output
+        get_cli_context(ctx),
+        operation,
+        lambda control: control.cancel(get_actor(actor_option), reason=reason),
+        output,
     )

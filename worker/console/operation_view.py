@@ -5,7 +5,13 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.advice import NO_ADVICE, Advice, decode_advice
-from quorate.diagnosis.option_comparison import OptionComparison, compare_recovery_options
+from quorate.diagnosis.option_comparison import (
+    OptionComparison,
+    OtherWayVerdict,
+    compare_recovery_options,
+    judge_other_ways,
+    summarize_losses,
+)
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import Outcome
@@ -14,6 +20,7 @@ from quorate.report.audit_acts import count_attempts, read_recorded_acts
 from quorate.report.html_elements import JUDGEMENT_SIGNS
 from quorate.report.input import get_operation_title
 from quorate.report.objectives import explain_outcome, judge_outcome
+from quorate.text.actor_names import mark_decision
 from worker.console.step_rows import StepRow, build_recorded_progress, list_step_rows
 from worker.service.console.operation_detail import OperationDetail
 from worker.service.operations.open_operation import list_slow_steps
@@ -31,6 +38,8 @@ class PlanView:
     estimate: str
     undo: str
     comparison: OptionComparison | None  # only of a restore
+    other_way: OtherWayVerdict | None  # the comparison in short
+    main_loss: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +134,8 @@ def build_plan_view(plan: Plan, requested_at: float) -> PlanView:
         estimate=plan_text.estimate_plan_time(plan),
         undo=plan_text.describe_undo(plan),
         comparison=compare_recovery_options(plan) if is_restore else None,
+        other_way=judge_other_ways(plan),
+        main_loss=summarize_losses(plan),
     )
 
 
@@ -141,7 +152,10 @@ def build_ending_view(kind: str, outcome: dict[str, Any]) -> EndingView:
     findings = (*getattr(result, "findings", ()), *getattr(result, "worse", ()))
     tone, sentence = get_outcome_tone(kind, word, findings), explain_outcome(kind, word)
     if word == Outcome.REFUSED and error.startswith("cancelled by "):
-        word, sentence = "cancelled", f"It was {error} before its first step. Its outcome on record is {word}."
+        cancel, _, reason = mark_decision(error).partition(": ")
+        why = f", with this reason: “{reason}”" if reason else ""
+        sentence = f"It was {cancel} before its first step{why}. Its outcome on record is {word}."
+        word, error = "cancelled", ""
     return EndingView(word, tone, sentence, result, group_facts(facts), error, advice)
 
 

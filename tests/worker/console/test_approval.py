@@ -18,8 +18,11 @@ from tests.support.passkeys import SoftwarePasskey, build_form_fields, read_audi
 from tests.support.restore_on_fakes import approve, wait_for_approval_request
 from tests.support.sample_fleet import HOSTILE_TEXT
 from tests.support.steered_restore import LOSS, steer_restore
+from worker.cli.views.format import ViewStyle
+from worker.cli.views.recorded_outcome import render_record
 from worker.service.console.access import INVITATION, store_link
 from worker.service.console.passkey_login import LOGIN_NAMESPACE
+from worker.service.records.record_lookup import find_record
 from worker.state.console_logins import LoginGrant
 
 pytestmark = [pytest.mark.server, pytest.mark.slow]
@@ -193,3 +196,37 @@ async def test_forms_give_way_to_the_runbook_while_temporal_is_silent_and_work_a
     await page.get_by_role("button", name="Approve with your passkey").click()
     await page.get_by_text("Nothing was sent. You can try again.").wait_for()
     assert await restore.count_updates() == 0
+
+
+async def test_reasons_of_request_and_refusal_reach_the_requester_the_trail_and_the_report(restore, browser):
+    console, reason = restore.console, "c is newer at step 2"
+    restore.list_approvers("lee")
+    await restore.ask_for_approval()
+    await restore.expect_refusal(400, "500 are allowed", "cancel", {"reason": "x" * 501})
+    page = await browser.open_page(console, restore.path, cookie=console.make_cookie("lee", may="view"))
+    await page.get_by_text("Do not approve", exact=True).click()
+    await page.get_by_label("Your reason, for ann").fill(reason)
+    await page.get_by_role("button", name="Cancel the operation").click()
+    assert (await restore.handle.result()).error.message == f"cancelled by lee (console, passkey): {reason}"
+
+    console.backend.cache.clear()
+    texts = [render_record(find_record(console.backend.wiring, restore.operation), ViewStyle())]
+    parts = ("", "/audit", "/report?format=md", "/report.json", "/report")
+    texts += [(await asyncio.to_thread(console.get, restore.path + part)).text for part in parts]
+    for text in texts:
+        assert [each for each in (reason, "INC-7", "not proved") if each not in text.replace("\\", "")] == [], text
+    assert ("ann is not a listed approver" in texts[-1], "was held" in texts[-1]) == (True, False)
+    await page.goto(f"{restore.path}/report")
+    await page.get_by_role("link", name="Back to the operation").click()
+    await page.locator(".verdict", has_text=reason).wait_for()
+    await check_appearance(page, "operation-refused")
+
+
+async def test_requester_is_no_second_person_as_root_or_in_capitals(restore):
+    restore.list_approvers()
+    form = await restore.ask_for_approval() | {"confirm": "demo"}
+    for name, reason in (("root", "root is a shared account"), ("Ann", "Ann has already approved")):
+        await restore.expect_refusal(409, reason, "approve", form, name=name)
+        with pytest.raises(WorkflowUpdateFailedError) as refusal:
+            await approve(restore.handle, GivenApproval(form["digest"], name))
+        assert reason in str(refusal.value.cause)

@@ -14,8 +14,9 @@ from quorate.engine.operation_records import encode_plan
 from quorate.engine.plan import Gate, HoldChoice
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.engine.site_move import SiteMachine, SiteMove
-from quorate.errors import DidNotConverge
+from quorate.errors import DidNotConverge, Unreachable
 from quorate.inventory.machines import Kubernetes
+from quorate.monitoring.notifications import build_approval_notification
 from tests.support.browser import PHONE, check_appearance
 from tests.support.cluster_states import QUORUM_LOST
 from tests.support.console import run_fleet_console
@@ -85,7 +86,46 @@ async def test_one_page_follows_a_restore_from_the_approval_to_its_end(restore, 
 
     await expect(page.locator("#top")).to_contain_text("requested by ann")
     await expect(page.locator(".steps .failed")).to_have_count(0)
+    await expect(page.locator(".steps .done .warn")).to_have_text("Was held, then retry by ann (not proved)")
     assert await page.evaluate("window.isFirstLoad")
+
+
+@pytest.mark.parametrize("length", [1, 30])
+async def test_first_screen_of_a_phone_and_the_notification_have_requester_loss_and_other_way(
+    restore, browser, length
+):
+    ways = (replace(FROM_MEMBER, what=FROM_MEMBER.what * length), REMARKS["ways"][1])
+    losses = (LOSS * min(length, 10), "`--at latest` would save 49 revisions")
+    restore.remarks |= {"reason": REMARKS["reason"] * length, "losses": losses, "ways": ways}
+    restore.approvers = ("kim", "lee")
+    awaiting = await wait_for_approval_request(await restore.start())
+    why = build_approval_notification("demo", "restore", restore.operation, 0, awaiting).why
+    between_bars = PHONE | {"height": 664}  # the browser's own bars take the rest
+    page = await browser.open_page(restore.console, f"/operations/{restore.operation}", viewport=between_bars)
+    for part, fact in (
+        ("#requester", "ann (not proved"),
+        ("#requester", "not a listed approver"),
+        ("#main-loss", LOSS),
+        ("#other-way", "Yes. This loses less or the same: restore from c"),
+    ):
+        await expect(page.locator(part)).to_contain_text(fact, ignore_case=True)
+        await expect(page.locator(part)).to_be_in_viewport(ratio=1)
+        assert fact in why
+    await expect(page.locator("[aria-labelledby=ways] .cmd code")).to_contain_text("--from-member c --as kim")
+    await expect(page.locator("[aria-labelledby=losses] code")).to_have_text("--at latest")
+
+
+async def test_late_step_that_retries_shows_its_output_in_lines_and_promises_no_undo(restore, browser):
+    restore.people, restore.patience_s = 1, 120
+    restore.cluster.wrong["members.verify"] = Unreachable("`etcdctl` has failed\nfirst <line>\nsecond line")
+    restore.may_continue.set()
+    await restore.start()
+    page = await browser.open_page(restore.console, f"/operations/{restore.operation}")
+    await page.locator(".doing pre").wait_for()
+    assert await page.locator(".doing pre").inner_text() == "first <line>\nsecond line"
+    await expect(page.locator(".doing code")).to_have_text("etcdctl")
+    await expect(page.locator("#state")).to_contain_text("If a step fails now, Quorate waits for your decision.")
+    await check_appearance(page, "operation-retry")
 
 
 async def test_phone_without_script_shows_the_loss_before_the_answer_and_hostile_text_as_text(restore, browser):
@@ -199,13 +239,13 @@ async def test_200_pages_share_their_queries_to_temporal(restore, client):
 async def test_cancel_before_the_first_step_keeps_the_time_of_the_request(restore):
     handle = await restore.start()
     await wait_for_approval_request(handle)
-    request = re.search("requested by ann( at .*?</time>)", await read_page(restore))[1]
+    request = re.search(r"requested by ann \(not proved\)( at .*?</time>)", await read_page(restore))[1]
     await asyncio.to_thread(restore.console.post, f"/operations/{restore.operation}/cancel")
     await handle.result()
     restore.console.backend.cache.clear()
     text = await read_page(restore)
     assert "Restore of demo: cancelled" in text
-    assert "It was cancelled by kim before its first step" in text
+    assert "It was cancelled by kim (not proved) before its first step" in text
     assert request in text
 
 

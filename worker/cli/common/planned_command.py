@@ -10,6 +10,7 @@ from typing import Any
 import typer
 
 from quorate.advice import advise
+from quorate.engine.approval import check_requester_name
 from quorate.engine.options import NO_OPTIONS, Options
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import RunbookResult
@@ -54,6 +55,9 @@ def run_planned_command(
         wiring = cli.build_wiring(begins_operation=True)
         request = build_request(wiring.settings, name, cluster, shared.requester, read_options(), store=store)
         if not shared.dry_run:
+            if not request.incident:  # the daemon would refuse only after the person has read the plan
+                with_name = cli.rebuild_command("--as", "NAME", without=("actor_option",))
+                check_requester_name(request.actor, request.settings.approval, with_name)
             check_confirmation(cli, name, cluster, shared.confirm)
         planned = asyncio.run(plan_operation(wiring, name, request))
         plan = planned.plan

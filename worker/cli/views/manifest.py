@@ -8,6 +8,7 @@ from quorate.backup.catalogue import LiveKeyCounts, Manifest
 from quorate.backup.marks import MarkState
 from quorate.backup.untrusted_backups import UntrustedBackup
 from quorate.kubernetes.storage_names import REGISTRY_PREFIX, name_resource, rank_kind
+from quorate.text.actor_names import mark_unproved
 from worker.cli.views.backups import format_proof
 from worker.cli.views.format import format_table
 from worker.cli.views.terminal import join_lines
@@ -22,7 +23,7 @@ def render_manifest(manifest: Manifest, marks: MarkState) -> str:
         "key": manifest.key,
         "member": manifest.source.name,
         "operation": manifest.operation,
-        "by": manifest.actor,
+        "by": mark_unproved(manifest.actor),
         "proved": format_proof(manifest, marks, datetime.now(UTC)),
         **{f"keys {prefix or 'in total'}": count for prefix, count in manifest.keys.items()},
         **{

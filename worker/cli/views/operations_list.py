@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import Any
 
 from quorate.advice import AdviceFormat
+from quorate.text.actor_names import mark_unproved
 from quorate.text.quantities import format_seconds
 from worker.cli.views.format import format_table
 from worker.cli.views.open_operation import format_waiting
@@ -45,6 +46,6 @@ def format_operation_cells(row: dict[str, Any]) -> list[str]:
         row.get("cluster") or "-",
         WAITING_STATES.get(row.get("waits_for") or "", row["state"]),
         time.strftime("%m-%d %H:%M", time.localtime(started_at)) if started_at else "-",
-        row.get("actor") or "-",
+        mark_unproved(row.get("actor") or "") or "-",
         duration,
     ]

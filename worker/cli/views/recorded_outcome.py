@@ -31,6 +31,7 @@ def render_record(record: OperationRecord, style: ViewStyle, *, is_open: bool = 
         source = f" from {choices['snapshot']['id']}" if choices["snapshot"]["id"] else ""
         source += f" at revision {plan.snapshot.revision} of the change log" if plan and plan.chosen.moment else ""
         lines.append(f"{choices['runbook']} of {choices['cluster']}{source}, digest {compute_plan_digest(record)}")
+        lines += [f"  reason: {show_on_one_line(plan.reason)}"] if plan and plan.reason else []
         lines += [f"  lost: {show_on_one_line(each)}" for each in stored_plan.get("losses", [])]
     if outcome:
         lines += format_outcome(outcome, plan, style)

@@ -53,7 +53,7 @@ async def resolve_hold(request: ConsoleRequest) -> Response:
 
 async def cancel_operation(request: ConsoleRequest) -> Response:
     steering = await read_steering(request)
-    await steering.cancel(typed_name=request.form.get("confirm", ""))
+    await steering.cancel(typed_name=request.form.get("confirm", ""), reason=request.form.get("reason", ""))
     return redirect_to_operation(request)
 
 

@@ -18,6 +18,7 @@ from quorate.errors import BadInput, NotApproved, Refusal, Unreachable
 from quorate.passkeys import PasskeyAssertion, build_challenge, find_passkey_signer, is_passkey_for
 from quorate.ports import SignatureVerifier
 from quorate.ssh_signatures import Signer, format_signature
+from quorate.text.actor_names import find_account_refusal
 from worker.runtime.operations_client import OperationsClient
 from worker.service.console.access import Person
 from worker.service.console.operation_detail import Face, OperationDetail
@@ -57,7 +58,7 @@ class SteeringOffer:
         name, awaiting = self.person.name, self.pending.awaiting
         approval = GivenApproval(awaiting.digest, name, until=awaiting.until)
         refusal = find_browser_refusal(name, self.detail.actor, awaiting) or find_approval_refusal(approval, awaiting)
-        if refusal:
+        if refusal := refusal or find_account_refusal(name, awaiting.approvers):
             return refusal
         if not awaiting.approvers and not self.person.can_operate:
             return f"this cluster lists no approvers, so an operator has to approve, and {name} may only view"
@@ -176,14 +177,14 @@ class ConsoleSteering:
             self.offer.check_cluster_name(typed_name)
         await self.control.send_choice(int(hold), HoldChoice(choice), person.name, status.hold if status else None)
 
-    async def cancel(self, *, typed_name: str) -> None:
+    async def cancel(self, *, typed_name: str, reason: str) -> None:
         """Cancel the operation. That needs the name of the cluster, unless it only waits for approval."""
         async with self.send_once("cancel") as update_id:
             if refusal := self.offer.cancel_refusal:
                 raise Refusal(f"{self.control.run.operation} is not cancelled: {refusal}")
             if self.offer.detail.face is not Face.APPROVAL:
                 self.offer.check_cluster_name(typed_name)
-            await self.control.cancel(self.offer.person.name, update_id)
+            await self.control.cancel(self.offer.person.name, update_id, reason=reason)
 
     @asynccontextmanager
     async def send_once(self, *answer: str) -> AsyncIterator[str]:

@@ -10,6 +10,7 @@ from quorate.advice import advise
 from quorate.engine.operation import Hold, HoldResolution, find_resolution_refusal
 from quorate.engine.plan import HoldChoice
 from quorate.errors import BadInput, Failed, Refusal, StillRunning
+from quorate.text.control_characters import show_invisible
 from worker.service.server_query import ignore, open_operations
 from worker.state.regression_records import RegressionRecords
 
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from worker.runtime.operations_client import OperationRun, OperationsClient
 
 RECORDED_S = 30.0
+REASON_LENGTH_MAX = 500
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,11 +67,17 @@ class OperationControl:
                 next=advise("watch", self.run.operation),
             ) from None
 
-    async def cancel(self, actor: str, update_id: str | None = None) -> str:
+    async def cancel(self, actor: str, update_id: str | None = None, *, reason: str = "") -> str:
         """Stop the operation, and say what happens next. Refusal if it cannot be undone."""
         if not self.run.is_cancellable:
             raise Refusal(f"{self.run.operation} is a {self.run.kind}, which cannot be undone; it ends by itself")
-        arguments = (actor, self.login) if self.login else (actor,)  # an older daemon takes only the name
+        reason = " ".join(reason.split())
+        if len(reason) > REASON_LENGTH_MAX:
+            raise BadInput(
+                f"the reason has {len(reason)} characters, and {REASON_LENGTH_MAX} are allowed; nothing was cancelled"
+            )
+        # An older daemon takes no reason, or only the name.
+        arguments = (actor, self.login, show_invisible(reason))[: 3 if reason else 2 if self.login else 1]
         effect = await self.client.send_update(self.run, "cancel", *arguments, update_id=update_id)
         return f"cancelled by {actor}: {effect}"
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.advice import advise
 from quorate.engine.undeletion import name_claim_data
+from quorate.text.actor_names import mark_decision
 from quorate.text.quantities import format_seconds, format_size, round_outwards
 from worker.service.records.results import get_operation_kind, is_restore
 
@@ -93,7 +94,7 @@ def list_operation_remarks(result: "OperationResult") -> Iterator[Fact]:
     yield from (("finding", each) for each in result.findings)
     yield from (("starting", each.message) for each in result.starting)
     yield from (("not compared", describe_comparison_gap(each)) for each in result.not_compared)
-    yield from (("decided", each) for each in result.decisions)
+    yield from (("decided", mark_decision(each)) for each in result.decisions)
     yield from (("data", each) for each in result.where)
     if is_restore(result.operation) and result.next == str(advise("backup", result.snapshot.partition("/")[0])):
         yield "backup", "The newest backup is degraded, because one member alone gave it. Take a new one."

@@ -1,0 +1,62 @@
+"""Names that nobody has proved: how they are shown, and when they count as a person."""
+
+import pytest
+
+from quorate.admission.requests import admit_request
+from quorate.drill.authorization import build_drill_request
+from quorate.engine.operation import build_operation_request
+from quorate.engine.options import RestoreOptions
+from quorate.errors import Refusal
+from quorate.text.actor_names import mark_decision
+from tests.support.edited_inventory import build_inventory
+from tests.support.in_process_cli import InProcessCli
+from tests.support.request_changes import change_request
+from worker.scenarios import find_scenario
+
+
+def request_as_root(inventory):
+    return build_operation_request(inventory, "demo", RestoreOptions(), operation="restore-1", actor="root")
+
+
+def test_daemon_refuses_root_as_the_first_of_two_people():
+    inventory = build_inventory()
+    drill = build_drill_request(inventory, "demo", find_scenario("quorum-loss"), "drill-1", "root")
+    for request in (request_as_root(inventory), drill):
+        with pytest.raises(Refusal, match="root is a shared account"):
+            admit_request(request, inventory)
+
+
+@pytest.mark.parametrize(
+    ("approval", "incident"), [({"people": 1}, ""), ({}, "INC-7"), ({"approvers": ["root", "kim"]}, "")]
+)
+def test_root_may_ask_alone_or_as_a_listed_approver(approval, incident):
+    inventory = build_inventory(approval=approval)
+    assert admit_request(change_request(request_as_root(inventory), incident=incident), inventory).actor == "root"
+
+
+@pytest.mark.parametrize("option", [(), ("--as", "root")])
+def test_command_asks_root_for_a_name_before_it_plans(tmp_path, capsys, monkeypatch, option):
+    cli = InProcessCli(tmp_path, capsys)
+    cli.config.write_text(cli.config.read_text() + "    approval: {people: 2}\n")
+    monkeypatch.setenv("LOGNAME", "root")
+    exit_code, answer = cli.json("restore", "demo", "--confirm", "demo", *option)
+    assert (exit_code, answer["error"]["next"].partition("--as ")[2]) == (4, "NAME")
+
+
+@pytest.mark.parametrize(
+    "decision",
+    [
+        "approved by root{}",
+        "approved by kim (not proved)",
+        "approved by kim with the key SHA256:abc",
+        "approved by schedule",
+        "approved by remedy:learner",
+        "retry at step defrag:a by Ann Lee{}",
+        "cancelled by kim (console, passkey): done by ann",
+        "cancelled by kim{}: ask lee (console, passkey)",
+        "break-glass by ann{} for incident INC-7: nobody answers",
+        "a cancel by Temporal has no effect",
+    ],
+)
+def test_only_an_unproved_name_of_a_person_is_marked(decision):
+    assert mark_decision(decision.format("")) == decision.format(" (not proved)")
