@@ -33,18 +33,23 @@ class KeptReadings(Generic[T]):
     """Keeps in memory what each open operation has read."""
 
     values: dict[tuple[str, UndeleteChoice], T] = field(default_factory=dict, repr=False)
+    timers: dict[tuple[str, UndeleteChoice], threading.Timer] = field(default_factory=dict, repr=False)
 
     def read(self, request: OperationRequest, read_anew: Callable[[], T]) -> T:
         key = (request.operation, get_choice(request))
         if (value := self.values.get(key)) is None:
             value = self.values[key] = read_anew()
-            timer = threading.Timer(KEPT_S, self.forget_operation, (request,))
+            timer = self.timers[key] = threading.Timer(KEPT_S, self.forget_operation, (request,))
             timer.daemon = True
             timer.start()
         return value
 
     def forget_operation(self, request: OperationRequest) -> None:
-        self.values.pop((request.operation, get_choice(request)), None)
+        """Drop what the operation has read from any source, and end the threads that would do so later."""
+        for key in [each for each in self.values.copy() if each[0] == request.operation]:
+            self.values.pop(key, None)
+            if timer := self.timers.pop(key, None):
+                timer.cancel()
 
 
 @dataclass(frozen=True)

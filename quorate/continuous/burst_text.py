@@ -1,7 +1,9 @@
 """A burst of changes in words. It has names of keys, and never a value."""
 
+from os.path import commonprefix
+
 from quorate.continuous.bursts import Burst, BurstAction
-from quorate.continuous.object_keys import name_key
+from quorate.continuous.object_keys import decode_key, name_key
 from quorate.text.quantities import format_seconds
 
 GROUPS_SHOWN = 6
@@ -18,7 +20,7 @@ def describe_burst(burst: Burst) -> str:
         return f"{verb} namespace {place.namespace}: {amount}{span}"
     verb = "wrote" if place.action is BurstAction.WRITTEN else "deleted"
     if place.is_bulk:
-        return f"{verb} {amount}{span or ' at once'}"
+        return f"{verb} {amount} {describe_bulk_place(burst)}{span or ' at once'}"
     if place.prefix is None and burst.namespaces - {place.namespace, ""}:
         return f"{verb} {burst.names[0]} and what followed: {amount}{span}"
     if place.prefix is None:
@@ -26,6 +28,13 @@ def describe_burst(burst: Burst) -> str:
             f"{verb} {amount} {f'of namespace {place.namespace}' if place.namespace else 'without a namespace'}{span}"
         )
     return f"{verb} {amount} {f'under {place.prefix}' if place.prefix else 'without a prefix'}{span}"
+
+
+def describe_bulk_place(burst: Burst) -> str:
+    """Name the directory that has all keys of one large transaction, or else the beginning that they share."""
+    shared = decode_key(commonprefix(list(burst.keys)) or b"")  # noqa: RUF071 - keys are no paths
+    prefix = shared[: shared.rfind("/", 1) + 1] or shared
+    return f"under {prefix}" if prefix.strip("/") else "without a common prefix"
 
 
 def describe_keys(burst: Burst) -> str:

@@ -13,7 +13,7 @@ from tests.support.sample_history import store_backup, store_day
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
 from worker.service.backups.restore_point import choose_named_backup, find_restore_point
-from worker.service.backups.timeline import read_log_coverage, read_stored_backups, search_deletions
+from worker.service.backups.timeline import read_log_coverage, read_stored_backups, search_bursts
 
 
 @pytest.fixture
@@ -34,7 +34,11 @@ def read_store(cli, store=""):
 
 def search_day(cli, day):
     wiring, backups, log = read_store(cli)
-    return search_deletions(wiring, backups, log, limit_search(log.index, since=day.start, until=time.time()))
+    return search_bursts(wiring, backups, log, limit_search(log.index, since=day.start, until=time.time()))
+
+
+def list_deletions(search):
+    return [each for each in search.bursts if each.burst.is_deletion]
 
 
 def test_time_in_the_log_is_restored_with_at(cli, day):
@@ -67,8 +71,8 @@ def test_suspect_backup_is_never_offered(cli, day):
 
 def test_search_keeps_deletions_by_people_and_no_value(cli, day):
     search = search_day(cli, day)
-    assert [each.burst.total for each in search.bursts] == [3, 400, 1]
-    assert str(search.bursts[0].undo).endswith(f"--namespace shop --deletion {day.namespace_revision}")
+    assert [each.burst.total for each in list_deletions(search)] == [3, 400, 1]
+    assert str(list_deletions(search)[0].undo).endswith(f"--namespace shop --deletion {day.namespace_revision}")
     assert SECRET_VALUE.decode() not in repr(search)
 
 
@@ -76,11 +80,11 @@ def test_search_keeps_deletions_by_people_and_no_value(cli, day):
 def test_search_of_a_large_log_covers_the_newest_part_and_says_so(cli, day, monkeypatch, limit, value):
     monkeypatch.setattr(search_budget, f"SEARCH_{limit}_MAX", value)
     search = search_day(cli, day)
-    assert [each.burst.total for each in search.bursts] == [3]
+    assert [each.burst.total for each in list_deletions(search)] == [3]
     assert day.get_time(15) < search.span.since < day.get_time(16)
 
 
 def test_damaged_segment_is_reported_and_the_search_goes_on(cli, day):
     (cli.root / "store" / read_store(cli)[2].index.chains[0].cover[1].key).write_bytes(b"damaged")
     search = search_day(cli, day)
-    assert (len(search.damaged), len(search.bursts)) == (1, 3)
+    assert (len(search.damaged), len(list_deletions(search))) == (1, 3)

@@ -23,6 +23,7 @@ from worker.inventory_file import load_settings
 
 pytestmark = pytest.mark.slow
 PATH = "/clusters/demo/backups"
+AS_KIM = ("--as", "kim")
 
 
 @pytest.fixture
@@ -59,15 +60,15 @@ async def test_taps_and_form_give_commands_on_a_phone_without_script(browser, co
     (restore,) = await tap_lane(page, 15.5, y=105)
     assert restore[:3] == ["restore", "demo", "--at"]
     assert format_iso_time(day.get_time(15)) < restore[3] < format_iso_time(day.get_time(16))
-    assert (await tap_lane(page, 10, y=105))[0] == ["restore", "demo", "--snapshot", day.backups[9]]
-    assert await tap_lane(page, 2, y=41) == [["restore", "demo", "--snapshot", day.backups[2]]]
-    undelete, _ = await tap_lane(page, 17.85, y=169)
+    assert (await tap_lane(page, 10, y=105))[0] == ["restore", "demo", "--snapshot", day.backups[9], *AS_KIM]
+    assert await tap_lane(page, 2, y=41) == [["restore", "demo", "--snapshot", day.backups[2], *AS_KIM]]
+    undelete, _ = await tap_lane(page, 17.85, y=162)
     assert undelete[:6] == ["undelete", "demo", "--namespace", "shop", "--deletion", str(day.namespace_revision)]
     minute = format_iso_time(day.get_time(1.5))[:16]
     await page.get_by_label("enter a time").fill(minute)
     async with page.expect_navigation():
         await page.get_by_role("button", name="Show the command").click()
-    assert (await read_commands(page))[0][-1] == f"{minute}:00Z"
+    assert (await read_commands(page))[0][-3:] == [f"{minute}:00Z", *AS_KIM]
 
 
 async def test_burst_shows_names_but_no_value_and_its_command_lists_it(browser, console, day, capsys):
@@ -134,7 +135,7 @@ def test_part_that_was_not_searched_is_named(console, cli, monkeypatch):
     store_day(cli.root / "store")
     monkeypatch.setattr("quorate.continuous.search_budget.SEARCH_SEGMENTS_MAX", 7)
     assert "was not searched for deletions" in console.get(PATH).text
-    assert "deleted 400 keys" in console.get(f"{PATH}?until=7h").text
+    assert "deleted 400 keys under /sessions/ at once" in console.get(f"{PATH}?until=7h").text
 
 
 def test_old_time_without_a_log_moves_the_picture_and_gives_a_backup(console, cli):

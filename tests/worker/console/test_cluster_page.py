@@ -1,5 +1,6 @@
 """The page of one cluster."""
 
+import re
 import time
 from dataclasses import replace
 from urllib.parse import quote
@@ -9,6 +10,7 @@ from playwright.async_api import expect
 
 from quorate.advice import advise
 from quorate.diagnosis.finding import Finding, Remedy
+from quorate.etcd.data_loss import LossEstimate
 from quorate.inventory.remedy_policy import FaultKind
 from tests.support.browser import check_appearance
 from tests.support.cluster_states import QUORUM_LOST
@@ -92,6 +94,13 @@ def test_hourly_backups_do_not_hide_a_restore(console):
     finished = {run.operation: FinishedOperation((run,)) for run in runs}
     text = read_page(console, build_fleet(build_health(), finished_operations=finished))
     assert [run.operation for run in runs if f'/{run.operation}"' in text] == ["backup-49", "restore-1"]
+    assert text.index("/restore-1") < text.index("/backup-49")
+
+
+def test_loss_at_the_top_is_that_of_the_offered_restore_although_a_poll_is_newer(console):
+    health = build_health(survey=QUORUM_LOST, backup_age_s=44)
+    text = read_page(console, build_fleet(replace(health, loss=LossEstimate(0, 35))))
+    assert re.findall(r"at most (\d+) s", text) == ["44", "44"]
 
 
 async def test_hostile_name_finding_and_remedy_are_text(tmp_path, browser):

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 DAY_S = 86400
 TICKS_MAX = 12  # a phone shows the label of every second one
-TICK_STEPS_S = (60, 300, 1800, 7200, 21600, DAY_S, 3 * DAY_S, 7 * DAY_S)
+TICK_STEPS_S = (60, 120, 300, 1800, 7200, 21600, DAY_S, 3 * DAY_S, 7 * DAY_S)
 LABEL_MARGIN = 4.0  # a label that is nearer to an end of the axis would stick out
 
 

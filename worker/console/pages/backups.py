@@ -1,9 +1,9 @@
-"""The backups of a cluster over time, the command for a moment, and the actions that take or prove a backup."""
+"""The timeline of a cluster, the command for a moment, and the actions that take or prove a backup."""
 
 import asyncio
 import math
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC
 from typing import Any
 
@@ -12,32 +12,37 @@ from starlette.responses import Response
 from quorate.advice import advise
 from quorate.errors import NoAnswer, Unreachable
 from quorate.text.times import parse_past_time
-from worker.console.charts.time_axis import DAY_S, TimeAxis
-from worker.console.charts.timeline import build_timeline
+from worker.console.charts.time_axis import TimeAxis
+from worker.console.charts.timeline import PERIODS_S, build_timeline, fit_period
 from worker.console.lists import read_choice, read_number, select_page
+from worker.console.plan_links import link_plan
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Action, Page
 from worker.service.backups.requests import prepare_backup, prepare_proof
 from worker.service.backups.restore_point import RestorePoint, choose_named_backup
-from worker.service.backups.timeline import BACKUP_FILTERS, LogCoverage, StoredBackups
+from worker.service.backups.timeline import BACKUP_FILTERS, ListedBurst, LogCoverage, StoredBackups
 from worker.service.backups.timeline_reader import TimelineReader
 from worker.service.json.backups import backup_list_json
 from worker.service.server_query import ignore
 
-PERIODS_S = {"1h": 3600, "6h": 6 * 3600, "24h": DAY_S, "7d": 7 * DAY_S, "30d": 30 * DAY_S}
 DEFAULT_PERIOD = "24h"
 BACKUP_ROWS = 25
 
 
 @dataclass(frozen=True, slots=True)
 class BackupsQuery:
-    period_s: int
+    period: str  # "" until it is fitted to the data
     until: float | None  # the end of the picture; None follows the present
     at: float | None
-    burst: int  # the first revision of a burst that began just after `at`
+    burst: int  # a revision of a burst
+    place: str  # of that burst
     backup: str
     before: float
     show: str
+
+    @property
+    def period_s(self) -> int:
+        return PERIODS_S[self.period or DEFAULT_PERIOD]
 
 
 def parse_backups_query(request: ConsoleRequest, now: float) -> BackupsQuery:
@@ -47,15 +52,17 @@ def parse_backups_query(request: ConsoleRequest, now: float) -> BackupsQuery:
         text = request.query.get(name)
         return math.floor(parse_past_time(text, option=name, now=now, zone=UTC)) if text else None
 
-    period_s = PERIODS_S[read_choice(request, "period", PERIODS_S) or DEFAULT_PERIOD]
     at, until = read_time("at"), read_time("until")
+    period = read_choice(request, "period", PERIODS_S) or (DEFAULT_PERIOD if at or until else "")
+    period_s = PERIODS_S[period or DEFAULT_PERIOD]
     if at and not 0 <= (until or now) - at <= period_s:
         until = at + period_s / 2 if at + period_s / 2 < now else None
     return BackupsQuery(
-        period_s=period_s,
+        period=period,
         until=until,
         at=at,
         burst=read_number(request, "burst", default=0),
+        place=request.query.get("place", ""),
         backup=request.query.get("backup", ""),
         before=read_time("before") or math.inf,
         show=read_choice(request, "show", BACKUP_FILTERS),
@@ -69,36 +76,66 @@ def open_reader(request: ConsoleRequest) -> TimelineReader:
 
 
 async def show_backups(request: ConsoleRequest) -> Response:
+    """Show the timeline. Outages and operations are on it also while the store is away."""
     now, reader = time.time(), open_reader(request)
-    query, cluster = parse_backups_query(request, now), request.settings.get_cluster(reader.cluster)
-    values = {"name": reader.cluster, "of": reader.cluster, "cluster": cluster, "query": query, "periods": PERIODS_S}
-    backups = await reader.read_backups()
-    if isinstance(backups, NoAnswer):
-        return request.render("backups.html", **values, backups=None, why_unknown=backups)
-    log_answer = await reader.read_log(backups)
-    search_answer, point = await asyncio.gather(
-        reader.read_deletions(backups, log_answer, period_s=query.period_s, until=query.until),
-        read_chosen_point(reader, query, backups, log_answer),
+    query = parse_backups_query(request, now)
+    stored, events = await asyncio.gather(
+        reader.read_backups(), reader.read_events(request.fleet, period_s=query.period_s, until=query.until)
     )
-    log = None if isinstance(log_answer, NoAnswer) else log_answer
-    search = None if isinstance(search_answer, NoAnswer) else search_answer
+    backups = None if isinstance(stored, NoAnswer) else stored
+    listed = backups.newest_first if backups else []
+    if not query.period:
+        query = replace(query, period=fit_period(listed, events.events, now))
+        if query.period_s > PERIODS_S[DEFAULT_PERIOD]:
+            events = await reader.read_events(request.fleet, period_s=query.period_s, until=None)
+    log, search, point, why_unknown = None, None, None, stored if isinstance(stored, NoAnswer) else None
+    if backups:
+        log_answer = await reader.read_log(backups)
+        search_answer, point = await asyncio.gather(
+            reader.read_bursts(backups, log_answer, period_s=query.period_s, until=query.until),
+            read_chosen_point(reader, query, backups, log_answer),
+        )
+        log = None if isinstance(log_answer, NoAnswer) else log_answer
+        search, why_unknown = (None, search_answer) if isinstance(search_answer, NoAnswer) else (search_answer, None)
     end = query.until or time.time()
-    picture = build_timeline(TimeAxis(end - query.period_s, end), backups.newest_first, log, search)
-    bursts = {(each.second_before, each.burst.first_revision): each for each in picture.bursts}
+    rows = backups.select_backups(before=query.before, show=query.show) if backups else []
     return request.render(
         "backups.html",
-        **values,
+        name=reader.cluster,
+        of=reader.cluster,
+        cluster=request.settings.get_cluster(reader.cluster),
+        query=query,
+        periods=PERIODS_S,
         backups=backups,
-        newest=backups.find_last_before(math.inf),
+        newest=backups.find_last_before(math.inf) if backups else None,
         log=log,
         summary=request.fleet.clusters.get(reader.cluster),
         search=search,
-        why_unknown="" if search else search_answer,
-        picture=picture,
+        why_unknown=why_unknown,
+        picture=build_timeline(TimeAxis(end - query.period_s, end), listed, log, search, events.events),
+        event_notes=events.notes,
         point=point,
-        deletion=bursts.get((int(query.at or 0), query.burst)),
-        page=select_page(request, backups.select_backups(before=query.before, show=query.show), BACKUP_ROWS),
+        chosen=search.find_burst(query.burst, query.place) if search else None,
+        page=select_page(request, rows, BACKUP_ROWS),
+        link_plan=link_plan,
     )
+
+
+async def read_chosen_burst(request: ConsoleRequest) -> ListedBurst | None:
+    query, reader = parse_backups_query(request, time.time()), open_reader(request)
+    backups = await require_backups(reader)
+    log = await reader.read_log(backups)
+    search = await reader.read_bursts(backups, log, period_s=query.period_s, until=query.until)
+    if isinstance(search, NoAnswer):
+        raise Unreachable(search.reason, next=advise("changes", reader.cluster))
+    return search.find_burst(query.burst, query.place)
+
+
+async def require_backups(reader: TimelineReader) -> StoredBackups:
+    backups = await reader.read_backups()
+    if isinstance(backups, NoAnswer):
+        raise Unreachable(backups.reason, next=advise("doctor", reader.cluster))
+    return backups
 
 
 async def read_chosen_point(
@@ -111,9 +148,7 @@ async def read_chosen_point(
 
 async def read_backups_json(request: ConsoleRequest) -> dict[str, Any]:
     query, reader = parse_backups_query(request, time.time()), open_reader(request)
-    backups = await reader.read_backups()
-    if isinstance(backups, NoAnswer):
-        raise Unreachable(backups.reason, next=advise("doctor", reader.cluster))
+    backups = await require_backups(reader)
     ids = {each.manifest.id for each in backups.select_backups(before=query.before, show=query.show)}
     data = backup_list_json(backups.listing)
     return {**data, "snapshots": [each for each in data["snapshots"] if each["snapshot"] in ids]}

@@ -15,8 +15,10 @@ from quorate.report.input import get_operation_title
 from quorate.report.objectives import is_objective_met
 from quorate.runbooks.drill import DataLoss
 from worker.console.operation_view import get_outcome_tone
+from worker.console.plan_links import link_plan
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
+from worker.service.console.offered_loss import estimate_offered_loss
 from worker.service.health.cluster_health import ClusterHealth
 from worker.service.health.cluster_summary import ClusterSummary, NewestBackup
 from worker.service.json.health import read_cluster_json
@@ -35,13 +37,17 @@ async def show_cluster(request: ConsoleRequest) -> Response:
     cluster = fleet.clusters.get(name) or ClusterSummary(
         name, settings.environment, settings.labels, unknown_reasons=("this daemon does not watch the cluster yet",)
     )
-    loss = DataLoss(cluster.loss.least_s, cluster.loss.most_s) if cluster.loss else DataLoss()
+    offered_loss = estimate_offered_loss(health) if health else None
+    estimate = offered_loss.estimate if offered_loss else cluster.loss
+    loss = DataLoss(estimate.least_s, estimate.most_s) if estimate else DataLoss()
     return request.render(
         "cluster.html",
         of=name,
         cluster=cluster,
         settings=settings,
         health=health,
+        offered_loss=offered_loss,
+        link_plan=link_plan,
         meets_rpo=is_objective_met(loss, cluster.rpo_objective_s),
         is_proof_recent=is_proof_recent(cluster),
         running=[each for each in fleet.open_operations if each.run.cluster == name],
@@ -76,11 +82,12 @@ def list_newest_backups(cluster: ClusterSummary, health: ClusterHealth | None) -
 
 
 def choose_shown_runs(newest_first: Sequence[RunOutcome]) -> list[RunOutcome]:
-    """Keep one routine run of each kind and result, so that hourly backups do not hide last night's restore."""
+    """List the newest restores, then other work, then one routine run of each kind and result."""
     runs: dict[object, RunOutcome] = {}
     for run in newest_first:
         runs.setdefault((run.kind, run.result) if run.kind in ROUTINE_KINDS else run.operation, run)
-    return list(runs.values())[:RUNS_SHOWN]
+    restores = [run for run in runs.values() if run.kind == "restore"][: RUNS_SHOWN // 2]
+    return sorted(runs.values(), key=lambda run: (run not in restores, run.kind in ROUTINE_KINDS))[:RUNS_SHOWN]
 
 
 def list_further_advice(finding: Finding) -> list[Advice]:

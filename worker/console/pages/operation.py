@@ -1,6 +1,5 @@
-"""The page of one operation, its sealed report and its audit trail."""
+"""The page of one operation, and its sealed report."""
 
-import asyncio
 import base64
 import hashlib
 from collections.abc import Awaitable
@@ -9,24 +8,19 @@ from typing import Any
 from starlette.responses import HTMLResponse, Response
 
 from quorate.advice import advise
-from quorate.audit import find_broken_records
 from quorate.errors import BadInput, Missing, NoAnswer, Unreachable
 from quorate.report.html_style import PAGE_STYLE
-from worker.console.lists import select_page
 from worker.console.operation_cache import DETAIL_AGE_S, read_detail, read_fresh_detail, read_stores
-from worker.console.operation_view import OperationPageView, build_page_view, format_operation_title
+from worker.console.operation_view import OperationPageView, build_page_view
 from worker.console.pages.steering import build_steering_values
+from worker.console.plan_links import link_plan
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
 from worker.service.console.operation_detail import OperationDetail
-from worker.service.json.audit import trail_json
 from worker.service.json.operations import operation_json
-from worker.service.records.audit_trail import TrailVerification, parse_audit_records, verify_trail
 from worker.service.records.reports import build_sealed_report
-from worker.service.text.audit import AUDIT_HEADINGS, build_audit_rows, describe_intact_trail
 from worker.state.operation_record import OperationRecord
 
-ACTIONS_SHOWN = 200
 REPORT_S = 30.0
 # The style of a report is inside its sealed text, so the policy of the other pages would forbid it.
 STYLE_HASH = base64.b64encode(hashlib.sha256(PAGE_STYLE.encode()).digest()).decode()
@@ -48,6 +42,7 @@ async def show_operation(request: ConsoleRequest) -> Response:
         detail=detail,
         cluster=cluster,
         has_kubernetes=bool(settings and settings.kubernetes),
+        link_plan=link_plan,
         **build_steering_values(request, detail),
     )
 
@@ -76,7 +71,7 @@ async def show_report(request: ConsoleRequest) -> Response:
     form = request.query.get("format", "")
     if form and form not in REPORT_TYPES:
         raise BadInput(f"{form!r} is not a format of a report; the formats are {', '.join(REPORT_TYPES)}")
-    text = await seal_report_text(request, form or "html")
+    text = await seal_report_text(request, form or "html", "" if form else f"/operations/{request.path['operation']}")
     if not form:
         return HTMLResponse(text, headers={"Content-Security-Policy": REPORT_POLICY})
     headers = {"Content-Disposition": f'attachment; filename="{request.path["operation"]}.{form}"'}
@@ -87,7 +82,7 @@ async def read_report_json(request: ConsoleRequest) -> str:
     return await seal_report_text(request, "json")
 
 
-async def seal_report_text(request: ConsoleRequest, form: str) -> str:
+async def seal_report_text(request: ConsoleRequest, form: str, back_path: str = "") -> str:
     detail = await read_detail(request, request.path["operation"])
     operation = require_record(detail).operation
     peers = {run.operation for run in request.fleet.list_finished_runs(detail.cluster)}
@@ -95,49 +90,15 @@ async def seal_report_text(request: ConsoleRequest, form: str) -> str:
 
     def build_text() -> str:
         known_peers = peers if operation in peers else ()  # otherwise the fleet is older than the operation
-        return build_sealed_report(request.wiring, operation, form, actor, peers=known_peers)[1]
+        return build_sealed_report(request.wiring, operation, form, actor, peers=known_peers, back_path=back_path)[1]
 
-    text = await read_stores(request, "reports", (operation, form, actor), build_text, REPORT_S)
+    text = await read_stores(request, "reports", (operation, form, actor, back_path), build_text, REPORT_S)
     if isinstance(text, NoAnswer):
         raise Unreachable(f"The report has not been made: {text.reason}", next=advise("report", operation))
     return text
 
 
-async def verify_shown_trail(request: ConsoleRequest, record: OperationRecord) -> TrailVerification:
-    """Only a trail with problems needs the stores, which may have the chain of another daemon."""
-    operation, problems = record.operation, tuple(await asyncio.to_thread(find_broken_records, record.chains))
-    if problems:
-        answer = await read_stores(
-            request, "records", (operation, problems), lambda: verify_trail(request.wiring, operation)
-        )
-        if not isinstance(answer, NoAnswer):
-            return answer
-        problems = (*problems, f"the chains of other daemons are unknown: {answer.reason}")
-    return TrailVerification(operation, record, problems)
-
-
-async def show_audit(request: ConsoleRequest) -> Response:
-    detail = await read_fresh_detail(request, request.path["operation"])
-    verification = await verify_shown_trail(request, require_record(detail, with_trail=True))
-    return request.render(
-        "audit.html",
-        of="",
-        detail=detail,
-        title=format_operation_title(detail.kind, detail.cluster),
-        verification=verification,
-        summary=describe_intact_trail(verification),
-        headings=AUDIT_HEADINGS,
-        page=select_page(request, build_audit_rows(parse_audit_records(verification.record)), ACTIONS_SHOWN),
-    )
-
-
-async def read_audit_json(request: ConsoleRequest) -> dict[str, Any]:
-    detail = await read_detail(request, request.path["operation"])
-    return trail_json(detail.operation, require_record(detail, with_trail=True))
-
-
 ROUTES = (
     Page("/operations/{operation}", show_operation, json=read_operation_json),
     Page("/operations/{operation}/report", show_report, json=read_report_json),
-    Page("/operations/{operation}/audit", show_audit, json=read_audit_json),
 )

@@ -1,6 +1,7 @@
-"""Read what a store has of a cluster over time: its backups, its change log, and the deletions in that log."""
+"""Read what a store has of a cluster over time: its backups, its change log, and the bursts in that log."""
 
 import time
+import zlib
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
@@ -9,7 +10,7 @@ from quorate.advice import Advice, advise
 from quorate.backup.catalogue import Manifest, find_newest_backup
 from quorate.backup.marks import MarkState
 from quorate.continuous.burst_text import describe_burst, describe_keys
-from quorate.continuous.bursts import Burst, BurstAction
+from quorate.continuous.bursts import Burst
 from quorate.continuous.log_index import Gap, LogIndex, RestorableRange
 from quorate.continuous.search_budget import SearchSpan
 from quorate.text.times import format_iso_time
@@ -17,7 +18,7 @@ from worker.runtime.wiring import Wiring
 from worker.service.backups.listing import BackupList, BackupReader, ReadMode
 from worker.service.changes import ChangesQuery, read_changes
 
-BURSTS_MAX = 200  # the largest are kept
+BURSTS_MAX = 200  # of deletions, and of writes; the largest are kept
 BURST_MARGIN_S = 60.0  # `quorate changes` shows so much before and after a burst
 
 
@@ -95,8 +96,8 @@ class LogCoverage:
 
 
 @dataclass(frozen=True, slots=True)
-class DeletionBurst:
-    """A burst of deletions with its commands. `undo` is empty if the revision before it cannot be restored."""
+class ListedBurst:
+    """A burst with its commands. `undo` is empty if it only created keys, or if no moment lies before it."""
 
     burst: Burst
     undo: Advice
@@ -105,6 +106,11 @@ class DeletionBurst:
     @property
     def second_before(self) -> int:
         return int(self.burst.not_before)
+
+    @property
+    def place_id(self) -> str:
+        """A short name of its place. One transaction can begin bursts in several places."""
+        return f"{zlib.crc32(ascii(self.burst.place).encode()):x}"
 
     @property
     def title(self) -> str:
@@ -116,14 +122,24 @@ class DeletionBurst:
 
 
 @dataclass(frozen=True, slots=True)
-class DeletionSearch:
-    """The bursts of deletions in a time span, the newest first."""
+class BurstSearch:
+    """The bursts in a time span, the newest first."""
 
     span: SearchSpan
-    bursts: tuple[DeletionBurst, ...]
+    bursts: tuple[ListedBurst, ...]
     smaller_count: int  # of the bursts that were left out
     damaged: tuple[Gap, ...]
     read_at: float
+
+    def find_burst(self, revision: int, place_id: str) -> ListedBurst | None:
+        """Find a deletion by its first revision. Writes may begin before the search, so any revision names them."""
+        for each in self.bursts:
+            burst = each.burst
+            last = burst.first_revision if burst.is_deletion else burst.last_revision
+            is_there = each.place_id == place_id if place_id else burst.is_deletion
+            if is_there and burst.first_revision <= revision <= last:
+                return each
+        return None
 
 
 def read_stored_backups(wiring: Wiring, cluster: str, store: str) -> StoredBackups:
@@ -137,23 +153,23 @@ def read_log_coverage(wiring: Wiring, backups: StoredBackups) -> LogCoverage:
     return LogCoverage(index, index.list_ranges(backups.counting), index.list_gaps(), time.time())
 
 
-def search_deletions(wiring: Wiring, backups: StoredBackups, log: LogCoverage, span: SearchSpan) -> DeletionSearch:
-    """Find the deletions as `quorate changes` does. What controllers create again, such as Pods, is left out."""
+def search_bursts(wiring: Wiring, backups: StoredBackups, log: LogCoverage, span: SearchSpan) -> BurstSearch:
+    """Find the bursts as `quorate changes` does. What controllers create again, such as Pods, is left out."""
     query = ChangesQuery(backups.cluster, span.since, span.until, store=backups.store)
     changes = read_changes(wiring.open_change_log(backups.cluster, backups.store), log.index, log.ranges, query)
-    deletions = [
-        each for each in changes.bursts if each.place.action is not BurstAction.WRITTEN and not each.place.is_derived
-    ]
-    largest = sorted(deletions, key=lambda each: (each.total, each.began_at))[-BURSTS_MAX:]
+    found = [each for each in changes.bursts if not each.place.is_derived]
+    found.sort(key=lambda each: (each.total, each.began_at))
+    deletions, writes = [each for each in found if each.is_deletion], [each for each in found if not each.is_deletion]
+    largest = (*deletions[-BURSTS_MAX:], *writes[-BURSTS_MAX:])
     bursts = tuple(
-        DeletionBurst(
+        ListedBurst(
             each,
             changes.advise_undoing(each),
             backups.add_store_option(advise_changes(backups.cluster, each, log.read_at)),
         )
         for each in sorted(largest, key=lambda each: each.began_at, reverse=True)
     )
-    return DeletionSearch(span, bursts, len(deletions) - len(bursts), changes.damaged, log.read_at)
+    return BurstSearch(span, bursts, len(found) - len(bursts), changes.damaged, log.read_at)
 
 
 def advise_changes(cluster: str, burst: Burst, now: float) -> Advice:

@@ -11,13 +11,15 @@ from quorate.errors import NoAnswer
 from worker.runtime.wiring import Wiring
 from worker.service.backups.restore_point import RestorePoint, choose_backup_before, find_restore_point
 from worker.service.backups.timeline import (
-    DeletionSearch,
+    BurstSearch,
     LogCoverage,
     StoredBackups,
     read_log_coverage,
     read_stored_backups,
-    search_deletions,
+    search_bursts,
 )
+from worker.service.backups.timeline_events import EventList, read_events
+from worker.service.health.fleet import Fleet
 from worker.service.store_reads import StoreReads
 
 T = TypeVar("T")
@@ -40,19 +42,28 @@ class TimelineReader:
     async def read_log(self, backups: StoredBackups) -> LogCoverage | NoAnswer:
         return await self._read_part("log", partial(read_log_coverage, self.wiring, backups))
 
-    async def read_deletions(
+    async def read_bursts(
         self, backups: StoredBackups, log: LogCoverage | NoAnswer, *, period_s: float, until: float | None
-    ) -> DeletionSearch | NoAnswer:
-        """Search a period for deletions. Without `until`, it ends now."""
+    ) -> BurstSearch | NoAnswer:
+        """Search a period for bursts. Without `until`, it ends now."""
         if isinstance(log, NoAnswer):
             return log
         if not log.index.chains:
             return NoAnswer("the store has no change log")
         end = until or log.read_at
         span = limit_search(log.index, since=end - period_s, until=end)
-        search = partial(search_deletions, self.wiring, backups, log, span)
+        search = partial(search_bursts, self.wiring, backups, log, span)
         max_age_s = max(LISTING_AGE_S, span.share * FULL_SEARCH_AGE_S)
-        return await self._read_part("deletions", search, (period_s, until), max_age_s)
+        return await self._read_part("bursts", search, (period_s, until), max_age_s)
+
+    async def read_events(self, fleet: Fleet, *, period_s: float, until: float | None) -> EventList:
+        """Read the outages and operations of a period. Without `until`, it ends now."""
+        end = until or time.time()
+        read = partial(read_events, self.wiring, fleet, self.cluster, since=end - period_s, until=end)
+        events = await self._read_part("events", read, (period_s, until))
+        if isinstance(events, NoAnswer):
+            return EventList(notes=("The outages and operations have not been read yet.",))
+        return events
 
     async def read_restore_point(
         self, backups: StoredBackups, log: LogCoverage | NoAnswer, at: float

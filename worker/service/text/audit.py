@@ -1,13 +1,31 @@
 """The audit trail of an operation in words."""
 
 from datetime import datetime
-from typing import Any
+from typing import Any, NamedTuple
 
 from quorate.audit import format_actor
+from quorate.text.actor_names import mark_unproved
 from quorate.text.quantities import format_seconds
 from worker.service.records.audit_trail import TrailVerification
 
 AUDIT_HEADINGS = ("Time", "Actor", "Place", "Step", "Exit", "Took", "What")
+
+
+class AuditRow(NamedTuple):
+    """One action and its outcome, with a text for each of AUDIT_HEADINGS."""
+
+    time: str
+    actor: str
+    place: str
+    step: str
+    exit: str
+    took: str
+    what: str
+
+    @property
+    def has_failed(self) -> bool:
+        """As in a report, an action without a recorded end counts as failed."""
+        return self.exit not in {"", "0", "not run"}
 
 
 def describe_intact_trail(verification: TrailVerification) -> str:
@@ -17,7 +35,7 @@ def describe_intact_trail(verification: TrailVerification) -> str:
     return f"{size}, not sealed yet: missing last lines cannot be detected"
 
 
-def build_audit_rows(records: list[dict[str, Any]], command_width: int = 0) -> list[list[str]]:
+def build_audit_rows(records: list[dict[str, Any]], command_width: int = 0) -> list[AuditRow]:
     """Build one row for each action and its outcome, the oldest first. A width of 0 cuts no command."""
     outcomes = {(each["chain"], each.get("of")): each for each in records if each.get("event") == "outcome"}
     rows = []
@@ -28,16 +46,17 @@ def build_audit_rows(records: list[dict[str, Any]], command_width: int = 0) -> l
         duration = (
             format_seconds(outcome["duration_s"]) if "duration_s" in outcome else format_action_time(each, outcome)
         )
+        actor = format_actor(str(each.get("actor", "")), str(each.get("login", "")))
         rows.append(
-            [
+            AuditRow(
                 each["time"][:23],
-                format_actor(str(each.get("actor", "")), str(each.get("login", ""))),
+                actor if "signed_approval" in each else mark_unproved(actor),
                 str(each.get("place", "")),
                 str(each.get("step", "")),
                 format_exit(each, outcome),
                 duration,
                 format_action(each, outcome, command_width),
-            ]
+            )
         )
     return rows
 

@@ -1,0 +1,120 @@
+"""The events on a timeline that no store has: outages, operations, their approvals and their holds."""
+
+import math
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Literal
+
+from quorate.audit import APPROVAL_STEP, DECISION_STEP, format_actor
+from quorate.errors import Failed
+from quorate.etcd.outages import find_outages
+from quorate.etcd.revision_clock import DENSE_SPAN_S
+from quorate.monitoring.record_retention import ROUTINE_KINDS
+from quorate.report.audit_acts import RecordedAct, read_recorded_acts
+from quorate.report.input import get_operation_title
+from quorate.runbooks import find_runbook
+from quorate.text.actor_names import claims_proof, mark_unproved
+from worker.runtime.operation_status import OperationStatus
+from worker.runtime.wiring import Wiring
+from worker.service.health.fleet import Fleet
+from worker.service.records.record_lookup import read_local_record
+from worker.service.records.results import get_operation_kind
+from worker.state.operation_record import OperationRecord, parse_start_time
+
+OPERATIONS_MAX = 40  # each costs a reading of its audit trail
+UNKNOWN_QUORUM = "The quorum is unknown: no leader answered, or the daemon did not run"
+EventKind = Literal["outage", "unknown", "restore", "operation", "approval", "hold"]
+
+
+@dataclass(frozen=True, slots=True)
+class TimelineEvent:
+    kind: EventKind
+    since: float
+    until: float | None  # None while it lasts
+    title: str
+    operation: str = ""
+
+    def overlaps(self, since: float, until: float) -> bool:
+        return self.since <= until and (self.until or math.inf) >= since
+
+
+@dataclass(frozen=True, slots=True)
+class EventList:
+    events: tuple[TimelineEvent, ...] = ()
+    notes: tuple[str, ...] = ()  # say what the list lacks
+
+
+def read_events(wiring: Wiring, fleet: Fleet, cluster: str, *, since: float, until: float) -> EventList:
+    """Read the events of a time span from the revision clock and the records of this machine."""
+    events, notes = list[TimelineEvent](), list[str]()
+    try:
+        events += read_outage_events(wiring, cluster, since)
+    except Failed as error:
+        notes.append(f"The outages are unknown: {error}.")
+    if not (fleet.records_observed_at and fleet.are_operations_known):
+        notes.append("Operations may be missing, because Temporal or the records have not been read.")
+    operations = select_operations(fleet, cluster, since=since, until=until)
+    if len(operations) > OPERATIONS_MAX:
+        notes.append(f"Only {OPERATIONS_MAX} of {len(operations)} operations are shown. Choose a shorter period.")
+    for operation in operations[:OPERATIONS_MAX]:
+        record = read_local_record(wiring.settings.operations, operation) or OperationRecord(operation, "", {})
+        events += list_operation_events(record, fleet.find_open_operation(operation))
+    return EventList(tuple(each for each in events if each.overlaps(since, until)), tuple(notes))
+
+
+def read_outage_events(wiring: Wiring, cluster: str, since: float) -> Iterator[TimelineEvent]:
+    """Begin a day earlier, because a time without samples shows only after the last one before it."""
+    for each in find_outages(wiring.revision_samples.since(cluster, since - DENSE_SPAN_S), time.time()):
+        if each.is_certain:
+            yield TimelineEvent("outage", each.since, each.until, "Outage: no quorum")
+        else:
+            yield TimelineEvent("unknown", each.since, each.until, UNKNOWN_QUORUM)
+
+
+def select_operations(fleet: Fleet, cluster: str, *, since: float, until: float) -> list[str]:
+    """Select the runs of runbooks that are not routine: restores first, and then the newest."""
+    names = {each.run.operation for each in fleet.open_operations if each.run.cluster == cluster}
+    names.update(
+        name
+        for name, each in fleet.finished_operations.items()
+        if each.cluster == cluster and max((run.ended for run in each.runs), default=math.inf) >= since
+    )
+    ranked = (
+        (kind == "restore", parse_start_time(name), name)
+        for name in names
+        if (kind := get_operation_kind(name)) not in ROUTINE_KINDS and find_runbook(kind)
+    )
+    return [name for _, began_at, name in sorted(ranked, reverse=True) if began_at <= until]
+
+
+def list_operation_events(record: OperationRecord, status: OperationStatus | None) -> Iterator[TimelineEvent]:
+    operation, acts = record.operation, read_recorded_acts(record.chains)
+    kind = get_operation_kind(operation)
+    title, began_at = get_operation_title(kind), parse_start_time(operation)
+    last_at = max((each.until or each.at for each in acts), default=began_at)
+    state = "open" if status else (record.outcome or {}).get("outcome", "no outcome")
+    sign: EventKind = "restore" if kind == "restore" else "operation"
+    yield TimelineEvent(sign, began_at, None if status else last_at, f"{title}: {state}", operation)
+    yield from list_answer_events(operation, title, acts)
+    if status and status.awaiting:
+        yield TimelineEvent("approval", last_at, None, f"{title}: waits for approval", operation)
+    if status and status.hold:
+        yield TimelineEvent("hold", status.hold.since, None, f"{title}: held at step {status.hold.step}", operation)
+
+
+def list_answer_events(operation: str, title: str, acts: Sequence[RecordedAct]) -> Iterator[TimelineEvent]:
+    """List the approvals and the resolved holds. The trail has only the end of a hold: it began with the silence."""
+    silent_since = 0.0
+    for act in acts:
+        person = mark_unproved(format_actor(act.actor, act.login))
+        if act.step == APPROVAL_STEP and act.done:
+            verb = "break-glass" if "break-glass" in act.argv[:1] else "approved"
+            is_signed = verb == "approved" and claims_proof(act.tail)  # the key then names the approver
+            answer = act.tail.partition(" with the key ")[0] if is_signed else f"{verb} by {person}"
+            yield TimelineEvent("approval", act.at, act.at, f"{title}: {answer}", operation)
+        elif act.step == DECISION_STEP and "--step" in act.argv[:-1]:
+            step = act.argv[act.argv.index("--step") + 1]
+            text = f"{title}: held at step {step}, until {person} chose {act.argv[0]}"
+            yield TimelineEvent("hold", silent_since or act.at, act.at, text, operation)
+        silent_since = max(silent_since, act.until or act.at)
