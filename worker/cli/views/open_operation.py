@@ -62,7 +62,7 @@ def format_approval(
     awaiting: "AwaitedApproval", operation: str, format_advice: AdviceFormat, console_url: str = ""
 ) -> str:
     """Show who has approved, who may, the deadline, the reason, and how to approve."""
-    from quorate.engine.approval import format_expiry  # it would delay the start of an operation
+    from quorate.engine.approval import describe_requester, format_expiry  # it would delay the start of an operation
 
     approvers = ", ".join(awaiting.approved_by) or "none"
     candidates = ", ".join(awaiting.remaining_approvers) or (
@@ -80,6 +80,7 @@ def format_approval(
     return join_lines(
         (
             f"waits for approval until {format_expiry(awaiting.until)}: {count}; can approve: {candidates}{proof}",
+            *([f"  {describe_requester(awaiting)}"] if awaiting.requester else []),
             *([f"  reason: {awaiting.reason}"] if awaiting.reason else []),
             *ways,
         )
