@@ -6,7 +6,6 @@ from pathlib import Path
 
 from activities.user_files import read_user_file
 from quorate.errors import BadInput
-from quorate.inventory.assembly import read_main_file
 from quorate.text.encoding import decode_file_text
 from worker.included_files import list_included
 
@@ -22,6 +21,8 @@ class WatchedFiles:
 
     def follow_include(self) -> "WatchedFiles":
         """Take the patterns that the main file has now. The old ones stay while it cannot be read."""
+        from quorate.inventory.assembly import read_main_file  # loads YAML and all models
+
         try:
             text = decode_file_text(read_user_file(self.main), "") if self.main.is_file() else ""
             return replace(self, include=read_main_file(text, "")[1] if "include" in text else ())

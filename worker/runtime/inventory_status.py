@@ -9,7 +9,7 @@ from pydantic import TypeAdapter, ValidationError
 from quorate.advice import Advice, advise
 from quorate.diagnosis.finding import Finding
 from quorate.inventory.fields import join_some
-from worker.inventory_file import Settings, salvage_settings
+from worker.inventory_file import HasState, salvage_settings
 from worker.runtime.daemon_status import RESTART_ADVICE, get_log_path, is_daemon_running, read_status_file
 from worker.runtime.temporal_server import replace_file
 
@@ -98,7 +98,7 @@ def describe_inventory_in_force(broken_file: Path) -> str:
     )
 
 
-def find_inventory_findings(settings: Settings) -> tuple[Finding, ...]:
+def find_inventory_findings(settings: HasState) -> tuple[Finding, ...]:
     """Return a finding if a daemon runs with another inventory than its file says."""
     status = read_inventory_status(settings.state) if is_daemon_running(settings) else None
     if status is None or not status.problem:
