@@ -38,10 +38,11 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
     from quorate.errors import Busy, NotApproved
     from quorate.runbooks.adopt import format_undo_verb, list_step_files
+    from quorate.text.step_titles import get_stored_title
     from workflows import timeouts
     from workflows.decision_log import DecisionLog
 
-ADOPT_KEY, ADOPT_TITLE = "adopt", "Take over the claims"
+ADOPT_KEY, ADOPT_TITLE = "adopt", get_stored_title("Take over the claims on the nodes")
 UNDO_CHOICES = (HoldChoice.RETRY, HoldChoice.ABORT)
 T = TypeVar("T")
 
@@ -63,7 +64,7 @@ class PlanExecution:
     def __init__(self, *, operation: str, cluster: str, actor: str, approval_s: float) -> None:
         self.operation, self.actor, self.approval_s = operation, actor, approval_s
         self.plan: Plan | None = None
-        self.phase, self.title = "planning", "Look at every node"
+        self.phase, self.title = "planning", get_stored_title("Inspect every node")
         self.turn = self.hold_count = 0
         self.hold: Hold | None = None
         self.awaited_approval: AwaitedApproval | None = None

@@ -106,7 +106,7 @@ def render_findings(report: Report) -> Iterator[SafeMarkup]:
             ", since it failed.",
         )
     rows = [render_finding_row(number, each, report) for number, each in enumerate(report.findings, 1)]
-    yield render_html_table(("", "Finding", "Owner", "Due"), rows) if rows else render_empty("None.")
+    yield render_html_table(("Number", "Finding", "Owner", "Due"), rows) if rows else render_empty("None.")
     if report.notes:
         yield build_tag("h3", "Notes")
         yield from render_list(report.notes)

@@ -74,7 +74,8 @@ table,tbody,tr,tbody th,td{display:block}thead,td:empty{display:none}
 tr{padding:7px 0;border-bottom:1px solid var(--line)}.facts th{width:auto}
 tbody tr th,tbody tr td,.log td{padding:1px 0;border:0}tr .num,tr .nowrap{text-align:left;white-space:normal;
 overflow-wrap:anywhere}
-[data-label]:not([data-label=""])::before{content:attr(data-label) ": ";color:var(--soft);font-weight:400}
+[data-label]::before{content:attr(data-label) ": ";color:var(--soft);font-weight:400}
+.frame::before{content:"Scroll sideways to see the whole chart.";color:var(--soft);font-size:12px}
 .frame{overflow-x:auto}.drawing{min-width:720px}.sign-off{grid-template-columns:1fr;gap:0}}
 @media screen and (prefers-color-scheme:dark){
 :root{color-scheme:dark;--ink:#e4e9ee;--soft:#9eabb8;--line:#303c49;--ground:#11171e;--wash:#19222b;--deep:#6fa3d2;

@@ -138,15 +138,16 @@ async def test_phone_without_script_shows_the_loss_before_the_answer_and_hostile
     text = await page.text_content("#reading")
     assert text.count(HOSTILE_TEXT.replace("\u202e", "\\u202e")) == 7
     assert "This is unknown. The plan is none of the ways" in text
-    loss, answer = [await page.locator(each).bounding_box() for each in ("#losses", ".answer")]
-    assert loss["y"] < min(answer["y"], PHONE["height"])
+    loss, answer = [await page.locator(each).bounding_box() for each in ("#main-loss", ".answer")]
+    assert loss["y"] + loss["height"] < min(answer["y"], PHONE["height"])
 
 
 async def test_approver_is_told_if_the_quorum_has_come_back(restore):
     await wait_for_approval_request(await restore.start())
     assert "has a quorum again" not in await read_page(restore)
     restore.console.backend.fleet_source.set_fleet(build_fleet(build_health("demo")))
-    assert "The cluster has a quorum again" in await read_page(restore)
+    first_screen, _, rest = (await read_page(restore)).partition('id="reading"')
+    assert all("The cluster has a quorum again" in part for part in (first_screen, rest))
 
 
 async def test_plan_with_another_digest_is_not_shown_to_the_approver(restore):
