@@ -8,7 +8,6 @@ from quorate.cluster import history
 from quorate.cluster.late_answers import explain_timed_out_reads, list_late_members
 from quorate.cluster.state import ClusterState
 from quorate.engine.gates import GateRule, GateTable, Override
-from quorate.engine.gates import list_gates as list_gates  # noqa: PLC0414
 from quorate.engine.operation import OperationRequest
 from quorate.errors import NoAnswer
 from quorate.etcd.defragmentation import list_nospace_members

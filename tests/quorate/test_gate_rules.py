@@ -2,8 +2,12 @@
 
 import re
 
+import pytest
+
 from quorate.engine.gates import GateRule, GateTable, Override, list_gates
 from quorate.engine.plan import split_gates
+from quorate.undelete.exact_gates import SOURCE_RULE, RecordSource
+from tests.support.manifests import manifest
 from tests.support.repository import ROOT
 from worker.service.kit.wheels import PACKAGES
 
@@ -23,3 +27,14 @@ def test_override_passes_only_the_gates_that_allow_it() -> None:
 def test_only_a_rule_builds_a_closed_gate() -> None:
     files = (path for package in PACKAGES for path in (ROOT / package).rglob("*.py"))
     assert [path for path in files if re.search(r"\bGate\(", path.read_text())] == [ROOT / "quorate/engine/gates.py"]
+
+
+@pytest.mark.parametrize(
+    ("cluster_id", "is_trusted", "refuses"),
+    [("c1", True, False), ("c0", True, False), ("c9", True, True), ("c1", False, True)],
+)
+def test_former_records_must_be_trusted_and_from_the_own_history(
+    cluster_id: str, is_trusted: bool, refuses: bool
+) -> None:
+    source = RecordSource(manifest(cluster_id=cluster_id), is_trusted, lambda: "c1", lambda: {"c0"})
+    assert [gate.id for gate in SOURCE_RULE.judge_case(source)] == ["records-foreign"] * refuses

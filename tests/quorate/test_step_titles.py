@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.text.step_titles import PLAIN_TITLES, get_stored_title, reword_step_title
+from quorate.text.step_titles import PLAIN_TITLES, format_stored_title, get_stored_title, reword_step_title
 
 ROOT = Path(__file__).parents[2]
 
@@ -46,3 +46,7 @@ def test_ambiguous_or_unknown_title_is_refused(printed):
 
 def test_rewording_twice_changes_nothing():
     assert [plain for plain in PLAIN_TITLES.values() if reword_step_title(plain) != plain] == []
+
+
+def test_stored_title_has_its_member_inside():
+    assert format_stored_title("Install the new certificates", member="a") == "Put the new pairs into place on a"
