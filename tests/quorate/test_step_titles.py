@@ -1,5 +1,6 @@
 """Titles of steps are reworded for people, while the plan keeps its own."""
 
+import ast
 from pathlib import Path
 
 import pytest
@@ -26,16 +27,17 @@ def test_title_is_reworded_and_keeps_its_member(title, printed):
     assert reword_step_title(title) == printed
 
 
-def read_step_source() -> str:
-    folders = ("quorate/runbooks", "quorate/site", "workflows")
-    return "".join(path.read_text() for folder in folders for path in (ROOT / folder).glob("*.py"))
-
-
-def test_every_reworded_title_belongs_to_a_step():
-    source = read_step_source()
-    assert [
-        title for title, plain in PLAIN_TITLES.items() if f'"{title}"' not in source and f'"{plain}"' not in source
-    ] == []
+def test_every_reworded_title_stands_at_its_step_as_it_is_printed():
+    files = [
+        path for name in ("quorate/runbooks", "quorate/site", "workflows") for path in (ROOT / name).glob("*.py")
+    ]
+    used = {
+        get_stored_title(call.args[0].value, **{each.arg: each.value.value for each in call.keywords})
+        for path in files
+        for call in ast.walk(ast.parse(path.read_text()))
+        if isinstance(call, ast.Call) and getattr(call.func, "id", "") == "get_stored_title"
+    }
+    assert used == set(PLAIN_TITLES)
 
 
 @pytest.mark.parametrize("printed", ["Allow normal starts again", "No such title"])
