@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from quorate.advice import Advice, advise
 from quorate.errors import BadInput, Detached, QuorateError, Unreachable
+from worker.fast_start import tune_for_command
 
 if TYPE_CHECKING:
     from worker.cli.common.context import CliContext
@@ -30,9 +31,7 @@ warnings.filterwarnings("ignore", "Parsed a (negative )?serial number")
 
 DEFECT_EXIT = 1
 DETACHED_EXIT = 130
-# New objects between two garbage collections. Imports create many objects and no garbage, so with Python's 700 the
-# collections take a tenth of a command's start.
-GC_OBJECTS = 50_000
+DAEMON_GC_OBJECTS = 50_000  # new objects between two garbage collections; Python's 700 would slow down the imports
 
 
 def main() -> None:
@@ -40,7 +39,10 @@ def main() -> None:
 
     The cleanup sometimes aborts if threads of grpc or Temporal are alive.
     """
-    gc.set_threshold(GC_OBJECTS)
+    if "up" in sys.argv:
+        gc.set_threshold(DAEMON_GC_OBJECTS)
+    else:
+        tune_for_command()
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")  # for an ASCII locale, as under some cron daemons
     code = run_command_line(sys.argv[1:])
