@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from activities.cluster.queries import ask_all
 from activities.cluster.tunnels import ForwardedApis
 from quorate.advice import advise
-from quorate.errors import Denied, Forbidden, NoAnswer, Refusal
+from quorate.errors import Denied, Forbidden, NoAnswer, QuorateError, Refusal
 from quorate.inventory.models import Cluster
 from quorate.node.supervision.supervised_processes import may_any_be_from_kubeadm
-from quorate.ports import ApiServerClient
+from quorate.ports import ApiServerClient, ApiServerClients
 from quorate.remote.command import build_node
 
 PROMPT_S = 5.0
@@ -42,6 +42,15 @@ class ApiRights:
         found = ask_all(urls, lambda url: self.check(name, cluster, url), PROMPT_S)
         known = {Refusal.kind, Denied.kind}
         return "; ".join(each.reason for each in found.values() if isinstance(each, NoAnswer) and each.kind in known)
+
+
+def explain_unusable_kubeconfig(apis: ApiServerClients, reference: str) -> str:
+    """Say why the kubeconfig is unusable; empty if it is readable and complete. No API server is contacted."""
+    try:
+        apis.at(reference, "https://localhost")
+    except QuorateError as error:
+        return str(error)
+    return ""
 
 
 def may_be_kubeadm(cluster: Cluster) -> bool:

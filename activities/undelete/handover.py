@@ -28,11 +28,11 @@ FAILURES = (OSError, ValueError, LookupError, QuorateError)
 
 @dataclass
 class ObjectHandover:
-    """Both ends of the handover. `decrypt` takes the encrypted bytes and an age identity."""
+    """Both ends of the handover. `build_cipher` takes the variables that references with `env:` may name."""
 
     state: Path
     cipher: Cipher
-    decrypt: Callable[[bytes, str], bytes]
+    build_cipher: Callable[[dict[str, str]], Cipher]
     identity: str = field(default="", repr=False)  # only the daemon has one
 
     @contextmanager
@@ -63,11 +63,15 @@ class ObjectHandover:
         with suppress(*FAILURES):
             encrypted = read_own_file(path)
             path.unlink()
-            offered = json.loads(self.decrypt(encrypted, self.identity))
+            offered = json.loads(self._decrypt(encrypted))
             recreation: Recreation = get_type_adapter(Recreation).validate_python(offered["objects"])
             if json.loads(encode_objects(request, recreation)) == offered:  # another version may have other fields
                 return recreation
         return None
+
+    def _decrypt(self, data: bytes) -> bytes:
+        cipher = self.build_cipher({"IDENTITY": self.identity})
+        return b"".join(cipher.decrypted((data,), ("env:IDENTITY",), "the objects of an undelete"))
 
     def _build_path(self, request: OperationRequest) -> Path:
         return self.state / OBJECTS_FILE.format(operation=request.operation)

@@ -1,4 +1,4 @@
-"""The composition root: the only module that knows every adapter. Adapters are loaded when they are first used."""
+"""The composition root: it connects the ports with their adapters, and loads most of them at their first use."""
 
 import logging
 import os
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from activities.adapters.crypto.age import PyrageCipher
 from activities.adapters.crypto.signature_check import SshSignatures
-from activities.adapters.crypto.signing_key import Ed25519SigningKey, load_signing_key
+from activities.adapters.crypto.signing_key import Ed25519SigningKey, find_public_key, load_signing_key
 from activities.adapters.crypto.x509 import X509Reader
 from activities.adapters.etcd.client import LOOK_S, GrpcEtcds
 from activities.adapters.etcd.connection import CALL_S
@@ -35,7 +35,6 @@ from quorate.backup.signers import TrustedSigners
 from quorate.cluster.late_answers import LONGER_LOOK_S
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.restored_state import RestoredState
-from quorate.errors import Denied, QuorateError
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store as StoreSettings
 from quorate.ports import ObjectStore, SecretResolver, StoreCache
@@ -70,7 +69,7 @@ if TYPE_CHECKING:
     from activities.cluster.host_key_trust import HostKeyTrust
     from activities.cluster.plan_activities import PlanActivities
     from activities.continuous.change_log import ChangeLog, KnownRecords
-    from activities.continuous.log_upkeep import LogUpkeep, UpkeepResult
+    from activities.continuous.log_upkeep import UpkeepResult
     from activities.drill.sandbox_session import SandboxSession
     from activities.engine.record_writer import RecordWriter
     from activities.engine.step_tracker import StepTracker
@@ -82,6 +81,7 @@ if TYPE_CHECKING:
     from activities.undelete.undelete_activities import UndeleteActivities
     from quorate.engine.operation import OperationRequest
     from quorate.engine.plan import Plan
+    from worker.runtime.change_logs import ChangeLogs
 
 T = TypeVar("T")
 PROBE_TIMEOUT_S = 1.0  # for each answer to the probe of a drill
@@ -151,10 +151,7 @@ class Wiring:
 
     def read_own_key(self) -> str:
         """Return the public key of this machine; "" if there is none. Reading a store creates no key."""
-        try:
-            return self.signing_key.public_key if (self.settings.state / SIGNING_KEY_FILE).exists() else ""
-        except (Denied, OSError):
-            return ""  # `doctor` names the cause; a restore must not depend on this key
+        return find_public_key(self.settings.state / SIGNING_KEY_FILE, lambda: self.signing_key)
 
     def find_signers(self, cluster: str) -> TrustedSigners:
         """Return the keys that count for a cluster's marks and tools."""
@@ -212,23 +209,13 @@ class Wiring:
         return {}
 
     def maintain_change_log(self, cluster: str) -> "UpkeepResult":
-        """Copy, merge and shorten the change log of a cluster, as far as that is due. A failure is a finding."""
-        from activities.continuous.log_upkeep import LogUpkeep, UpkeepResult
-
-        try:
-            policy = self.settings.get_cluster(cluster).backup
-            log = self.open_change_log(cluster)
-            copies = {name: self.open_change_log(cluster, name) for name in policy.copies}
-        except QuorateError as error:
-            return UpkeepResult(findings=(f"the change log was not copied, merged or shortened: {error}",))
-        if policy.continuous is None:
-            return UpkeepResult()
-        upkeep = self.log_upkeeps.setdefault(cluster, LogUpkeep())
-        return upkeep.maintain_log(log, copies, keep_s=policy.continuous.keep, now=time.time())
+        return self.change_logs.maintain_log(cluster)
 
     @cached_property
-    def log_upkeeps(self) -> "dict[str, LogUpkeep]":
-        return {}
+    def change_logs(self) -> "ChangeLogs":
+        from worker.runtime.change_logs import ChangeLogs
+
+        return ChangeLogs(get_settings=lambda: self.settings, open_log=self.open_change_log)
 
     @cached_property
     def uploads(self) -> FileUploads:
@@ -275,12 +262,9 @@ class Wiring:
         return forwarding_refusal(self.hosts, node, host, port)
 
     def explain_unusable_kubeconfig(self, reference: str) -> str:
-        """Say why the kubeconfig is unusable; empty if it is readable and complete. No API server is contacted."""
-        try:
-            self.kube_apis.at(reference, "https://localhost")
-        except QuorateError as error:
-            return str(error)
-        return ""
+        from activities.cluster.api_rights import explain_unusable_kubeconfig
+
+        return explain_unusable_kubeconfig(self.kube_apis, reference)
 
     def explain_missing_rights(self, name: str, cluster: Cluster) -> str:
         return self.api_rights.why_none(name, cluster)
@@ -381,28 +365,16 @@ class Wiring:
         return list_tried_distributions(self.settings.inventory, list_drilled_clusters(self.settings.operations))
 
     def _plan_undelete(self, request: "OperationRequest") -> "Plan":
-        from quorate.runbooks.undelete import get_choice
+        from activities.undelete.planner import plan_chosen_undelete
 
-        choice = get_choice(request)
-        if choice.prefix:
-            return self.prefix_activities.plan(request, ignore_message)
-        if choice.is_exact:
-            return self.exact_activities.plan(request, ignore_message)[0]
-        return self.undelete_activities.plan(request)
+        return plan_chosen_undelete(
+            request, keys=self.prefix_activities, records=self.exact_activities, objects=self.undelete_activities
+        )
 
     def _plan_revert(self, request: "OperationRequest") -> "Plan":
         from quorate.runbooks.revert import plan_revert
 
         return plan_revert(request)
-
-    def _open_requested_log(self, request: "OperationRequest") -> "ChangeLog":
-        stores = self.settings.inventory.stores
-        names = (
-            name
-            for name in self.settings.get_cluster(request.cluster).backup.stores
-            if stores[name].place == request.store.place
-        )
-        return self.open_change_log(request.cluster, next(names, ""))
 
     @cached_property
     def exact_activities(self) -> "ExactActivities":
@@ -411,7 +383,7 @@ class Wiring:
         from activities.undelete.exact_activities import ExactActivities
         from activities.undelete.former_records import RecordSources
 
-        sources = RecordSources(self.services, self.etcds, self._open_requested_log)
+        sources = RecordSources(self.services, self.etcds, self.change_logs.open_requested_log)
         return ExactActivities(
             self.services, sources, ControlPlanes(self.services, decrypt_record), self.undelete_activities.clusters
         )
@@ -447,11 +419,9 @@ class Wiring:
     def object_handover(self) -> "ObjectHandover":
         from activities.undelete.handover import ObjectHandover
 
-        def decrypt(data: bytes, identity: str) -> bytes:
-            cipher = PyrageCipher(LocalSecrets({"IDENTITY": identity}))
-            return b"".join(cipher.decrypted((data,), ("env:IDENTITY",), "the objects of an undelete"))
-
-        return ObjectHandover(self.settings.state, self.cipher, decrypt)
+        return ObjectHandover(
+            self.settings.state, self.cipher, lambda variables: PyrageCipher(LocalSecrets(variables))
+        )
 
     @cached_property
     def releases(self) -> "LocalReleases":

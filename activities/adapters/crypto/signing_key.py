@@ -1,6 +1,7 @@
 """The signing key of a machine: Ed25519, in an OpenSSH key file that only its owner can read."""
 
 import os
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -31,6 +32,14 @@ class Ed25519SigningKey:
     def sign(self, namespace: str, message: bytes) -> str:
         to_sign = SshSignature(self.public_key, namespace, HASHED, KIND, b"")
         return format_signature(replace(to_sign, raw=self.private.sign(to_sign.covers(message))))
+
+
+def find_public_key(path: Path, load_key: Callable[[], Ed25519SigningKey]) -> str:
+    """Return the public key; "" if there is none. No key is created."""
+    try:
+        return load_key().public_key if path.exists() else ""
+    except (Denied, OSError):
+        return ""  # `doctor` names the cause; a restore must not depend on this key
 
 
 def load_signing_key(path: Path) -> Ed25519SigningKey:
