@@ -9,6 +9,7 @@ from dataclasses import asdict, dataclass, replace
 
 from temporalio import activity
 
+from activities.backup.key_counts import choose_page_keys
 from activities.cluster.queries import ask_all, try_asking
 from activities.continuous.change_log import open_change_log
 from activities.engine.services import Services
@@ -146,7 +147,9 @@ class KeyListActivities:
 
     def _keys(self, etcd: EtcdClient, revision: int, tick: Heartbeat) -> list[KeyRecord]:
         found, limit = list[KeyRecord](), self.services.clock.monotonic() + LIST_S
-        for page in etcd.key_pages(revision):
+        # etcd loads the values of a whole page, although it sends only the keys.
+        page_keys = choose_page_keys(etcd.count("", revision), etcd.look().db_in_use_bytes)
+        for page in etcd.key_pages(revision, page_keys):
             found += page
             tick(f"{len(found)} keys listed")
             if len(found) > KEYS_MAX:

@@ -13,9 +13,7 @@ from quorate.backup.catalogue import is_restore_outcome, load_manifests
 from quorate.cluster.state import Lineage
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
-from quorate.engine.record_layout import CLUSTER_FILE as CLUSTER_FILE  # noqa: PLC0414
-from quorate.engine.record_layout import OUTCOME_KEY as OUTCOME_KEY  # noqa: PLC0414
-from quorate.engine.record_layout import get_record_directory as get_record_directory  # noqa: PLC0414
+from quorate.engine.record_layout import OUTCOME_KEY, get_record_directory
 from quorate.engine.runbook import Outcome
 from quorate.errors import Archived
 from quorate.inventory.stores import Store

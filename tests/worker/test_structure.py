@@ -47,8 +47,8 @@ def test_wiring_has_no_statement_that_branches_loops_or_catches() -> None:
         ("backup demo", "temporalio.client", ADAPTER_MODULES | PLAN_MODULES),
         ("operations ls", "worker.service.json.operations", ADAPTER_MODULES | PLAN_MODULES | {"temporalio"}),
         (
-            "restore demo --dry-run",
-            "quorate.runbooks.restore",
+            "restore unknown",  # it ends before it asks a node
+            "worker.runtime.wiring",
             {"botocore", "activities.undelete", "activities.drill", "activities.rolling", "quorate.report"},
         ),
     ],
