@@ -183,6 +183,19 @@ def test_inventory_in_force_gives_the_same_overview_without_parsing(cli, setting
     assert cli()[1].startswith("12 clusters: 1 FAIL, 1 WARN, 10 OK")
 
 
+@pytest.mark.usefixtures("included_file")
+def test_overview_shows_waiting_operations_without_parsing_the_inventory(settings, watch):
+    settings.path.write_text(f"{settings.path.read_text()}console: {{url: 'http://localhost:9999'}}\n")
+    publish_inventory_status(settings)
+    fleet = replace(watch.get_fleet(), open_operations=build_mixed_fleet().open_operations, published_at=time.time())
+    write_fleet_file(load_settings(settings.path), fleet)
+    command = [sys.executable, "-X", "importtime", "-m", "worker", "--config", settings.path]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert "is held at step 1" in result.stdout
+    assert read_overview_without_parsing(settings.path, NO_FILTER).console_url == "http://localhost:9999"
+    assert "quorate.inventory.assembly" not in result.stderr
+
+
 @pytest.mark.parametrize("has_daemon_read_it", [False, True])
 def test_edit_of_an_included_file_shows_at_once(cli, settings, watch, included_file, has_daemon_read_it):
     included_file.write_text(included_file.read_text().replace("environment:", "enviroment:"))
@@ -196,7 +209,7 @@ def test_edit_of_an_included_file_shows_at_once(cli, settings, watch, included_f
 
 @pytest.mark.usefixtures("included_file")
 def test_fleet_from_before_the_last_reload_is_compared_with_the_inventory(settings, watch):
-    write_fleet_file(settings.state, replace(watch.get_fleet(), published_at=time.time() - 1))
+    write_fleet_file(settings, replace(watch.get_fleet(), published_at=time.time() - 1))
     publish_inventory_status(settings)
     assert read_overview_without_parsing(settings.path, NO_FILTER) is None
 
@@ -205,7 +218,7 @@ def test_file_gives_the_same_json_as_the_fleet_with_holds_and_approvals(tmp_path
     fleet = build_mixed_fleet()
     settings = write_fleet_inventory(tmp_path, dict.fromkeys(fleet.clusters, closed_port))
     with lock_state_directory(settings):
-        write_fleet_file(settings.state, fleet)
+        write_fleet_file(settings, fleet)
         overview = read_published_overview(settings, NO_FILTER)
     expected = replace(build_fleet_overview(fleet), recalled_at=overview.recalled_at)
     clusters = overview_json(overview, str)["clusters"]
@@ -301,7 +314,7 @@ def test_restarts_do_not_turn_a_cluster_with_findings_about_its_nodes_ok(setting
         summarize("c01", "WARN", ("quota",)),
         summarize("c02", "FAIL", ()),
     )
-    write_fleet_file(settings.state, build_fleet(*summaries))
+    write_fleet_file(settings, build_fleet(*summaries))
     for _ in range(2):
         watch = build_healthy_watch(settings)
         assert [publish_state(watch, name) for name in NAMES[:3]] == ["unknown", "WARN", "OK"]

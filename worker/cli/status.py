@@ -1,6 +1,7 @@
 """`quorate status`, or `quorate` alone: every cluster, its problems, and the one command to run next."""
 
 import gc
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -68,7 +69,8 @@ def status(
         else:
             from worker.cli.views.status import render_overview
 
-            print_text(render_overview(overview, cli.style, show_all=show_all))
+            style = replace(cli.style, console_url=cli.console_url or overview.console_url)
+            print_text(render_overview(overview, style, show_all=show_all))
     return FINDINGS if overview.has_findings else 0
 
 
@@ -79,8 +81,6 @@ def load_overview(cli: CliContext, selection: "FleetFilter", *, fresh: bool) -> 
 
     if not fresh and (overview := read_overview_without_parsing(cli.config, selection)):
         cli.is_inventory_valid = True
-        if overview.server.statuses:  # an operation that waits is shown with the address of the console
-            cli.read_settings()
         return overview
     settings = cli.open_settings()
     if len(settings.inventory.clusters) > FEW_CLUSTERS:

@@ -1,14 +1,21 @@
 """The fleet page: what needs a person, then all clusters with the worst first. It asks no node and no server."""
 
+import html
+import time
+from functools import lru_cache
 from typing import Any
 
+from markupsafe import Markup
 from starlette.responses import Response
 
+from quorate.text.control_characters import show_invisible
 from worker.console.lists import select_page
 from worker.console.operation_view import format_operation_title
+from worker.console.rendering import render_live_duration
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
-from worker.service.health.fleet import FleetFilter, parse_fleet_filter
+from worker.service.health.cluster_summary import UNKNOWN, ClusterSummary
+from worker.service.health.fleet import Fleet, FleetFilter, parse_fleet_filter
 from worker.service.json.overview import fleet_json
 
 CLUSTERS_SHOWN = 100
@@ -23,6 +30,7 @@ async def show_fleet(request: ConsoleRequest) -> Response:
     waiting = [each for each in fleet.waiting_operations if each.run.operation not in children]
     waiting_clusters = {each.run.cluster for each in waiting}
     clusters = fleet_filter.select_clusters(fleet.worst_first) if fleet_filter else fleet.worst_first
+    page = select_page(request, clusters, CLUSTERS_SHOWN)
     return request.render(
         "fleet.html",
         fleet=fleet,
@@ -33,9 +41,34 @@ async def show_fleet(request: ConsoleRequest) -> Response:
         ],
         limit=URGENT_SHOWN,
         link_limit=WAITING_LINKED,
-        page=select_page(request, clusters, CLUSTERS_SHOWN),
+        page=page,
+        rows=[(each, fleet.running_by_cluster.get(each.name), render_figures(each, fleet)) for each in page.rows],
         format_title=format_operation_title,
     )
+
+
+def render_figures(cluster: ClusterSummary, fleet: Fleet) -> Markup:
+    """Render the cells from the quorum to the last drill. In the template, they take twice as long."""
+    now, quorum = time.time(), cluster.quorum
+    polled, listed = render_age("observed", quorum.observed_at), render_age("store read", cluster.store.observed_at)
+    backup = cluster.format_newest_backup(now)
+    drill = cluster.format_last_drill(now) if fleet.records_observed_at else UNKNOWN
+    return Markup(  # noqa: S704 - every text is escaped
+        f'<td role="cell"><span class="label">quorum </span>{escape_text(quorum.text)}{polled}</td>\n'
+        f'<td role="cell"><span class="label">backup </span>{escape_text(backup)}{listed}</td>\n'
+        f'<td role="cell"><span class="label">a restore loses </span>{escape_text(cluster.format_loss())}</td>\n'
+        f'<td role="cell" class="proved">{escape_text(cluster.format_restore_proof(now))}</td>\n'
+        f'<td role="cell" class="drill">{escape_text(drill)}</td>'
+    )
+
+
+def render_age(label: str, observed_at: float) -> str:
+    return f" <small>{label} {render_live_duration('ago', observed_at)} ago</small>" if observed_at else ""
+
+
+@lru_cache(1024)
+def escape_text(text: str) -> str:
+    return html.escape(show_invisible(text))
 
 
 async def read_fleet_json(request: ConsoleRequest) -> dict[str, Any]:

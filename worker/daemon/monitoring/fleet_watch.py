@@ -295,6 +295,6 @@ class FleetWatch:
                 if findings != self.draft.machine_findings:
                     self._outdate_summaries(self.schedule_findings)
                 self.obstacles, self.draft = obstacles, replace(self.draft, machine_findings=findings)
-            write_fleet_file(settings.state, self.publisher.fleet)
+            write_fleet_file(settings, self.publisher.fleet)
         except OSError as error:
             raise Failed(f"the state directory: {error}") from error

@@ -9,7 +9,7 @@ from typing import Any, Literal
 
 from pydantic import BaseModel, TypeAdapter, ValidationError
 
-from worker.inventory_file import Settings, find_inventory_path, salvage_settings
+from worker.inventory_file import HasState, Settings, UnparsedSettings, find_inventory_path, read_unparsed_settings
 from worker.inventory_versions import WatchedFiles
 from worker.runtime.daemon_status import is_daemon_running, is_standby, read_daemon_record
 from worker.runtime.inventory_status import STATUS_FILE, read_inventory_status
@@ -33,6 +33,8 @@ class FleetFile(BaseModel, defer_build=True):
     runs: dict[str, str] | None  # this and `statuses` are those of ServerState
     statuses: dict[str, Any]
     temporal_silent_since: float | None
+    include: tuple[str, ...] = ()  # this and `console_url` spare a command the parsing of the inventory
+    console_url: str = ""
 
 
 @cache
@@ -45,7 +47,7 @@ def get_status_adapter() -> TypeAdapter[OperationStatus]:
     return adapter
 
 
-def write_fleet_file(state: Path, fleet: Fleet) -> None:
+def write_fleet_file(settings: Settings, fleet: Fleet) -> None:
     server = build_server_state(fleet)
     contents = FleetFile(
         format=1,
@@ -57,8 +59,10 @@ def write_fleet_file(state: Path, fleet: Fleet) -> None:
             name: get_status_adapter().dump_python(each, mode="json") for name, each in server.statuses.items()
         },
         temporal_silent_since=fleet.temporal_silent_since,
+        include=settings.include,
+        console_url=settings.console_url,
     )
-    replace_file(state / FLEET_FILE, contents.model_dump_json(ensure_ascii=True))
+    replace_file(settings.state / FLEET_FILE, contents.model_dump_json(ensure_ascii=True))
 
 
 def read_fleet_file(state: Path) -> FleetFile | None:
@@ -88,29 +92,30 @@ def read_overview_without_parsing(config: Path | None, fleet_filter: FleetFilter
     To parse a thousand clusters takes longer than the rest of the command.
     """
     path = find_inventory_path(config)
-    if not os.path.isfile(path) or not (settings := salvage_settings(path)):  # noqa: PTH113 - Path's can raise
+    if not os.path.isfile(path) or not (settings := read_unparsed_settings(path)):  # noqa: PTH113 - Path's can raise
         return None  # a pipe can be read only once
     enter_state_directory(settings.state, settings.path)
     contents = read_current_file(settings)
-    if contents and len(contents.clusters) > FEW_CLUSTERS and was_in_force(settings, contents.published_at):
+    if contents and len(contents.clusters) > FEW_CLUSTERS and was_in_force(settings, contents):
         return build_published_overview(settings, contents, fleet_filter)
     return None
 
 
-def was_in_force(settings: Settings, at: float) -> bool:
-    """Tell whether the daemon worked by the present contents of the inventory's files at that time."""
+def was_in_force(settings: UnparsedSettings, contents: FleetFile) -> bool:
+    """Tell whether the daemon worked by the present contents of the inventory's files when it published."""
     if (status := read_inventory_status(settings.state)) is None or status.problem or not status.sha256:
         return False
     try:
         applied_at = (settings.state / STATUS_FILE).stat().st_mtime
     except OSError:
         return False
-    files = WatchedFiles(settings.path, ())
-    is_same = status.sha256 == files.hash_contents()  # to look for `include` would parse a large single file
-    return applied_at < at and (is_same or status.sha256 == files.follow_include().hash_contents())
+    files = WatchedFiles(settings.path, contents.include)  # the hash covers an edit of `include` itself
+    return applied_at < contents.published_at and (
+        status.sha256 == files.hash_contents() or status.sha256 == files.follow_include().hash_contents()
+    )
 
 
-def read_current_file(settings: Settings) -> FleetFile | None:
+def read_current_file(settings: HasState) -> FleetFile | None:
     """Read the file if the active daemon of this machine has written it recently."""
     if not is_daemon_running(settings) or is_standby(settings) or not (contents := read_fleet_file(settings.state)):
         return None
@@ -118,7 +123,7 @@ def read_current_file(settings: Settings) -> FleetFile | None:
     return contents if is_recent and contents.pid == read_daemon_record(settings).get("pid") else None
 
 
-def build_published_overview(settings: Settings, contents: FleetFile, fleet_filter: FleetFilter) -> Overview | None:
+def build_published_overview(settings: HasState, contents: FleetFile, fleet_filter: FleetFilter) -> Overview | None:
     """Return None if the file has the status of an operation that this version cannot read."""
     fleet = Fleet(
         {each.name: each for each in contents.clusters},
@@ -130,4 +135,5 @@ def build_published_overview(settings: Settings, contents: FleetFile, fleet_filt
         statuses = {name: get_status_adapter().validate_python(each) for name, each in contents.statuses.items()}
     except ValidationError:
         return None
-    return replace(overview, server=replace(overview.server, runs=contents.runs, statuses=statuses))
+    server = replace(overview.server, runs=contents.runs, statuses=statuses)
+    return replace(overview, server=server, console_url=contents.console_url)

@@ -10,7 +10,7 @@ from quorate.advice import advise
 from quorate.diagnosis.finding import Finding
 from quorate.errors import QuorateError, Unreachable
 from quorate.text.quantities import format_size
-from worker.inventory_file import Settings
+from worker.inventory_file import HasState
 from worker.runtime.inventory_status import find_inventory_findings
 from worker.runtime.operation_status import OperationRun, OperationStatus
 from worker.service.health.cluster_summary import ClusterSummary
@@ -49,6 +49,7 @@ class Overview:
     has_daemon: bool = True
     hidden_count: int = 0  # of the clusters that the filter leaves out
     recalled_at: float = 0.0  # when the daemon's knowledge was read; 0 if the nodes were asked
+    console_url: str = ""  # as the daemon has published it
 
     def get_time(self, cluster: ClusterSummary) -> float:
         """Return the time from which the ages of the cluster's figures count."""
@@ -127,11 +128,11 @@ def add_daemon_findings(
     return replace(cluster, findings=(*cluster.findings, *findings)) if findings else cluster
 
 
-def find_machine_findings(settings: Settings) -> tuple[Finding, ...]:
+def find_machine_findings(settings: HasState) -> tuple[Finding, ...]:
     return (*find_disk_findings(settings), *find_inventory_findings(settings))
 
 
-def find_disk_findings(settings: Settings) -> tuple[Finding, ...]:
+def find_disk_findings(settings: HasState) -> tuple[Finding, ...]:
     """Return findings about Quorate's own machine: without space for its records no backup starts."""
     if (free_bytes := state_disk.get_free_bytes(settings.state)) >= state_disk.LOW_BYTES:
         return ()
