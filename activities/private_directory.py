@@ -8,6 +8,8 @@ def make_private_directory(path: Path) -> None:
 
     `mkdir` gives that mode only to the last one.
     """
+    if path.exists():
+        return
     missing = [each for each in (path, *path.parents) if not each.exists()]
     for each in reversed(missing):
         each.mkdir(mode=0o700, exist_ok=True)

@@ -1,6 +1,6 @@
 """Interfaces to the outside world. Adapters implement them; contract tests run against adapters and fakes alike."""
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -481,6 +481,15 @@ class AuditJournal(Protocol):
     def intent(self, act: AuditedAct) -> int: ...
 
     def outcome(self, seq: int, ran: ActRun | BaseException) -> None: ...
+
+    def record_intents(self, acts: Sequence[AuditedAct]) -> Sequence[int]:
+        """Record the acts of one remote call. A journal on a disk syncs once for all of them."""
+        return [self.intent(act) for act in acts]
+
+    def record_outcomes(self, outcomes: Mapping[int, ActRun | BaseException]) -> None:
+        """Record several outcomes, by the numbers of their intents."""
+        for seq, ran in outcomes.items():
+            self.outcome(seq, ran)
 
 
 CRI_SOCKET_ANNOTATION = "kubeadm.alpha.kubernetes.io/cri-socket"

@@ -53,22 +53,19 @@ class AuditWriter:
 
         An action that was not reached has no exit code.
         """
-        sequences = [self._record_intent(argv) for argv in argvs]
+        sequences = self.journal.record_intents([self._build_act(argv) for argv in argvs])
         try:
             result = act()
         except BaseException as error:
-            for sequence in sequences:
-                self.journal.outcome(sequence, error)
+            self.journal.record_outcomes(dict.fromkeys(sequences, error))
             raise
-        for sequence, argv, run in zip_longest(sequences, argvs, result.ran):
-            self.journal.outcome(sequence, run or ActRun(" ".join(argv), None))
+        runs = (run or ActRun(" ".join(argv), None) for argv, run in zip_longest(argvs, result.ran))
+        self.journal.record_outcomes(dict(zip(sequences, runs, strict=True)))
         return result
 
-    def _record_intent(self, argv: tuple[str, ...]) -> int:
+    def _build_act(self, argv: tuple[str, ...]) -> AuditedAct:
         ticket = self.ticket
-        return self.journal.intent(
-            AuditedAct(ticket.operation, ticket.step, self.place, argv, ticket.actor, ticket.turn, ticket.attempt)
-        )
+        return AuditedAct(ticket.operation, ticket.step, self.place, argv, ticket.actor, ticket.turn, ticket.attempt)
 
     def record_call(self, argv: tuple[str, ...], call: Callable[[], T]) -> T:
         """Record a call of an API, which has an answer instead of an exit code."""

@@ -57,6 +57,18 @@ def test_audit_chain_stays_whole_after_full_disk(tmp_path: Path, fits: int) -> N
     assert is_chain_sealed(chains["one.jsonl"])
 
 
+def test_acts_of_one_call_are_recorded_together_or_not_at_all(tmp_path: Path) -> None:
+    journal = FileJournals(tmp_path, "one", lambda: 0.0).at("op")
+    acts = [AuditedAct("op", "swap", "a", ("mv", name)) for name in "xyz"]
+    with room(900), pytest.raises(Failed, match="the audit trail cannot be written"):
+        journal.record_intents(acts)
+    journal.record_outcomes(dict.fromkeys(journal.record_intents(acts), ActRun("mv", 0)))
+    chains = read(tmp_path / "op" / "audit")
+    assert find_broken_records(chains) == ()
+    records = map(json.loads, chains["one.jsonl"][1:])
+    assert [each.get("of") or each["argv"][1] for each in records] == ["x", "y", "z", 1, 2, 3]
+
+
 def test_unchanged_audit_trail_is_whole(tmp_path: Path) -> None:
     chains = read(trail(tmp_path))
     assert find_broken_records(chains) == ()

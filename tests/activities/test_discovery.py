@@ -17,7 +17,7 @@ from quorate.errors import Denied, NoAnswer, NotApproved, NotForwarded, Unreacha
 from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.node.facts.probe import NodeState, Probe, parse_probe_output
 from quorate.node.facts.processes import ETCD_PROGRAM
-from quorate.ports import EtcdClient
+from quorate.ports import AuditJournal, EtcdClient
 from quorate.remote.command import Command, Node, Ticket
 from tests.fakes.database import database
 from tests.support.demo_cluster import SSH
@@ -35,7 +35,7 @@ HOSTS = {node_address(name): name for name in "abc"}
 
 
 @dataclass
-class FakeNodes:
+class FakeNodes(AuditJournal):
     """Three members; `dead` have no process, `away` no SSH, `opens` is the certificate that etcd takes."""
 
     dead: str = ""

@@ -4,10 +4,11 @@ from dataclasses import dataclass, field
 
 from quorate.audit import AuditedAct
 from quorate.converge import ActRun
+from quorate.ports import AuditJournal
 
 
 @dataclass
-class MemoryJournal:
+class MemoryJournal(AuditJournal):
     """A journal that remembers."""
 
     acts: list[str] = field(default_factory=list)

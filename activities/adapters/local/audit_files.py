@@ -3,7 +3,7 @@
 import json
 import os
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from io import FileIO
@@ -55,35 +55,33 @@ class FileJournal:
         return self.directory / f"{self.chain}.jsonl"
 
     def intent(self, act: AuditedAct) -> int:
-        self.may_act()
-        return self._write(build_intent_record(act))
+        return self.record_intents((act,))[0]
 
     def outcome(self, seq: int, ran: ActRun | BaseException) -> None:
-        record: dict[str, Any] = {"event": "outcome", "of": seq}
-        if isinstance(ran, BaseException):
-            self._write({**record, "error": f"{type(ran).__name__}: {ran}"[:4096]})
-        else:
-            self._write(
-                {**record, "exit": ran.exit, "tail": ran.tail[-4096:], "duration_s": round(ran.duration_s, 3)}
-            )
+        self.record_outcomes({seq: ran})
+
+    def record_intents(self, acts: Sequence[AuditedAct]) -> Sequence[int]:
+        self.may_act()
+        with self.lock:
+            return self._append(*map(build_intent_record, acts))
+
+    def record_outcomes(self, outcomes: Mapping[int, ActRun | BaseException]) -> None:
+        with self.lock:
+            self._append(*(build_outcome_record(seq, ran) for seq, ran in outcomes.items()))
 
     def seal(self, elsewhere: Mapping[str, str] | None = None) -> None:
         """Name the head of every chain, also of those on other daemons, so that a missing one is noticed."""
         with self.lock:
             self._append({"event": "seal", "heads": {**(elsewhere or {}), **read_chain_heads(self.directory)}})
 
-    def _write(self, record: dict[str, Any]) -> int:
-        with self.lock:
-            return self._append(record)
-
-    def _append(self, record: dict[str, Any]) -> int:
+    def _append(self, *records: dict[str, Any]) -> range:
         try:
             make_private_directory(self.directory)
             if not self.seq and self.path.exists():
                 self.seq, self.last = _read_chain_end(self.path)
             if not self.seq:
                 self._begin_chain()
-            return self._write_record(record)
+            return self._write_records(*records)
         except OSError as error:
             raise Failed(f"the audit trail cannot be written ({error}), so no command was run") from error
 
@@ -92,26 +90,36 @@ class FileJournal:
         follows = read_chain_heads(self.directory)
         self.path.touch(exist_ok=False)
         try:
-            self._write_record({"event": "begin", "chain": self.chain, "follows": follows})
+            self._write_records({"event": "begin", "chain": self.chain, "follows": follows})
         except OSError:
             self.path.unlink()
             raise
 
-    def _write_record(self, record: dict[str, Any]) -> int:
-        seq = self.seq
+    def _write_records(self, *records: dict[str, Any]) -> range:
+        """Write all records with one sync, and return their numbers."""
+        numbers, last, lines = range(self.seq, self.seq + len(records)), self.last, b""
         at = datetime.fromtimestamp(self.now(), UTC).isoformat(timespec="milliseconds")
-        linked = chain_record({**record, "seq": seq, "time": at}, self.last)
-        append_line(self.path, canonical_json(linked).encode() + b"\n")
-        self.seq, self.last = seq + 1, linked["hash"]
-        return seq
+        for seq, record in zip(numbers, records, strict=True):
+            linked = chain_record({**record, "seq": seq, "time": at}, last)
+            last, lines = linked["hash"], lines + canonical_json(linked).encode() + b"\n"
+        append_lines(self.path, lines)
+        self.seq, self.last = numbers.stop, last
+        return numbers
 
 
-def append_line(path: Path, line: bytes) -> None:
-    """Write the line completely or not at all: an incomplete one would break the chain after it."""
+def build_outcome_record(seq: int, ran: ActRun | BaseException) -> dict[str, Any]:
+    record = {"event": "outcome", "of": seq}
+    if isinstance(ran, BaseException):
+        return {**record, "error": f"{type(ran).__name__}: {ran}"[:4096]}
+    return {**record, "exit": ran.exit, "tail": ran.tail[-4096:], "duration_s": round(ran.duration_s, 3)}
+
+
+def append_lines(path: Path, lines: bytes) -> None:
+    """Write the lines completely or not at all: an incomplete one would break the chain after it."""
     with FileIO(path, "ab") as file:
         size_bytes = file.tell()
         try:
-            left = memoryview(line)
+            left = memoryview(lines)
             while left:
                 left = left[file.write(left) :]
             os.fsync(file.fileno())
