@@ -37,11 +37,12 @@ class BackupThrottle:
     def begin(self, attempt: int = 1) -> None:
         """Measure the normal latency: the mean since the member's start.
 
-        The member is observed for a moment only in a retry, or if it has too few fsyncs for a mean.
+        The member is observed for a moment only in a retry, or if it has no fsync yet. One with few fsyncs has
+        no writers, so a wait would add none.
         """
         if (before := self.look()) is None:
             return
-        if attempt == 1 and has_enough_fsyncs(NO_FSYNCS, before):
+        if attempt == 1 and before.fsyncs:
             self.last, self.usual = before, compute_mean_fsync_s(NO_FSYNCS, before)
             return
         self.clock.sleep(BEFORE_S)

@@ -103,7 +103,7 @@ def test_throttled_backup_completes_when_disk_recovers() -> None:
     assert (pace.halved, came) == (2, 200_000_000)
 
 
-@pytest.mark.parametrize("fsyncs", [FSYNCS_MIN, 5000])
+@pytest.mark.parametrize("fsyncs", [1, FSYNCS_MIN, 5000])
 def test_backup_starts_at_once_on_member_with_known_fsync_time(fsyncs: int) -> None:
     clock, disks = ManualClock(), FakeDisks(between=fsyncs)
     began, easing = clock.now, BackupThrottle(disks, A, clock)
@@ -112,12 +112,12 @@ def test_backup_starts_at_once_on_member_with_known_fsync_time(fsyncs: int) -> N
     assert easing.usual == pytest.approx(0.002)
 
 
-def test_member_with_too_few_fsyncs_is_observed_before_it_sends() -> None:
+def test_member_without_fsyncs_is_observed_before_it_sends() -> None:
     clock = ManualClock()
-    began, throttle = clock.now, BackupThrottle(FakeDisks(between=FSYNCS_MIN - 1), A, clock)
+    began, throttle = clock.now, BackupThrottle(FakeDisks(between=0), A, clock)
     throttle.begin()
     assert clock.now == began + BEFORE_S
-    assert throttle.usual == pytest.approx(0.002)
+    assert throttle.usual is None
 
 
 def test_retried_backup_compares_disk_with_its_state_at_retry() -> None:
