@@ -22,7 +22,7 @@ class PartReader:
         """Fill the buffer, and return the number of bytes; it is smaller than the buffer only at the end."""
         length = 0
         for piece in self._take_pieces(len(part)):
-            part[length : length + len(piece)] = piece
+            memoryview(part)[length : length + len(piece)] = piece  # a bytearray would copy the piece twice
             length += len(piece)
         return length
 
