@@ -52,7 +52,9 @@ class ClusterActivities:
         on etcd 3.6.14 with a fragmented db: 1 of 12 restores of one file had another sha256, all 12 had one hash).
         """
         started, began = self.services.clock.time(), self.services.clock.monotonic()
-        staged = {share.node.name: self._staged(task, share) for share in task.shares}
+        with ThreadPoolExecutor(len(task.shares)) as pool:
+            digests = pool.map(partial(self._read_digest, build_node_ticket(task)), task.shares)
+        staged = {share.node.name: digest for share, digest in zip(task.shares, digests, strict=True)}
         if wrong := find_content_mismatch(staged):
             raise Corrupt(f"the nodes staged different content: {wrong}; nothing was stopped")
         if task.mark and (late := find_overtaken_mark(task.mark, self._highest(task))):
@@ -68,9 +70,9 @@ class ClusterActivities:
             facts = ClusterVerification(task, etcds, self, began + task.patience_s).facts()
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
-    def _staged(self, task: ClusterStepInput, share: NodePlan) -> str:
-        data = share.get_data_dir(task.operation)
-        seen = self.services.hosts.at(share.node, data.look(), build_node_ticket(task)).look()
+    def _read_digest(self, ticket: Ticket, share: NodePlan) -> str:
+        data = share.get_data_dir(ticket.operation)
+        seen = self.services.hosts.at(share.node, data.look(), ticket).look()
         return seen.texts.get(data.digest, "")
 
     def _highest(self, task: ClusterStepInput) -> int:

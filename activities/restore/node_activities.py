@@ -51,7 +51,7 @@ class NodeActivities:
         """Claim the node, and store there what a takeover needs: see `quorate adopt`."""
         look = task.claim.look() | task.operation_files.look()
         return self._converge(
-            task, look, lambda seen, s: task.claim.hold(seen, s) or task.operation_files.write(seen)
+            task, look, lambda seen, s: merge_acts([task.claim.hold(seen, s), task.operation_files.write(seen)])
         )
 
     @define_activity("nodes.inherit")
@@ -136,6 +136,8 @@ class NodeActivities:
         host = self._host(task, units.look() | clients.look())
         done = self._loop(task, host, lambda seen, s: merge_acts([units.bar(seen, s), clients.close(seen, s)]))
         if not task.snapshot.key:  # nothing is staged, or the member's snapshot is not taken yet
+            return done.receipt
+        if not task.had_quorum:  # the outage has begun, so one more reading would prolong it
             return done.receipt
         warmed = require_success(host.do((task.data_dir.warm(),), self.services.tick))
         return replace(done.receipt, ran=(*done.receipt.ran, *warmed.ran))

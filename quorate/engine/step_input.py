@@ -46,6 +46,7 @@ class NodeStepInput:
     size_bytes: int = 0  # of the database that a joining member receives from the others
     bundle: BundleRef | None = None
     folded_chain: str = ""  # of the change log, if `snapshot` is a moment
+    had_quorum: bool = True  # at the survey
 
     @property
     def operation_files(self) -> OperationFiles:

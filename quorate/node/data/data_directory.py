@@ -19,6 +19,8 @@ from quorate.remote.command import Command, build_rename_command, build_write_co
 from quorate.remote.disk_sync import add_early_sync, build_tree_sync, get_parent
 
 CACHE_WARM_UP_S = 10
+# `snapshot status` copies every value, in one thread. With Go's defaults, collecting the copies costs the most.
+STATUS_SETTINGS = "GOMAXPROCS=1 GOGC=200"
 
 
 @dataclass(frozen=True, slots=True)
@@ -285,7 +287,7 @@ class DataDir:
         return self.wal_dir.replace(self.live, self.db.built, 1)
 
     def _finish(self, restored: RestoreCommand, seen: NodeState) -> tuple[Command, ...]:
-        status = '"$1" snapshot status "$2" --write-out=json > "$3"'
+        status = f'{STATUS_SETTINGS} "$1" snapshot status "$2" --write-out=json > "$3"'
         argv = ("sh", "-c", status, "status", restored.tool, self.built_database, self.digest)
         finish = self.finished(restored.db, restored.wal, seen, (Command(argv, given=(self.part,)),))
         return *restored.additions, *finish
