@@ -191,7 +191,7 @@ def test_overview_shows_waiting_operations_without_parsing_the_inventory(setting
     write_fleet_file(load_settings(settings.path), fleet)
     command = [sys.executable, "-X", "importtime", "-m", "worker", "--config", settings.path]
     result = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert "is held at step 1" in result.stdout
+    assert "etcd on b did not start" in result.stdout
     assert read_overview_without_parsing(settings.path, NO_FILTER).console_url == "http://localhost:9999"
     assert "quorate.inventory.assembly" not in result.stderr
 
