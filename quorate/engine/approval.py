@@ -13,7 +13,6 @@ from quorate.ssh_signatures import SshSignature, format_fingerprint, format_sign
 from quorate.text.actor_names import NOT_PROVED, find_account_refusal, warn_of_unlisted_requester
 
 APPROVAL_NAMESPACE = "quorate-approve"
-UNPROVED_APPROVAL = "not proved"
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,12 +6,13 @@ from quorate.admission.requests import admit_request
 from quorate.drill.authorization import build_drill_request
 from quorate.engine.operation import build_operation_request
 from quorate.engine.options import RestoreOptions
-from quorate.errors import Refusal
+from quorate.errors import BadInput, Refusal
 from quorate.text.actor_names import mark_decision
 from tests.support.edited_inventory import build_inventory
 from tests.support.in_process_cli import InProcessCli
 from tests.support.request_changes import change_request
 from worker.scenarios import find_scenario
+from worker.service.inputs import get_actor
 
 
 def request_as_root(inventory):
@@ -60,3 +61,9 @@ def test_command_asks_root_for_a_name_before_it_plans(tmp_path, capsys, monkeypa
 )
 def test_only_an_unproved_name_of_a_person_is_marked(decision):
     assert mark_decision(decision.format("")) == decision.format(" (not proved)")
+
+
+@pytest.mark.parametrize("name", ["kim (console, passkey)", "kim with the key SHA256:abc"])
+def test_typed_name_cannot_claim_a_proof(name):
+    with pytest.raises(BadInput, match="give only the name"):
+        get_actor(name)

@@ -53,6 +53,7 @@ def run_planned_command(
     cli, runbook, output = get_cli_context(ctx), get_runbook(name), shared.output
     with json_errors(cli, output, runbook.build_empty_result(), after_refusal=advise("page", name)) as fields:
         wiring = cli.build_wiring(begins_operation=True)
+        wiring.hosts.shares_connections = True  # a plan moves little data, so one login to each node is enough
         request = build_request(wiring.settings, name, cluster, shared.requester, read_options(), store=store)
         if not shared.dry_run:
             if not request.incident:  # the daemon would refuse only after the person has read the plan

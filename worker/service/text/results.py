@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from quorate.advice import advise
-from quorate.engine.undeletion import name_claim_data
 from quorate.text.actor_names import mark_decision
 from quorate.text.quantities import format_seconds, format_size, round_outwards
 from worker.service.records.results import get_operation_kind, is_restore
@@ -45,6 +44,8 @@ def list_operation_figures(result: "OperationResult") -> Iterator[Fact]:
     if result.undeleted and result.undeleted.keys:
         yield "keys", f"{len(result.undeleted.keys)} written"
     elif objects := result.undeleted:  # what did not come back is among the findings
+        from quorate.engine.undeletion import name_claim_data
+
         yield "objects", f"{len(objects.created)} created, {len(objects.existing)} left as they were"
         lost = {each.subject for each in objects.lost}
         bound = (each for each in objects.bound if name_claim_data(each.claim) not in lost)
