@@ -32,7 +32,7 @@ class InitWiring:
 
     @cached_property
     def journals(self) -> FileJournals:
-        return FileJournals(self.operations, CLI_CHAIN, time.time)
+        return FileJournals(root=self.operations, chain=CLI_CHAIN, now=time.time)
 
     @property
     def record_directory(self) -> Path:
@@ -46,19 +46,25 @@ class InitWiring:
     @cached_property
     def node_file_secrets(self) -> NodeFileSecrets:
         """Secrets that are read from files on the nodes. Each read is recorded."""
-        hosts = AuditedHosts(self.hosts, self.journals.at, time)
-        return NodeFileSecrets(hosts, self.ticket, self.build_node, LocalSecrets(os.environ))
+        hosts = AuditedHosts(hosts=self.hosts, journals=self.journals.at, clock=time)
+        return NodeFileSecrets(hosts=hosts, ticket=self.ticket, node=self.build_node, own=LocalSecrets(os.environ))
 
     @property
     def ticket(self) -> Ticket:
-        return Ticket(self.operation, 1, 1, "init", self.actor)
+        return Ticket(operation=self.operation, turn=1, attempt=1, step="init", actor=self.actor)
 
     @property
     def discovery(self) -> ClusterDiscovery:
         return ClusterDiscovery(
-            self.hosts, GrpcEtcds(self.node_file_secrets), self.hosts, self.build_node, self.client_certificate
+            hosts=self.hosts,
+            etcds=GrpcEtcds(self.node_file_secrets),
+            tunnels=self.hosts,
+            node=self.build_node,
+            own=self.client_certificate,
         )
 
     def record_action(self, place: str, argv: tuple[str, ...], act: Callable[[], T]) -> T:
         """Run and record an action on this machine."""
-        return AuditWriter(self.journals.at(self.operation), self.ticket, place, time).record_call(argv, act)
+        return AuditWriter(
+            journal=self.journals.at(self.operation), ticket=self.ticket, place=place, clock=time
+        ).record_call(argv, act)

@@ -156,7 +156,7 @@ class Wiring:
     def find_signers(self, cluster: str) -> TrustedSigners:
         """Return the keys that count for a cluster's marks and tools."""
         entry = self.settings.inventory.clusters.get(cluster)
-        return TrustedSigners(self.signatures, entry.trust if entry else (), self.read_own_key())
+        return TrustedSigners(verifier=self.signatures, trust=entry.trust if entry else (), own=self.read_own_key())
 
     @cached_property
     def cipher(self) -> PyrageCipher:
@@ -164,9 +164,12 @@ class Wiring:
 
     @cached_property
     def stores(self) -> ConfiguredStores:
-        adapters = StoreAdapters(self.secrets, load_azure_stores, self.settings.state)
+        adapters = StoreAdapters(secrets=self.secrets, load_azure=load_azure_stores, state=self.settings.state)
         return ConfiguredStores(
-            adapters.open_store, self.store_cache, self.settings.state, is_interactive=self.chain == CLI_CHAIN
+            open_adapter=adapters.open_store,
+            cache=self.store_cache,
+            state=self.settings.state,
+            is_interactive=self.chain == CLI_CHAIN,
         )
 
     @cached_property
@@ -179,7 +182,10 @@ class Wiring:
 
     def open_backup_index(self, settings: StoreSettings, cluster: str) -> CachedBackupIndex:
         return CachedBackupIndex(
-            self.store_cache, settings.place, cluster, marks=MarkCheck(lambda: self.find_signers(cluster))
+            cache=self.store_cache,
+            place=settings.place,
+            cluster=cluster,
+            marks=MarkCheck(lambda: self.find_signers(cluster)),
         )
 
     def read_backup_index(self, store: ObjectStore, settings: StoreSettings, cluster: str) -> BackupIndex:
@@ -192,11 +198,11 @@ class Wiring:
 
         policy, settings = self.settings.get_cluster(cluster).backup, self.settings.get_store(cluster, store)
         return ChangeLog(
-            self.stores.at(settings),
-            cluster,
-            self.cipher,
-            self.find_signers(cluster),
-            lambda: self.signing_key,
+            store=self.stores.at(settings),
+            cluster=cluster,
+            cipher=self.cipher,
+            signers=self.find_signers(cluster),
+            load_key=lambda: self.signing_key,
             recipients=policy.recipients,
             identities=policy.identities,
             lock=policy.lock if settings.can_lock else None,
@@ -249,14 +255,22 @@ class Wiring:
     def _plan_site_restore(self, surveyor: RestoreSurveyor, request: "OperationRequest[Any]") -> "Plan":
         from activities.site.site_survey import SiteSurveyor
 
-        return SiteSurveyor(surveyor, self.bundle_opener, self.settings.inventory.clusters).plan_restore(request)
+        return SiteSurveyor(
+            surveyor=surveyor, opener=self.bundle_opener, clusters=self.settings.inventory.clusters
+        ).plan_restore(request)
 
     @cached_property
     def bundle_opener(self) -> "BundleOpener":
         from activities.adapters.crypto.x509_issue import X509Issuer
         from activities.site.bundle_opening import BundleOpener
 
-        return BundleOpener(self.cipher, self.secrets, self.certificate_reader, X509Issuer(), time)
+        return BundleOpener(
+            cipher=self.cipher,
+            secrets=self.secrets,
+            certificates=self.certificate_reader,
+            issuer=X509Issuer(),
+            clock=time,
+        )
 
     def explain_refused_forwarding(self, node: Node, host: str, port: int) -> str:
         return forwarding_refusal(self.hosts, node, host, port)
@@ -314,7 +328,7 @@ class Wiring:
     def health_details(self) -> "HealthDetails":
         from activities.cluster.health_details import HealthDetails
 
-        return HealthDetails(self.etcds, self.etcd_metrics, self.kube_apis, self.hosts)
+        return HealthDetails(etcds=self.etcds, meters=self.etcd_metrics, apis=self.kube_apis, tunnels=self.hosts)
 
     @cached_property
     def kube_apis(self) -> "KubeApis":
@@ -353,11 +367,22 @@ class Wiring:
         from activities.cluster.tunnels import ForwardedApis
 
         hosts = surveyor.hosts
-        certificates = CertificateSurveyor(hosts, self.certificate_reader, self.secrets)
-        rolling = RollingSurveyor(surveyor, certificates, ForwardedApis(self.kube_apis, self.hosts), self.releases)
+        certificates = CertificateSurveyor(hosts=hosts, certificates=self.certificate_reader, secrets=self.secrets)
+        rolling = RollingSurveyor(
+            surveyor=surveyor,
+            certificates=certificates,
+            apis=ForwardedApis(self.kube_apis, self.hosts),
+            releases=self.releases,
+        )
         planners = {**rolling.planners, "undelete": self._plan_undelete, "revert": self._plan_revert}
         return PlanActivities(
-            surveyor, hosts, time, self.secrets, planners, self._build_patient_planning, self.list_tried_distributions
+            surveyor=surveyor,
+            hosts=hosts,
+            clock=time,
+            secrets=self.secrets,
+            rolling=planners,
+            with_timeout=self._build_patient_planning,
+            list_tried=self.list_tried_distributions,
         )
 
     def list_tried_distributions(self) -> frozenset[str]:
@@ -383,9 +408,14 @@ class Wiring:
         from activities.undelete.exact_activities import ExactActivities
         from activities.undelete.former_records import RecordSources
 
-        sources = RecordSources(self.services, self.etcds, self.change_logs.open_requested_log)
+        sources = RecordSources(
+            services=self.services, etcds=self.etcds, open_log=self.change_logs.open_requested_log
+        )
         return ExactActivities(
-            self.services, sources, ControlPlanes(self.services, decrypt_record), self.undelete_activities.clusters
+            services=self.services,
+            sources=sources,
+            planes=ControlPlanes(self.services, decrypt_record),
+            clusters=self.undelete_activities.clusters,
         )
 
     @cached_property
@@ -399,7 +429,9 @@ class Wiring:
         from activities.undelete.revert_activities import RevertActivities
 
         exact = self.exact_activities
-        return RevertActivities(self.services, exact.sources, exact.planes, exact.clusters)
+        return RevertActivities(
+            services=self.services, sources=exact.sources, planes=exact.planes, clusters=exact.clusters
+        )
 
     @cached_property
     def undelete_activities(self) -> "UndeleteActivities":
@@ -408,19 +440,26 @@ class Wiring:
         from activities.undelete.undelete_activities import UndeleteActivities
 
         deleted = DeletedObjects(
-            lambda: self.settings.inventory,
-            lambda tick: self.open_sandbox_session(warn=tick, track_step=track_nothing, tick=tick),
-            lambda *outcome: seal_outcome(self.settings.operations, self.journals, *outcome),
-            self.object_handover,
+            get_inventory=lambda: self.settings.inventory,
+            open_session=lambda tick: self.open_sandbox_session(warn=tick, track_step=track_nothing, tick=tick),
+            record_outcome=lambda *outcome: seal_outcome(self.settings.operations, self.journals, *outcome),
+            handover=self.object_handover,
         )
-        return UndeleteActivities(self.services, deleted, LiveClusters(self.kube_apis, self.hosts), self.stores)
+        return UndeleteActivities(
+            services=self.services,
+            deleted=deleted,
+            clusters=LiveClusters(self.kube_apis, self.hosts),
+            stores=self.stores,
+        )
 
     @cached_property
     def object_handover(self) -> "ObjectHandover":
         from activities.undelete.handover import ObjectHandover
 
         return ObjectHandover(
-            self.settings.state, self.cipher, lambda variables: PyrageCipher(LocalSecrets(variables))
+            state=self.settings.state,
+            cipher=self.cipher,
+            build_cipher=lambda variables: PyrageCipher(LocalSecrets(variables)),
         )
 
     @cached_property
@@ -437,7 +476,9 @@ class Wiring:
 
     @cached_property
     def journals(self) -> FileJournals:
-        return FileJournals(self.settings.operations, self.chain, time.time, self.require_active_daemon)
+        return FileJournals(
+            root=self.settings.operations, chain=self.chain, now=time.time, may_act=self.require_active_daemon
+        )
 
     @cached_property
     def services(self) -> Services:
@@ -469,12 +510,12 @@ class Wiring:
         from activities.engine.record_writer import RecordWriter
 
         return RecordWriter(
-            self.settings.operations,
-            self.journals.at,
-            self.stores,
-            self.read_remote_heads,
-            self.note_outcome,
-            self.deferring_stores,
+            root=self.settings.operations,
+            journals=self.journals.at,
+            stores=self.stores,
+            read_remote_heads=self.read_remote_heads,
+            note_outcome=self.note_outcome,
+            deferring_stores=self.deferring_stores,
         )
 
     def note_outcome(self, record_directory: Path) -> None:
@@ -489,7 +530,7 @@ class Wiring:
         from activities.adapters.ssh.known_hosts_files import LocalKnownHosts
         from activities.cluster.host_key_trust import HostKeyTrust
 
-        return HostKeyTrust(self.hosts, LocalKnownHosts(), self.journals.at, time)
+        return HostKeyTrust(keys=self.hosts, files=LocalKnownHosts(), journals=self.journals.at, clock=time)
 
     @cached_property
     def prune_activities(self) -> "PruneActivities":
@@ -508,7 +549,9 @@ class Wiring:
         from activities.backup.snapshot_import import SnapshotImport
         from activities.backup.snapshot_upload import SnapshotActivities
 
-        return SnapshotImport(SnapshotActivities(self.services, self.signing_key, self.uploads))
+        return SnapshotImport(
+            SnapshotActivities(services=self.services, signing=self.signing_key, uploads=self.uploads)
+        )
 
     def open_sandbox_session(
         self, *, warn: Callable[[str], None], track_step: "StepTracker", tick: Callable[[str], None]
@@ -524,7 +567,11 @@ class Wiring:
         services = replace(self.services, tick=tick)
         sandbox = SandboxActivities(services, build_session_ticket)
         return SandboxSession(
-            services, sandbox, ApiServerActivities(services, build_session_ticket), warn, track_step
+            services=services,
+            sandbox=sandbox,
+            serving=ApiServerActivities(services, build_session_ticket),
+            say=warn,
+            track_step=track_step,
         )
 
     def open_audited_store(self, cluster: str, store: str, ticket: Ticket) -> ObjectStore:
@@ -533,7 +580,9 @@ class Wiring:
 
     def record_action(self, ticket: Ticket, place: str, argv: tuple[str, ...], act: Callable[[], T]) -> T:
         """Run and record an action of a command in its own process."""
-        return AuditWriter(self.journals.at(ticket.operation), ticket, place, time).record_call(argv, act)
+        return AuditWriter(
+            journal=self.journals.at(ticket.operation), ticket=ticket, place=place, clock=time
+        ).record_call(argv, act)
 
 
 def send_heartbeat(text: str) -> None:
