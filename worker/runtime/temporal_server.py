@@ -245,6 +245,8 @@ def build_server_command(binary: Path, database: Path, port: int, namespace: str
         "--namespace", namespace, "--db-filename", str(database), "--log-level", "warn", *attributes,
         "--sqlite-pragma", "journal_mode=wal", "--sqlite-pragma", "synchronous=full",
         "--dynamic-config-value", f"history.hostLevelCacheMaxSize={CACHED_WORKFLOWS}",
+        # The daemon gets an activity in the answer to its workflow task, which saves a poll and a transaction.
+        "--dynamic-config-value", "system.enableActivityEagerExecution=true",
     ]  # fmt: skip
 
 
