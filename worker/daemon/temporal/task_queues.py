@@ -9,7 +9,7 @@ from functools import cached_property, partial
 from typing import Any
 
 from temporalio.client import Client
-from temporalio.worker import Interceptor, Worker
+from temporalio.worker import Interceptor, PollerBehaviorSimpleMaximum, Worker
 
 from activities.adapters.local.audit_files import FileJournals
 from activities.backup.preflight import BEAT_S, PreflightActivities
@@ -40,6 +40,8 @@ from workflows.scheduled_backup import ScheduledBackup
 
 STEP_SLOTS = 32  # nine nodes, several steps at once, and room for a second cluster
 STREAM_SLOTS = 4
+# Each open poll takes a slot, and the server hands an activity over without a poll only if a slot is free.
+POLLS, STREAM_POLLS = 5, 2
 WORKFLOW_SLOTS = 16
 BACKUP_WORKFLOW_SLOTS = 2
 NODE_IDLE_S = 3600.0  # longer than a step takes, because a new login would prolong an outage
@@ -114,6 +116,9 @@ def build_queue_workers(
             activity_executor=stack.enter_context(ThreadPerTask(queue, slots)),
             workflow_task_executor=ThreadPerTask("workflow"),
             max_concurrent_activities=slots,
+            activity_task_poller_behavior=PollerBehaviorSimpleMaximum(
+                STREAM_POLLS if queue == names.streams_queue else POLLS
+            ),
             max_concurrent_workflow_tasks=workflow_slots,
             max_cached_workflows=50,
             max_heartbeat_throttle_interval=timedelta(seconds=1),
