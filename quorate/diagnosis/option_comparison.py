@@ -28,11 +28,11 @@ class OtherWayVerdict(NamedTuple):
 
 
 def summarize_losses(plan: Plan) -> str:
-    """Return the main loss of any plan, which is that of writes if it has one, and count the others."""
+    """Return the main loss of any plan, which is that of writes if it has one, and point to the others."""
     if not plan.losses:
         return "the plan names no loss"
     main = next((each for each in plan.losses if each.startswith("every write")), plan.losses[0])
-    return f"{main} (and {len(plan.losses) - 1} more in the plan)" if plan.losses[1:] else main
+    return f"{main} (the plan lists more)" if plan.losses[1:] else main
 
 
 def judge_other_ways(plan: Plan) -> OtherWayVerdict | None:
@@ -42,10 +42,10 @@ def judge_other_ways(plan: Plan) -> OtherWayVerdict | None:
     comparison = compare_recovery_options(plan)
     if way := next(iter(comparison.better), None):
         return OtherWayVerdict(
-            "Yes", f"This loses {'nothing' if way.is_lossless else 'less or the same'}: {way.what}"
+            "Yes", f"Another way loses {'nothing' if way.is_lossless else 'less or the same'}: {way.what}"
         )
     if comparison.newer:
-        return OtherWayVerdict("Yes", f"This has newer data: {comparison.newer[0].what}")
+        return OtherWayVerdict("Yes", f"Another way has newer data: {comparison.newer[0].what}")
     if comparison.is_best:
         return OtherWayVerdict("No", "Quorate has found no way that loses less")
     if plan.had_quorum:

@@ -106,7 +106,7 @@ async def test_first_screen_of_a_phone_and_the_notification_have_requester_loss_
         ("#requester", "ann (not proved"),
         ("#requester", "not a listed approver"),
         ("#main-loss", LOSS),
-        ("#other-way", "Yes. This loses less or the same: restore from c"),
+        ("#other-way", "Yes. Another way loses less or the same: restore from c"),
     ):
         await expect(page.locator(part)).to_contain_text(fact, ignore_case=True)
         await expect(page.locator(part)).to_be_in_viewport(ratio=1)
