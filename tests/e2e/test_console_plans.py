@@ -121,8 +121,8 @@ async def test_each_way_after_a_lost_quorum_has_its_plan_and_the_timeline_shows_
     wreck(quorate.lab, "quorum-loss")
     await page.goto(f"/clusters/{quorate.cluster}")
     await expect(page.locator("#findings")).to_contain_text("--from-member", timeout=120_000)
-    top = await page.locator("#state .number").first.inner_text()
-    assert top == re.findall(r"at most .*?(?= of writes| and)", await page.locator("#findings").inner_text())[0]
+    top, best_way, *_ = re.findall(r"at most .*?(?= of writes|\n)", await page.locator("main").inner_text())
+    assert top == best_way
     links = await page.locator(".ways .plan-link").evaluate_all("links => links.map(each => each.href)")
     assert len(links) == await page.locator(".ways > li").count() > 1
     await check_appearance(page, "cluster-real")

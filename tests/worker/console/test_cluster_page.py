@@ -97,10 +97,10 @@ def test_hourly_backups_do_not_hide_a_restore(console):
     assert text.index("/restore-1") < text.index("/backup-49")
 
 
-def test_loss_at_the_top_is_that_of_the_offered_restore_although_a_poll_is_newer(console):
-    health = build_health(survey=QUORUM_LOST, backup_age_s=44)
-    text = read_page(console, build_fleet(replace(health, loss=LossEstimate(0, 35))))
-    assert re.findall(r"at most (\d+) s", text) == ["44", "44"]
+def test_loss_at_the_top_is_rounded_as_that_of_the_offered_restore(console):
+    health = build_health(survey=QUORUM_LOST, backup_age_s=3.2)
+    text = read_page(console, build_fleet(replace(health, loss=LossEstimate(0, 3.2))))
+    assert re.findall(r"at most ([\d.]+) s", text) == ["4", "4"]
 
 
 async def test_hostile_name_finding_and_remedy_are_text(tmp_path, browser):

@@ -18,7 +18,6 @@ from worker.console.operation_view import get_outcome_tone
 from worker.console.plan_links import link_plan
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
-from worker.service.console.offered_loss import estimate_offered_loss
 from worker.service.health.cluster_health import ClusterHealth
 from worker.service.health.cluster_summary import ClusterSummary, NewestBackup
 from worker.service.json.health import read_cluster_json
@@ -37,16 +36,14 @@ async def show_cluster(request: ConsoleRequest) -> Response:
     cluster = fleet.clusters.get(name) or ClusterSummary(
         name, settings.environment, settings.labels, unknown_reasons=("this daemon does not watch the cluster yet",)
     )
-    offered_loss = estimate_offered_loss(health) if health else None
-    estimate = offered_loss.estimate if offered_loss else cluster.loss
-    loss = DataLoss(estimate.least_s, estimate.most_s) if estimate else DataLoss()
+    loss = DataLoss(cluster.loss.least_s, cluster.loss.most_s) if cluster.loss else DataLoss()
     return request.render(
         "cluster.html",
         of=name,
         cluster=cluster,
         settings=settings,
         health=health,
-        offered_loss=offered_loss,
+        loss_text=format_shown_loss(cluster),
         link_plan=link_plan,
         meets_rpo=is_objective_met(loss, cluster.rpo_objective_s),
         is_proof_recent=is_proof_recent(cluster),
@@ -64,6 +61,13 @@ async def show_cluster(request: ConsoleRequest) -> Response:
 
 async def read_inspection_json(request: ConsoleRequest) -> dict[str, Any]:
     return await read_cluster_json(request.fleet_source, request.path["cluster"], request.format_advice)
+
+
+def format_shown_loss(cluster: ClusterSummary) -> str:
+    """Beside ways to recover, round and word the loss as they do."""
+    if cluster.loss and any(each.ways for each in cluster.findings):
+        return cluster.loss.describe().removesuffix(" of writes")
+    return cluster.format_loss()
 
 
 def is_proof_recent(cluster: ClusterSummary) -> bool | None:

@@ -9,12 +9,13 @@ from typing import Literal
 from quorate.audit import APPROVAL_STEP, DECISION_STEP, format_actor
 from quorate.errors import Failed
 from quorate.etcd.outages import find_outages
-from quorate.etcd.revision_clock import DENSE_SPAN_S
+from quorate.etcd.revision_clock import DENSE_SPAN_S, RevisionSample
 from quorate.monitoring.record_retention import ROUTINE_KINDS
 from quorate.report.audit_acts import RecordedAct, read_recorded_acts
 from quorate.report.input import get_operation_title
 from quorate.runbooks import find_runbook
 from quorate.text.actor_names import claims_proof, mark_unproved
+from quorate.text.times import format_utc_time
 from worker.runtime.operation_status import OperationStatus
 from worker.runtime.wiring import Wiring
 from worker.service.health.fleet import Fleet
@@ -49,7 +50,12 @@ def read_events(wiring: Wiring, fleet: Fleet, cluster: str, *, since: float, unt
     """Read the events of a time span from the revision clock and the records of this machine."""
     events, notes = list[TimelineEvent](), list[str]()
     try:
-        events += read_outage_events(wiring, cluster, since)
+        # Begin a day earlier, because a time without samples shows only after the last one before it.
+        samples = wiring.revision_samples.since(cluster, since - DENSE_SPAN_S)
+        events += list_outage_events(samples)
+        if not samples or samples[0].asked > since:
+            limit = f" before {format_utc_time(samples[0].asked)}" if samples else ""
+            notes.append(f"Outages{limit} are unknown, because this daemon has no answers of the members on record.")
     except Failed as error:
         notes.append(f"The outages are unknown: {error}.")
     if not (fleet.records_observed_at and fleet.are_operations_known):
@@ -63,9 +69,8 @@ def read_events(wiring: Wiring, fleet: Fleet, cluster: str, *, since: float, unt
     return EventList(tuple(each for each in events if each.overlaps(since, until)), tuple(notes))
 
 
-def read_outage_events(wiring: Wiring, cluster: str, since: float) -> Iterator[TimelineEvent]:
-    """Begin a day earlier, because a time without samples shows only after the last one before it."""
-    for each in find_outages(wiring.revision_samples.since(cluster, since - DENSE_SPAN_S), time.time()):
+def list_outage_events(samples: Sequence[RevisionSample]) -> Iterator[TimelineEvent]:
+    for each in find_outages(samples, time.time()):
         if each.is_certain:
             yield TimelineEvent("outage", each.since, each.until, "Outage: no quorum")
         else:

@@ -11,7 +11,9 @@ from quorate.engine.plan import Plan
 from quorate.engine.undeletion import Undeletion, Untouched
 from quorate.restore.untried_distributions import add_untried_gate
 from quorate.runbooks import undelete
+from quorate.undelete.targets import list_wanted_keys
 from worker.runtime.wiring import Wiring
+from worker.service.changes import read_deletion
 from worker.service.console.plan_commands import (
     GATE_FLAGS,
     SOURCE_FLAGS,
@@ -118,5 +120,8 @@ def outline_undelete(wiring: Wiring, command: PlanCommand, request: OperationReq
     nothing = Undeletion(choice.namespace, (), source.moment, (), (), ())
     plan = undelete.plan_undelete(use_source(request, source), source.manifest, nothing, Untouched(), ())
     plan = add_untried_gate(plan, request, wiring.list_tried_distributions)
-    names = tuple(name_key(key.encode(), choice.namespace) for state in source.states for key in state.deleted)
+    burst = read_deletion(
+        search.log, search.index, choice.deletion, lambda each: bool(list_wanted_keys(each, choice))
+    )
+    names = tuple(sorted(name_key(key, choice.namespace) for key in burst.keys))
     return PlanPreview(command, plan, needs_sandbox=True, deleted_names=names)
