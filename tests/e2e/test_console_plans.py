@@ -102,6 +102,12 @@ async def test_command_overrides_a_gate_only_with_the_reason_of_the_person(quora
     await check_appearance(page, "plan-override")
 
 
+async def test_other_runbooks_have_the_plans_of_their_commands(quorate, page):
+    for command in ("freeze", "maintain", f"replace-member+{quorate.lab.nodes[1].name}"):
+        await page.goto(f"/clusters/{quorate.cluster}/plan?command={command}&reason=test")
+        await check_dry_run(quorate, page)
+
+
 async def test_node_that_is_out_of_reach_can_be_left_out(quorate, page):
     node = quorate.lab.nodes[2].name
     wreck(quorate.lab, "stop-node", node)

@@ -91,17 +91,19 @@ async def test_undelete_that_needs_a_sandbox_shows_names_and_says_what_is_unknow
     await check_appearance(page, "plan-outline")
 
 
-async def test_requests_leave_no_work_behind_while_other_plans_hang(console, monkeypatch):
+async def test_requests_leave_no_work_behind_while_other_plans_hang(console, browser, monkeypatch):
     monkeypatch.setattr("worker.console.pages.plan.PLAN_WAIT_S", 0)
     reads, may_end = console.backend.store_reads, threading.Event()
     try:
         for number in range(GROUP_THREADS_MAX):
             await reads.read_value(PLAN_THREADS, number, may_end.wait, max_age_s=0, deadline=0)
         answers = [console.get(f"{PATH}?command=restore+--without+x{number}") for number in range(10)]
-        assert {(each.status, each.headers["Refresh"]) for each in answers} == {(200, "1")}
+        assert {(each.status, "loads itself again" in each.text) for each in answers} == {(200, True)}
         assert (len(reads.running), reads.results) == (GROUP_THREADS_MAX, {})
+        page = await browser.open_page(console, f"{PATH}?without=x#command", script=False)
     finally:
         may_end.set()
+    await expect(page.locator("#error")).to_contain_text("there is no such node")
 
 
 def test_forgotten_records_leave_no_thread(console):

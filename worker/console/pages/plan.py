@@ -65,7 +65,7 @@ async def show_plan(request: ConsoleRequest) -> Response:
         link_plan=link_plan,
     )
     if isinstance(answer, NoAnswer):
-        response.headers["Refresh"] = "1"
+        response.headers["Refresh"] = f"1; url={request.build_link()}"  # with its #fragment, a browser only scrolls
     elif isinstance(answer, PlanFailure):
         response.status_code = answer.status
     return response
