@@ -68,30 +68,38 @@ class EncryptedFile:
 
     def read(self, offset: int, size_bytes: int) -> bytes:
         """Read at an offset; fewer bytes are returned at the end of the file."""
-        if offset >= self._size_bytes:
+        if offset >= self._size_bytes or not size_bytes:
             return b""
         first, start = divmod(offset, BLOCK_BYTES)
-        if start + size_bytes <= BLOCK_BYTES:
-            return self._read_block(first)[start : start + size_bytes]
-        last = (min(offset + size_bytes, self._size_bytes) - 1) // BLOCK_BYTES
-        return b"".join(map(self._read_block, range(first, last + 1)))[start : start + size_bytes]
+        kept_number, kept = self._last_block
+        if first == kept_number and start + size_bytes <= BLOCK_BYTES:
+            return kept[start : start + size_bytes]
+        last, last_at = divmod(min(offset + size_bytes, self._size_bytes) - 1, BLOCK_BYTES)
+        blocks = (
+            [kept, *self._read_blocks(first + 1, last)] if first == kept_number else self._read_blocks(first, last)
+        )
+        self._last_block = (last, blocks[-1])
+        blocks[-1] = blocks[-1][: last_at + 1]
+        blocks[0] = blocks[0][start:]
+        return b"".join(blocks)
 
     def close(self) -> None:
         """Refuse further reads: the number of the descriptor may soon belong to another file."""
         self._descriptor = -1
 
-    def _read_block(self, number: int) -> bytes:
-        last_number, block = self._last_block
-        if number != last_number:
-            try:
-                stored = os.pread(self._descriptor, STORED_BLOCK_BYTES, number * STORED_BLOCK_BYTES)
-                block = self._cipher.decrypt(number.to_bytes(NONCE_BYTES), stored, None)
-            except (OSError, InvalidTag) as error:
-                # This is not Corrupt, because the backup in the store may well be intact.
-                reason = error.strerror if isinstance(error, OSError) else "the disk returned other bytes"
-                raise Failed(f"cannot read a temporary file for folding in {self._directory}: {reason}") from error
-            self._last_block = (number, block)
-        return block
+    def _read_blocks(self, first: int, last: int) -> list[bytes]:
+        """Read with one system call, because each one passes the interpreter to another thread."""
+        stored_bytes = (last + 1 - first) * STORED_BLOCK_BYTES
+        try:
+            stored = memoryview(os.pread(self._descriptor, stored_bytes, first * STORED_BLOCK_BYTES))
+            return [
+                self._cipher.decrypt(number.to_bytes(NONCE_BYTES), stored[at : at + STORED_BLOCK_BYTES], None)
+                for number, at in enumerate(range(0, stored_bytes, STORED_BLOCK_BYTES), first)
+            ]
+        except (OSError, InvalidTag) as error:
+            # This is not Corrupt, because the backup in the store may well be intact.
+            reason = error.strerror if isinstance(error, OSError) else "the disk returned other bytes"
+            raise Failed(f"cannot read a temporary file for folding in {self._directory}: {reason}") from error
 
 
 class FileValueCache:

@@ -15,7 +15,7 @@ from quorate.backup.catalogue import Manifest
 from quorate.backup.signers import TrustedSigners
 from quorate.continuous.changes import Moment
 from quorate.converge import Heartbeat
-from quorate.database.snapshot_check import SnapshotCheck, join_blobs
+from quorate.database.snapshot_check import SnapshotCheck
 from quorate.errors import Corrupt
 from quorate.ports import Cipher, ObjectStore
 
@@ -50,8 +50,9 @@ class FoldedSnapshot:
     def read_chunks(self) -> Iterator[bytes]:
         """Yield the snapshot. Corrupt is raised before the last chunk unless it is one of the moment's revision."""
         examination = SnapshotCheck(self._fold.revision)
-        chunks = feed_examination(join_blobs(self._fold.read_chunks()), examination)
-        return check_before_last(chunks, lambda: self._note_properties(examination))
+        pieces = feed_examination(self._fold.read_database(), examination)
+        yield from check_before_last(pieces, lambda: self._note_properties(examination))
+        yield bytes.fromhex(self.manifest.db_sha256)
 
     def check_pages(self) -> None:
         """Check every page and record, as the verification of a backup does."""
@@ -62,6 +63,7 @@ class FoldedSnapshot:
         walk.walked()
 
     def _note_properties(self, examination: SnapshotCheck) -> None:
+        examination.feed(examination.compute_trailer())
         found = examination.facts()
         if found.revision != self._fold.revision:
             raise Corrupt(f"the folded snapshot has revision {found.revision}, not {self._fold.revision}")
@@ -104,7 +106,9 @@ def open_snapshot(
     check_fold_room(directory, backup.size_bytes)
     log = open_log_for_reading(store, backup.cluster, cipher, signers, identities)
     read_transactions = log.build_reader(moment, backup.revision)
-    with open_fold(stored.read_chunks(), read_transactions, moment.revision, directory=directory, tick=tick) as fold:
+    with open_fold(
+        stored.read_chunks(), read_transactions, moment.revision, directory=directory, tick=tick, is_checked=True
+    ) as fold:
         yield FoldedSnapshot(backup, fold)
 
 

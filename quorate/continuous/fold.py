@@ -82,8 +82,15 @@ class Fold:
 
     def read_chunks(self) -> Iterator[bytes]:
         """Yield the snapshot. Corrupt is raised before the last chunk if the log has changed since it was checked."""
+        return self._report_progress(self._writer.write_chunks())
+
+    def read_database(self) -> Iterator[bytes]:
+        """Yield the snapshot without the sha256 at its end."""
+        return self._report_progress(self._writer.write_database())
+
+    def _report_progress(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
         written_bytes = 0
-        for chunk in self._writer.write_chunks():
+        for chunk in chunks:
             written_bytes += len(chunk)
             self._tick(f"{written_bytes >> 20} of {self.size_bytes >> 20} MiB folded")
             yield chunk

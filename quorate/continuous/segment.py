@@ -228,7 +228,7 @@ def decode_records(chunks: Iterable[bytes], header: SegmentHeader) -> Iterator[t
     """Yield each transaction with the hash of the chain after it. Corrupt if they do not fit the header."""
     what, revision, chain_hash = header.name.key, header.first - 1, bytes.fromhex(header.hash_before)
     sha256, unpack_head, head_bytes, last = hashlib.sha256, RECORD_HEAD.unpack_from, RECORD_HEAD.size, header.last
-    data, offset = b"", 0
+    data, offset, unpack_first_heads = b"", 0, FIRST_HEADS.unpack_from
     for chunk in chunks:
         data, offset = data[offset:] + chunk, 0
         data_bytes = len(data)
@@ -244,18 +244,21 @@ def decode_records(chunks: Iterable[bytes], header: SegmentHeader) -> Iterator[t
             chain_hash = sha256(chain_hash + sha256(encoded).digest()).digest()
             if revision >= last and (revision > last or chain_hash.hex() != header.hash):
                 raise Corrupt(f"{what} has other changes than its header says")
-            changes = decode_changes(encoded, revision, what)
+            changes: tuple[Change, ...] = ()
+            if size_bytes >= FIRST_HEADS_BYTES:  # nearly every revision has one change, and that needs no loop
+                found, count, key_bytes, value_bytes, created, version, lease = unpack_first_heads(encoded)
+                value_at = FIRST_HEADS_BYTES + key_bytes
+                if count == 1 and found == revision and value_at + value_bytes == size_bytes:
+                    changes = (
+                        Change(encoded[FIRST_HEADS_BYTES:value_at], encoded[value_at:], created, version, lease),
+                    )
+            changes = changes or decode_changes(encoded, revision, what)
             yield Transaction(revision, changes, not_before, not_after, leases), chain_hash
     if offset != len(data) or revision != header.last:
         raise Corrupt(f"{what} should end with revision {header.last}, but is damaged after revision {revision}")
 
 
 def decode_changes(data: bytes, revision: int, what: str) -> tuple[Change, ...]:
-    if len(data) >= FIRST_HEADS_BYTES:  # nearly every revision has one change, and that needs no loop
-        found, count, key_bytes, value_bytes, create_revision, version, lease = FIRST_HEADS.unpack_from(data)
-        value_at = FIRST_HEADS_BYTES + key_bytes
-        if count == 1 and found == revision and value_at + value_bytes == len(data):
-            return (Change(data[FIRST_HEADS_BYTES:value_at], data[value_at:], create_revision, version, lease),)
     changes, offset = [], CHANGES_HEAD.size
     try:
         found, count = CHANGES_HEAD.unpack_from(data)

@@ -65,6 +65,12 @@ class SnapshotCheck:
         self.size_bytes += len(piece)
         self._hash_all_but_the_trailer(piece)
 
+    def compute_trailer(self) -> bytes:
+        """Return the sha256 of all that was fed, so that the writer of a database need not hash it too."""
+        digest = self._hash.copy()
+        digest.update(self._tail)
+        return digest.digest()
+
     def facts(self) -> SnapshotProperties:
         """Return the properties.
 

@@ -110,7 +110,7 @@ class TreeReader:
         if self._visited.find(1, number, end) >= 0:
             raise Corrupt("it is used twice")
         self._visited[number:end] = b"\1" * (overflow + 1)
-        return page + self._read((number + 1) * page_bytes, overflow * page_bytes) if overflow else page
+        return self._read(number * page_bytes, (overflow + 1) * page_bytes) if overflow else page
 
     def _parse_leaf(self, page: bytes, offset: int, lowest_key: bytes, element_flags: int) -> list[Element]:
         """Parse a leaf. bbolt leaves no gap between elements, so a damaged count or size shows as one."""

@@ -80,12 +80,16 @@ class SnapshotWriter:
         self.size_bytes = self._top.end_page * page_bytes + TRAILER_BYTES
 
     def write_chunks(self) -> Iterator[bytes]:
-        """Yield the database in pieces of whole pages, and then its sha256. Each call begins again."""
+        """Yield the database, and then its sha256."""
         digest = sha256()
-        for piece in join_blobs(self._write_pages()):
+        for piece in self.write_database():
             digest.update(piece)
             yield piece
         yield digest.digest()
+
+    def write_database(self) -> Iterator[bytes]:
+        """Yield the database in pieces of whole pages. Each call begins again."""
+        return join_blobs(self._write_pages())
 
     def _add_tree(self, content: BucketContent, element_flags: int) -> _Tree:
         """Give numbers to the leaves of a bucket, and build its branches from the bottom up."""
