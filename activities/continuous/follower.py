@@ -21,6 +21,7 @@ from quorate.continuous.continuation import Contradiction, choose_new_history
 from quorate.continuous.follower_state import ChainEnd, FollowerState
 from quorate.continuous.head_readings import HeadReading
 from quorate.continuous.log_records import get_chain_cluster_id
+from quorate.continuous.loop_pace import CONNECTING_AWAKE_S, LoopPace
 from quorate.continuous.lost_segments import LostSegments, find_lost_segments
 from quorate.continuous.restored_state import RestoredState
 from quorate.continuous.segment import LogPosition
@@ -58,6 +59,7 @@ class Follower:
     state: FollowerState
     read_restore: Callable[[], RestoredState | None] = lambda: None  # the last one of this daemon
     backlog_directory: Path = DEFAULT_FOLD_DIRECTORY
+    loop_pace: LoopPace = field(default_factory=LoopPace)
     keeper: BackupKeeper | None = None  # of the present chain
     watched_member: str = ""
     problem: str = ""
@@ -68,7 +70,7 @@ class Follower:
     rotation: MemberRotation = field(init=False)
 
     def __post_init__(self) -> None:
-        self.rotation = MemberRotation(self.members, self.targets)
+        self.rotation = MemberRotation(self.members, self.targets, self.loop_pace)
         self.followed_restore = self.state.followed_restore
 
     async def follow(self) -> None:
@@ -104,13 +106,13 @@ class Follower:
                 secret_keys=tuple(sorted(keeper.secret_keys)),
                 new_secret_keys=tuple(sorted(keeper.new_secret_keys)),
             )
-        if stored:
-            state = replace(state, stored_revision=stored.revision, stored_at=stored.not_after)
         if keeper and keeper.base.has_moments and state.gaps and not state.gaps[-1].closed_at:
             state = replace(state, gaps=tuple(replace(gap, closed_at=gap.closed_at or now) for gap in state.gaps))
         self.state = replace(
             state,
             published_at=now,
+            stored_revision=stored.revision if stored else state.stored_revision,
+            stored_at=stored.not_after if stored else state.stored_at,
             stored_key=self.outbox.stored_key or state.stored_key,
             followed_restore=self.followed_restore,
             unserved_since=self.rotation.unserved_since,
@@ -239,6 +241,7 @@ class Follower:
         dissent_since, failures = 0.0, 0
         while self.targets:
             target, began = self.rotation.take_next_target(), self.clock.monotonic()
+            self.loop_pace.keep_awake(began + CONNECTING_AWAKE_S)  # each call of a new connection waits for the last
             try:
                 head, history = await self._watch_member(target, keeper)
             except QuorateError as error:

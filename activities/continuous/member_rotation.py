@@ -6,6 +6,7 @@ from typing import NoReturn
 
 from activities.continuous.chain_recorder import ChainRecorder
 from activities.continuous.tasks import run_until_first_ends
+from quorate.continuous.loop_pace import CONNECTING_AWAKE_S, LoopPace
 from quorate.continuous.watch import WatchedMembers
 from quorate.errors import QuorateError, Unreachable
 from quorate.etcd.members import EtcdTarget, compute_quorum
@@ -17,6 +18,7 @@ LATE_S = 0.4  # after this long without the answer to a reading, the other membe
 class MemberRotation:
     members: WatchedMembers
     targets: tuple[EtcdTarget, ...]
+    loop_pace: LoopPace
     turn: int = 0
     unanswered_since: dict[str, float] = field(default_factory=dict)  # by member; any answer empties it
 
@@ -50,6 +52,7 @@ class MemberRotation:
     async def _wait_for_newer_write(self, target: EtcdTarget, recorder: ChainRecorder) -> EtcdTarget:
         while True:
             self.note_question(target, recorder.clock.time())
+            self.loop_pace.keep_awake(recorder.clock.monotonic() + CONNECTING_AWAKE_S)
             received = recorder.revision
             try:
                 async with self.members.connect(target) as member:

@@ -15,6 +15,7 @@ from quorate.continuous.backup_triggers import name_secret_key
 from quorate.continuous.changes import Change
 from quorate.continuous.continuation import Contradiction, KeyComparison, compare_head
 from quorate.continuous.head_readings import HeadReading
+from quorate.continuous.loop_pace import WatchRounds, align_due_time
 from quorate.continuous.read_pace import ReadPace
 from quorate.continuous.watch import ClusterHead, WatchAnswer, WatchedMember
 from quorate.errors import Corrupt, Denied, QuorateError, Unreachable
@@ -161,11 +162,12 @@ class MemberWatch:
             raise Unreachable("the watch has fallen far behind while the store took nothing")
 
     async def _receive_watch(self) -> Contradiction:
-        recorder, pace = self.recorder, ReadPace(self.recorder.every_s)
+        recorder, pace, rounds = self.recorder, ReadPace(self.recorder.every_s), WatchRounds(self.rotation.loop_pace)
         async with aclosing(self._open_watch(recorder.revision + 1)) as answers:
             asked_at, first = recorder.clock.monotonic(), recorder.revision + 1
             async for answer in answers:
                 now = self.heard_at = recorder.clock.monotonic()
+                rounds.note_answer(now)
                 late_s = now - recorder.readings.find_interval(recorder.revision + 1, now)[1]
                 pause_s = pace.choose_pause_s(now=now, waited_s=now - asked_at, late_s=late_s)
                 if self._may_lack_deletions(answer) and not await self.member.has_revision(recorder.revision):
@@ -220,9 +222,9 @@ class MemberWatch:
         while True:
             has_writes = has_writes or bool(recorder.buffer.first_write)
             pause_s = BUSY_READ_S if has_writes else IDLE_READ_S * (2 if recorder.revision > received else 1)
-            due_at = (
-                min(began + pause_s, self.heard_at + QUIET_S) if len(self.rotation.targets) > 2 else began + pause_s
-            )
+            due_at = align_due_time(began, pause_s)
+            if len(self.rotation.targets) > 2:  # the member's last word may have waited for a pause of the loop
+                due_at = min(due_at, self.heard_at + QUIET_S - self.rotation.loop_pace.pause_s)
             if (wait_s := due_at - recorder.clock.monotonic()) <= 0:
                 return
             await asyncio.sleep(wait_s)
@@ -244,4 +246,5 @@ class MemberWatch:
         while True:
             with suppress(QuorateError):  # only the readings of the revision decide whether the member is left
                 self.keeper.note_setup(await self.member.read_setup())
-            await asyncio.sleep(SETUP_S)
+            now = self.recorder.clock.monotonic()
+            await asyncio.sleep(align_due_time(now, SETUP_S) - now)

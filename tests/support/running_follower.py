@@ -14,9 +14,12 @@ from activities.adapters.stores.directory_store import DirectoryStore
 from activities.continuous.change_log import ChangeLog
 from activities.continuous.follower import Follower
 from activities.continuous.outbox import Outbox
+from activities.continuous.paced_loop import PacedLoop
 from activities.continuous.spool import Spool
 from quorate.continuous.changes import Transaction
 from quorate.continuous.follower_state import FollowerState
+from quorate.continuous.loop_pace import LoopPace
+from quorate.continuous.read_pace import PAUSE_S_MAX
 from quorate.converge import Heartbeat
 from quorate.errors import Unreachable
 from quorate.etcd.members import EtcdTarget
@@ -108,12 +111,14 @@ class FollowedCluster:
 
     @contextmanager
     def follow(self, *, every_s: float = 0.1) -> Iterator[None]:
-        stop = threading.Event()
+        stop, pace = threading.Event(), LoopPace(PAUSE_S_MAX)  # as in a large fleet
 
         async def run_follower() -> None:
             outbox = Outbox(lambda: self.log, self.spool, self.warnings.append)
             members = ObservedMembers(GrpcWatchedMembers(ETCD_CLIENTS, self.tunnels), self.before_watch)
-            follower = Follower(self.targets, members, outbox, every_s, self.take_backup, self.clock, self.state)
+            follower = Follower(
+                self.targets, members, outbox, every_s, self.take_backup, self.clock, self.state, loop_pace=pace
+            )
             task = asyncio.create_task(follower.follow())
             while not stop.is_set() and not task.done():
                 self.state = follower.read_state()
@@ -123,7 +128,11 @@ class FollowedCluster:
                 await task
             self.state = follower.read_state()
 
-        thread = threading.Thread(target=asyncio.run, args=(run_follower(),))
+        def run_loop() -> None:
+            with asyncio.Runner(loop_factory=lambda: PacedLoop(pace)) as runner:
+                runner.run(run_follower())
+
+        thread = threading.Thread(target=run_loop)
         thread.start()
         try:
             yield

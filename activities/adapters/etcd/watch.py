@@ -1,7 +1,7 @@
 """The watch over all keys of an etcd member, and the calls beside it, on an event loop (grpc.aio)."""
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from itertools import groupby
@@ -244,8 +244,7 @@ async def read_answers(stream: Any, what: str) -> AsyncIterator[WatchAnswer]:
         if response.canceled:
             raise map_grpc_error(RuntimeError(response.cancel_reason or "the member has cancelled it"), what)
         events = [*unfinished, *map(convert_event, response.events)]
-        open_revision = events[-1][0] if response.fragment and events else 0
-        unfinished = [each for each in events if each[0] == open_revision]
+        unfinished = [each for each in events if each[0] == events[-1][0]] if response.fragment else []
         if unfinished:
             del events[-len(unfinished) :]
         if events:
@@ -263,7 +262,10 @@ def convert_event(event: rpc.Event) -> tuple[int, Change]:
     return record.mod_revision, Change(record.key, record.value, record.create_revision, record.version, record.lease)
 
 
-def group_changes(events: Iterable[tuple[int, Change]]) -> tuple[tuple[int, tuple[Change, ...]], ...]:
+def group_changes(events: Sequence[tuple[int, Change]]) -> tuple[tuple[int, tuple[Change, ...]], ...]:
+    if len(events) == 1:  # nearly every answer
+        ((revision, change),) = events
+        return ((revision, (change,)),)
     return tuple(
         (revision, tuple(change for _, change in group)) for revision, group in groupby(events, lambda each: each[0])
     )

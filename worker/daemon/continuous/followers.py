@@ -13,10 +13,12 @@ import structlog
 
 from activities.continuous.follower import Follower
 from activities.continuous.outbox import Outbox
+from activities.continuous.paced_loop import PacedLoop
 from activities.continuous.spool import Spool
 from activities.continuous.tasks import run_until_first_ends
 from quorate.backup.request import list_etcd_targets
 from quorate.continuous.follower_state import FollowerState
+from quorate.continuous.loop_pace import LoopPace, choose_loop_pause_s
 from quorate.inventory.models import Inventory
 from worker.daemon.process.task_threads import ThreadPerTask
 from worker.runtime.wiring import Wiring
@@ -49,6 +51,7 @@ class Followers:
     take_backup: Callable[[str], Awaitable[None]]
     stop: Event = field(default_factory=Event)
     running: dict[str, RunningFollower] = field(default_factory=dict)
+    loop_pace: LoopPace = field(default_factory=LoopPace)
     upkeep_places: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(UPKEEPS_AT_ONCE))
 
     async def follow_clusters(self) -> None:
@@ -91,6 +94,7 @@ class Followers:
             follower = self._build_follower(inventory, earlier_states.get(name, FollowerState(name)))
             task = asyncio.create_task(self._run_follower(name, follower))
             self.running[name] = RunningFollower(wanted[name], follower, task)
+        self.loop_pace.pause_s = choose_loop_pause_s([each.follower.every_s for each in self.running.values()])
 
     def _build_follower(self, inventory: Inventory, state: FollowerState) -> Follower:
         name, wiring = state.cluster, self.wiring
@@ -122,6 +126,7 @@ class Followers:
             state,
             lambda: wiring.restored_states.get(name),
             wiring.fold_directory,
+            self.loop_pace,
         )
 
     async def _run_follower(self, name: str, follower: Follower) -> None:
@@ -184,7 +189,7 @@ async def run_followers(wiring: Wiring, take_backup: Callable[[str], Awaitable[N
     followers = Followers(wiring, take_backup)
 
     def run_loop() -> None:
-        loop = asyncio.new_event_loop()  # `asyncio.run` would wait at its end for a store that hangs
+        loop = PacedLoop(followers.loop_pace)  # `asyncio.run` would wait at its end for a store that hangs
         loop.set_default_executor(ThreadPerTask("follower"))
         try:
             loop.run_until_complete(followers.follow_clusters())
