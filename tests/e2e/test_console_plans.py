@@ -138,6 +138,6 @@ async def test_each_way_after_a_lost_quorum_has_its_plan_and_the_timeline_shows_
     await check_appearance(page, "plan-restore")
     await run_shown_command(quorate, page)
     await page.goto(f"/clusters/{quorate.cluster}/backups")
-    for text in ("Outage: no quorum", "Restore: restored", "Restore: approved by kim"):
+    for text in ("Outage: no quorum", "Restore: requested, now restored", "Restore: approved by kim"):
         await expect(page.locator("#in-words")).to_contain_text(text, timeout=120_000)
     await check_appearance(page, "timeline-real")

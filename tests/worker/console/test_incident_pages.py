@@ -85,7 +85,7 @@ async def test_timeline_opens_on_the_incident(console, browser, restore, tmp_pat
     assert await page.locator("[aria-labelledby=history] li > span").all_inner_texts() == [
         "Restore: held at step start, until lee (not proved) chose retry (5 min)",
         "Restore: approved by lee (not proved)",
-        "Restore: restored (11 min)",
+        "Restore: requested, now restored (11 min)",
         "Outage: no quorum (21 min)",
     ]
     await page.get_by_role("link", name="wrote 1 object").first.click()
@@ -102,7 +102,7 @@ def test_outage_and_open_hold_are_shown_while_the_store_is_away(console, restore
     status = OperationStatus(run, hold=Hold(2, "verify", "", (), time.time()))
     console.backend.fleet_source.set_fleet(build_fleet(build_health(), open_operations=(status,)))
     text = console.get(PATH).text
-    for words in ("cannot be listed", "Outage: no quorum", "Restore: open", "held at step verify"):
+    for words in ("cannot be listed", "Outage: no quorum", "Restore: requested, now open", "held at step verify"):
         assert words in text
 
 

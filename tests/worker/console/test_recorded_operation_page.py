@@ -137,10 +137,11 @@ async def test_auditor_reaches_the_trail_and_the_report(console, browser, checks
     page = await browser.open_page(console, PATH, cookie=console.make_cookie("auditor", may="view"))
     await expect(page.locator(".verdict")).to_contain_text("restored")
     await page.get_by_role("link", name="Audit trail").click()
+    await page.get_by_role("link", name="Next page").click()
     await expect(page.locator("tbody")).to_contain_text("systemctl")
     if checks_appearance:
         await check_appearance(page, "audit")
-    await page.go_back()
+    await page.goto(PATH)
     await page.get_by_role("link", name="Sealed report").click()
     await expect(page.locator(".verdict")).to_contain_text("PASSED")
     await expect(page.locator(".verdict")).not_to_have_css("background-color", "rgba(0, 0, 0, 0)")

@@ -98,9 +98,9 @@ def list_operation_events(record: OperationRecord, status: OperationStatus | Non
     kind = get_operation_kind(operation)
     title, began_at = get_operation_title(kind), parse_start_time(operation)
     last_at = max((each.until or each.at for each in acts), default=began_at)
-    state = "open" if status else (record.outcome or {}).get("outcome", "no outcome")
+    state = "open" if status else (record.outcome or {}).get("outcome", "without an outcome")
     sign: EventKind = "restore" if kind == "restore" else "operation"
-    yield TimelineEvent(sign, began_at, None if status else last_at, f"{title}: {state}", operation)
+    yield TimelineEvent(sign, began_at, None if status else last_at, f"{title}: requested, now {state}", operation)
     yield from list_answer_events(operation, title, acts)
     if status and status.awaiting:
         yield TimelineEvent("approval", last_at, None, f"{title}: waits for approval", operation)
