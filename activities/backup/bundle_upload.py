@@ -153,6 +153,8 @@ class NodeFileReader:
             named, *_ = bundle.parse_file_listing(
                 printed(bundle.build_file_listing_command(more)).decode(errors="replace")
             )
+            if not named:  # the paths are directories, as the mounts of a pod, or do not exist
+                continue
             kept_too = (each for each in named if self.wanted.ca_keys or not bundle.is_ca_key(each.path, signing))
             fit, large_too = bundle.select_files_by_size(bundle.order_by_need(self.wanted, (*fit, *kept_too)))
             files, large = (*files, *named), (*large, *large_too)
