@@ -156,7 +156,7 @@ class PlanActivities:
     def lay(self, request: OperationRequest[LayOptions]) -> Plan:
         """Plan the restore of files. Refusal if the bundle cannot be decrypted, or is made for another machine."""
         node = lay.build_requested_node(request)
-        seen, manifest = self.surveyor.bundled(request)
+        seen, manifest = self.surveyor.survey_bundle(request)
         there = self.hosts.survey(node, replace(lay.build_lay_probe(request, manifest), texts=(HOSTNAME_FILE,)))
         plan = lay.plan_lay(request, seen, manifest, there)
         if manifest.bundle and list_kubelet_credentials(share := plan.chosen.shares[0]):

@@ -10,6 +10,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from activities.cluster.leave_survey import add_leave_gate
+from activities.cluster.outage_survey import read_data_position
 from activities.cluster.queries import ask_all
 from activities.cluster.start_survey import survey_start
 from activities.cluster.survey import ClusterSurveyor
@@ -19,6 +20,7 @@ from activities.engine.services import DEFAULT_FOLD_DIRECTORY
 from quorate.advice import advise
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, parse_manifest, read_small_object
 from quorate.backup.manifest_signature import find_untrusted_backups
+from quorate.cluster.answers import NOT_ASKED, PASSED, Answer, Passed, build_check_result
 from quorate.cluster.control_plane import is_kubelet_starting
 from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.power import parse_power_claims
@@ -79,9 +81,9 @@ def skip_forwarding_check(_node: Node, _host: str, _port: int) -> str:
 class RestoreSurveyor(ClusterSurveyor):
     """Surveys a cluster and plans its restore."""
 
-    why_no_kubeconfig: Callable[[str], str] = skip_kubeconfig_check  # why it is unusable
-    why_not_forwarded: Callable[[Node, str, int], str] = skip_forwarding_check
-    why_no_rights: Callable[[str, Cluster], str] = skip_rights_check  # the missing rights on API servers
+    explain_unusable_kubeconfig: Callable[[str], str] = skip_kubeconfig_check  # why it is unusable
+    explain_refused_forwarding: Callable[[Node, str, int], str] = skip_forwarding_check
+    explain_missing_rights: Callable[[str, Cluster], str] = skip_rights_check  # the missing rights on API servers
     read_removed: Callable[[str], tuple[RemovedMember, ...]] = lambda _cluster: ()  # as the daemon has noted them
     fold_directory: Path = DEFAULT_FOLD_DIRECTORY  # for the encrypted copy of data whose keys a plan reads
     plan_other_cluster: "Callable[[RestoreSurveyor, OperationRequest[RestoreOptions]], Plan] | None" = None
@@ -95,10 +97,10 @@ class RestoreSurveyor(ClusterSurveyor):
             return self.plan_other_cluster(self, request)
         removed = select_listed(request.settings, self.read_removed(request.cluster))
         narrowed = leave_out_removed(request, removed)
-        seen = self._settled(narrowed)
+        seen = self._survey_until_settled(narrowed)
         if (still := tuple(each for each in removed if not has_rejoined(each, seen))) != removed:
             narrowed = leave_out_removed(request, still)
-            seen = self._settled(narrowed)
+            seen = self._survey_until_settled(narrowed)
         plan = self._plan_surveyed(narrowed, seen)
         notices = () if narrowed is request else tuple(map(describe_removed_member, still))
         return replace(plan, afterwards=(*notices, *plan.afterwards))
@@ -110,8 +112,8 @@ class RestoreSurveyor(ClusterSurveyor):
         """
         seen = self.survey(request.cluster, request.settings, request.store)
         seen = self.add_stored_moment(request.cluster, request.settings, request.store, seen)
-        seen = self._sealed(request, self._afresh(request, seen))
-        return self.with_forwarding(request.cluster, request.settings, self._try_firewalls(request, seen))
+        seen = self._try_opening_backup(request, self._reload_manifest(request, seen))
+        return self.add_forwarding(request.cluster, request.settings, self._try_firewalls(request, seen))
 
     def _plan_surveyed(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> Plan:
         if (
@@ -126,29 +128,31 @@ class RestoreSurveyor(ClusterSurveyor):
                 next=advise("changes", request.cluster, comment="shows what has happened, and how to take it back"),
             )
         if request.options.from_kept:
-            seen = self._formerly(request, seen)
+            seen = self._add_kept_positions(request, seen)
         if request.options.without:
-            seen = self._listed(request, seen)
-        if request.options.moment and not seen.store:
+            seen = self._add_url_mentions(request, seen)
+        if request.options.moment and not seen.store_error:
             seen = self.add_moment_survey(request, request.options.moment, seen)
         else:
             seen = self.add_latest_moment(request.cluster, request.settings, request.store, seen)
             if not (request.options.from_member or request.options.from_kept):
-                seen = self._sealed(request, self._afresh(request, seen))
-        seen = self.with_forwarding(request.cluster, request.settings, self._add_installed_versions(request, seen))
+                seen = self._try_opening_backup(request, self._reload_manifest(request, seen))
+        seen = self.add_forwarding(request.cluster, request.settings, self._add_installed_versions(request, seen))
         seen = self._add_k0s_ports(request, self._try_firewalls(request, seen))
         if kubernetes := request.settings.kubernetes:
-            why = self.why_no_kubeconfig(kubernetes.kubeconfig)
+            why = self.explain_unusable_kubeconfig(kubernetes.kubeconfig)
             if not why and seen.has_quorum:  # without a quorum the API servers cannot answer
-                why = self.why_no_rights(request.cluster, request.settings)
-            seen = replace(seen, kubeconfig=why)
+                why = self.explain_missing_rights(request.cluster, request.settings)
+            seen = replace(seen, restore=replace(seen.restore, kubeconfig=build_check_result(why)))
         seen = self.add_write_times(request.cluster, seen)
         context = build_restore_context(request, seen)
         self._require_temporary_etcd(context)
-        seen = replace(seen, bootstrap=survey_start(self, context, self.fold_directory))
+        seen = replace(
+            seen, restore=replace(seen.restore, bootstrap=survey_start(self, context, self.fold_directory))
+        )
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
         ways = find_recovery_options(exclude_left_out_nodes(case))
-        ways = offer_moment_before_shrink(request.cluster, seen.moment_survey, ways)
+        ways = offer_moment_before_shrink(request.cluster, seen.restore.moment_survey or None, ways)
         plan = replace(plan_restore(request, seen), ways=ways)
         return add_leave_gate(plan, self, context, self.fold_directory)
 
@@ -159,21 +163,29 @@ class RestoreSurveyor(ClusterSurveyor):
         log = self.open_change_log(request.cluster, request.settings, request.store)
         index = log.read_index()
         if request.options.snapshot == LATEST:
-            found = log.resolve_moment(choice, seen.foldable, seen.related(), index)
+            found = log.resolve_moment(choice, seen.backups.foldable, seen.related(), index)
         else:
             backup = find_backup(seen.manifests, request.options.snapshot, request.cluster, ())
             found = log.resolve_moment(choice, (backup,), index=index)
-        latest = find_latest_moment(log, index, seen.foldable, {*seen.related(), found.manifest.cluster_id})
-        seen = replace(seen, latest_moment=latest)
+        latest = find_latest_moment(log, index, seen.backups.foldable, {*seen.related(), found.manifest.cluster_id})
+        seen = replace(seen, writes=replace(seen.writes, latest_moment=latest))
         named = replace(request, options=replace(request.options, snapshot=found.manifest.id))
-        seen = self._sealed(named, self._afresh(named, seen))
+        seen = self._try_opening_backup(named, self._reload_manifest(named, seen))
         found = replace(found, manifest=find_backup(seen.manifests, found.manifest.id, request.cluster, ()))
-        if found.moment.revision > found.manifest.revision:
-            try:
-                check_fold_room(self.fold_directory, found.manifest.size_bytes)
-            except NoSpace as error:
-                seen = replace(seen, fold_problem=f"on the machine of Quorate, {error}")
-        return replace(seen, moment_survey=read_moment_survey(log, found, request.settings.backup.shrink_percent))
+        needs_fold = found.moment.revision > found.manifest.revision
+        checks = replace(
+            seen.restore,
+            fold_room=self._check_fold_room(found.manifest) if needs_fold else NOT_ASKED,
+            moment_survey=read_moment_survey(log, found, request.settings.backup.shrink_percent),
+        )
+        return replace(seen, restore=checks)
+
+    def _check_fold_room(self, backup: Manifest) -> Answer[Passed]:
+        try:
+            check_fold_room(self.fold_directory, backup.size_bytes)
+        except NoSpace as error:
+            return NoAnswer(f"on the machine of Quorate, {error}", error.kind)
+        return PASSED
 
     def _require_temporary_etcd(self, context: RestoreContext) -> None:
         if context.source and (scratch := context.source.scratch) and scratch.release and self.releases:
@@ -230,9 +242,9 @@ class RestoreSurveyor(ClusterSurveyor):
             return parse_program_version(printed.decode(errors="replace"))
 
         answers = ask_all(list_doubtful_versions(settings, seen), read_version)
-        return replace(seen, installed={name: each for name, each in answers.items() if isinstance(each, str)})
+        return replace(seen, restore=replace(seen.restore, installed_versions=answers))
 
-    def bundled(self, request: OperationRequest[LayOptions]) -> tuple[ClusterState, Manifest]:
+    def survey_bundle(self, request: OperationRequest[LayOptions]) -> tuple[ClusterState, Manifest]:
         """Return the survey, and the present manifest of the backup with the node's bundle.
 
         Refusal if the bundle cannot be decrypted.
@@ -241,38 +253,40 @@ class RestoreSurveyor(ClusterSurveyor):
         named = replace(
             request, options=replace(request.options, snapshot=lay.choose_bundle_backup(request, seen).id)
         )
-        seen = self._afresh(named, seen)
+        seen = self._reload_manifest(named, seen)
         manifest = lay.choose_bundle_backup(named, seen)
         if manifest.bundle and manifest.encryption:
             store, identities = self.stores.at(request.store), request.settings.backup.identities
-            if why := self._unopened(store, manifest.bundle.key, identities):
+            if why := self._explain_undecryptable(store, manifest.bundle.key, identities):
                 raise Refusal(
                     f"the bundle of {manifest.id} cannot be opened: {why}; nothing was changed",
                     next=advise("keys ls", request.cluster),
                 )
         return seen, manifest
 
-    def with_forwarding(self, name: str, cluster: Cluster, seen: ClusterState) -> ClusterState:
+    def add_forwarding(self, name: str, cluster: Cluster, seen: ClusterState) -> ClusterState:
         """Add the nodes whose etcd is reachable neither through their sshd nor from this machine."""
         members = {member.name: member for member in cluster.members if member.name in seen.reachable}
 
-        def through_sshd(each: str) -> str:
+        def try_forwarding(each: str) -> str:
             url = urlsplit(members[each].client_urls[0])
-            return self.why_not_forwarded(build_node(name, cluster, members[each]), url.hostname or "", url.port or 0)
+            return self.explain_refused_forwarding(
+                build_node(name, cluster, members[each]), url.hostname or "", url.port or 0
+            )
 
-        said = ask_all(members, through_sshd)
-        refused = {each: why for each, why in said.items() if isinstance(why, str) and why}
+        answers = ask_all(members, try_forwarding)
+        refused = {each: why for each, why in answers.items() if isinstance(why, str) and why}
         silent = {each: why for each, why in refused.items() if each not in seen.answering}
         unreached = {
             each: f"{why}, and this machine cannot reach it directly"
             for each, why in silent.items()
             if cluster.ssh.forward or not can_connect(members[each].client_urls[0])
         }
-        return replace(seen, unforwarded=refused, unreached=unreached)
+        return replace(seen, restore=replace(seen.restore, refused_forwarding=refused, unreachable_members=unreached))
 
-    def _settled(self, request: OperationRequest[RestoreOptions]) -> ClusterState:
+    def _survey_until_settled(self, request: OperationRequest[RestoreOptions]) -> ClusterState:
         """Survey again while a kubelet, a majority, or the source member is starting."""
-        until = time.monotonic() + self.patience.settle_s
+        until = time.monotonic() + self.timeouts.settle_s
         gone = {*request.options.without, *parse_power_claims(request.options.powered_off)}
         while True:
             seen = self.survey(request.cluster, request.settings, request.store, gone)
@@ -283,44 +297,52 @@ class RestoreSurveyor(ClusterSurveyor):
                 return seen
             time.sleep(1.0)
 
-    def _afresh(self, request: OperationRequest[RestoreOptions | LayOptions], seen: ClusterState) -> ClusterState:
+    def _reload_manifest(
+        self, request: OperationRequest[RestoreOptions | LayOptions], seen: ClusterState
+    ) -> ClusterState:
         """Replace the cached manifest of the chosen backup by the present one.
 
         A restore never relies on the cache.
         """
         try:
             known = find_backup(
-                seen.manifests, request.options.snapshot, request.cluster, seen.related(), seen.discounted, seen.store
+                seen.manifests,
+                request.options.snapshot,
+                request.cluster,
+                seen.related(),
+                seen.backups.discounted,
+                seen.store_error,
             )
         except BadInput:
             return seen
-        there = parse_manifest(
+        present = parse_manifest(
             read_small_object(self.stores.at(request.store), known.manifest_key), known.manifest_key
         )
-        if there == known:
+        if present == known:
             return seen
-        rest = {id_: why for id_, why in seen.doubted.items() if id_ != known.id}
-        return replace(
-            seen,
-            manifests=tuple(there if each is known else each for each in seen.manifests),
-            doubted={**rest, **find_untrusted_backups((there,), request.settings.trust, self.signatures)},
+        rest = {id_: why for id_, why in seen.backups.untrusted.items() if id_ != known.id}
+        listing = replace(
+            seen.backups,
+            manifests=tuple(present if each is known else each for each in seen.manifests),
+            untrusted={**rest, **find_untrusted_backups((present,), request.settings.trust, self.signatures)},
         )
+        return replace(seen, listing=listing)
 
-    def _sealed(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
+    def _try_opening_backup(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
         """Add the reason why the chosen snapshot is unreadable, which is tested with its first bytes."""
         with suppress(BadInput):
             wanted = find_backup(
-                seen.manifests, request.options.snapshot, request.cluster, seen.related(), seen.discounted
+                seen.manifests, request.options.snapshot, request.cluster, seen.related(), seen.backups.discounted
             )
             store = self.stores.at(request.store)
             if wanted.encryption:
-                why = self._unopened(store, wanted.key, request.settings.backup.identities)
+                why = self._explain_undecryptable(store, wanted.key, request.settings.backup.identities)
             else:
                 why = explain_archived(store, wanted.key)
-            return replace(seen, sealed={wanted.id: why} if why else {})
+            return replace(seen, restore=replace(seen.restore, unreadable_backups={wanted.id: why} if why else {}))
         return seen
 
-    def _unopened(self, store: ObjectStore, key: str, identities: tuple[str, ...]) -> str:
+    def _explain_undecryptable(self, store: ObjectStore, key: str, identities: tuple[str, ...]) -> str:
         try:
             pieces = self.cipher.decrypted(read_beginning(store.get(key)), identities, key)
             next(pieces, b"")
@@ -328,7 +350,7 @@ class RestoreSurveyor(ClusterSurveyor):
             return str(error)
         return ""
 
-    def _formerly(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
+    def _add_kept_positions(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
         """Replace the positions of the live logs by those of the logs that an earlier operation has kept."""
         nodes = {m.name: build_node(request.cluster, request.settings, m) for m in request.settings.members}
         kept = {
@@ -337,10 +359,12 @@ class RestoreSurveyor(ClusterSurveyor):
             if (found := find_kept_data(request.settings, node, request.options.from_kept))
         }
         dbs = {name: f"{found.member}/snap/db" for name, found in kept.items()}
-        disks = ask_all(kept, lambda name: self._reach(nodes[name], kept[name].wal, dbs[name]))
-        return replace(seen, disks=disks)
+        disks = ask_all(
+            kept, lambda name: read_data_position(self.hosts, nodes[name], log=kept[name].wal, database=dbs[name])
+        )
+        return replace(seen, outage=replace(seen.outage, disks=disks))
 
-    def _listed(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
+    def _add_url_mentions(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
         """Add the files of API servers that name removed nodes."""
         gone = tuple(member for member in request.settings.members if member.name in request.options.without)
         look = Probe(mentions=list_url_searches(request.settings, gone))

@@ -20,6 +20,7 @@ from activities.continuous.fold_file import open_database_copy
 from activities.continuous.moment_snapshot import open_snapshot
 from quorate.backup.catalogue import Manifest
 from quorate.backup.signers import TrustedSigners
+from quorate.cluster.answers import NOT_ASKED, NotAsked
 from quorate.converge import Heartbeat
 from quorate.distributions.bootstrap_data import (
     STORED_PREFIXES,
@@ -44,11 +45,11 @@ PLAN_READ_BYTES_MAX = 256 << 20  # a plan has to be ready within a minute
 CHECKED_LATER = "the step `bootstrap` checks it before anything is stopped"
 
 
-def survey_start(surveyor: ClusterSurveyor, context: RestoreContext, directory: Path) -> StartFindings | None:
-    """Examine the servers and the data for a plan; None for other clusters. What cannot be read is named."""
+def survey_start(surveyor: ClusterSurveyor, context: RestoreContext, directory: Path) -> StartFindings | NotAsked:
+    """Examine the servers of K3s or RKE2 and the data for a plan. What cannot be read is named."""
     settings, nodes = context.settings, context.seen.reachable
     if not settings.has_server_token:
-        return None
+        return NOT_ASKED
     answers = read_servers(surveyor.hosts, context.request, context.seen)
     unknown = [
         f"the token of {name} is unknown ({answer}); {CHECKED_LATER}"
@@ -84,7 +85,7 @@ def open_planned_database(
     if context.origin.size_bytes > PLAN_READ_BYTES_MAX:
         raise Refusal(f"a plan reads no data above {format_size(PLAN_READ_BYTES_MAX)}")
     if source is None:
-        survey = context.seen.moment_survey
+        survey = context.seen.restore.moment_survey
         backup = survey.backup if survey else context.origin
         assert isinstance(backup, Manifest), "what is no member's is a backup"
         with open_snapshot(

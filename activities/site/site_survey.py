@@ -11,6 +11,7 @@ from activities.cluster.survey import ignore_message, is_relayed
 from activities.site.bundle_opening import BundleOpener
 from quorate.advice import advise
 from quorate.backup.catalogue import LATEST, Manifest, find_backup
+from quorate.cluster.answers import build_check_result
 from quorate.cluster.state import ClusterState
 from quorate.distributions.bootstrap_data import STORED_PREFIXES, parse_stored_data
 from quorate.engine.operation import OperationRequest
@@ -45,8 +46,8 @@ class SiteSurveyor:
         seen, manifest = self._survey_backup(request)
         plan.require_new_machines(request, seen, manifest)
         seen = self._add_moment_survey(request, seen)
-        if seen.moment_survey:
-            manifest = seen.moment_survey.backup
+        if seen.restore.moment_survey:
+            manifest = seen.restore.moment_survey.backup
             plan.require_new_machines(request, seen, manifest)
         nodes = {each.name: build_node(request.cluster, request.settings, each) for each in request.settings.members}
         # The survey has read the claims under the lost cluster's name.
@@ -64,14 +65,14 @@ class SiteSurveyor:
         old_request = rename_to_lost_cluster(request)
         old, wanted = old_request.cluster, old_request.options.snapshot
         seen = self.surveyor.survey_backup(old_request)
-        if not seen.manifests and not seen.store:
+        if not seen.manifests and not seen.store_error:
             raise BadInput(
                 f"{request.cluster} has no snapshot {request.options.snapshot}, and {request.store.url} has no "
                 f"backup of a cluster {old}",
                 next=advise("snapshots ls", request.cluster),
             )
         lineage = replace(seen, etcd={}).related()
-        return seen, find_backup(seen.manifests, wanted, old, lineage, seen.discounted, seen.store)
+        return seen, find_backup(seen.manifests, wanted, old, lineage, seen.backups.discounted, seen.store_error)
 
     def _add_moment_survey(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
         """Find the requested moment in the lost cluster's log. The advice of a BadInput names the new cluster."""
@@ -118,7 +119,8 @@ class SiteSurveyor:
             else make_credentials(missing, target, kubeconfig, first.template, first.files, authorities)
         )
         if kubeconfig and kubeconfig not in missing:
-            seen = replace(seen, kubeconfig=self.surveyor.why_no_kubeconfig(kubeconfig))
+            result = build_check_result(self.surveyor.explain_unusable_kubeconfig(kubeconfig))
+            seen = replace(seen, restore=replace(seen.restore, kubeconfig=result))
         entries = (bundle.settings, *filter(None, (self.clusters.get(manifest.cluster),)))
         ports = tuple(list_old_ports(entries, manifest, bundle, settings))
         answers = self._find_answers(ports, nodes, from_here=not is_relayed(entries[-1]))
@@ -144,7 +146,8 @@ class SiteSurveyor:
             )
         etcd_dirs = dict.fromkeys(states, settings.etcd.data_dir)
         findings = examine_start(settings.distribution or "", states, etcd_dirs, data)
-        seen = replace(survey.seen, bootstrap=replace(findings, unknown=(*unknown, *findings.unknown)))
+        findings = replace(findings, unknown=(*unknown, *findings.unknown))
+        seen = replace(survey.seen, restore=replace(survey.seen.restore, bootstrap=findings))
         return replace(survey, seen=seen, stored_nodes=data.nodes if data else ())
 
     def _survey_node(

@@ -39,6 +39,7 @@ def get_connection_results(seen: ClusterState, member: Member) -> dict[str, dict
     mine = {f"{host}:{port}" for host, port in list_member_ports(member)}
     return {
         name: {target: how for target, how in found.items() if target in mine}
-        for name, found in sorted(seen.dials.items())
+        for name, found in sorted((seen.outage.dials or {}).items())
+        if isinstance(found, dict)
         if name != member.name
     }

@@ -97,7 +97,7 @@ def find_stopped_source(
     """
     name, unit = member.name, node.units.get(settings.etcd.process, UnitState(settings.etcd.process))
     db = node.paths.get(f"{settings.etcd.data_dir}/member/snap/db")
-    reach = seen.disks.get(name)
+    reach = seen.log_positions.get(name)
     inspect = advise("inspect", cluster)
     if not unit.gone and not settings.distribution:  # a restore stops such a server itself
         raise BadInput(f"{name} does not answer, but {unit.unit} is {unit.state}: stop it first", next=inspect)
@@ -121,7 +121,7 @@ def find_stopped_source(
 
 def find_newer_members(name: str, seen: ClusterState) -> str:
     """Describe members of the same cluster whose logs go further, as raft compares them; "" if there are none."""
-    reaches = {each: reach for each, reach in seen.disks.items() if isinstance(reach, LogPosition)}
+    reaches = {each: reach for each, reach in seen.log_positions.items() if isinstance(reach, LogPosition)}
     mine, young = reaches.get(name), find_newcomers(seen, read_disk_data(seen))
     ahead = sorted(
         each
@@ -153,7 +153,7 @@ def describe_uncommitted(reach: LogPosition, log: str = "its log") -> str:
 
 def describe_member_losses(source: MemberSource, holdings: MemberHoldings, seen: ClusterState) -> Iterator[str]:
     """Describe which writes are lost if a member's data is restored."""
-    name, reach = source.member, seen.disks.get(source.member)
+    name, reach = source.member, seen.log_positions.get(source.member)
     yield f"every write that {name} does not hold"
     if source.how == BARE:
         yield f"writes that only the log of {name} had: its database is written only every 100 ms or 10,000 entries"

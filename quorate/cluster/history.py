@@ -141,7 +141,7 @@ def get_restore_time(link: Lineage) -> float:
 def build_cluster_history(seen: ClusterState) -> ClusterHistory:
     """Build the history without backups begun after the members were asked, which may hold later writes."""
     before = [each for each in seen.manifests if not seen.asked_at or each.created_at.timestamp() < seen.asked_at]
-    return ClusterHistory(tuple(before), seen.counting, seen.lineages, seen.clock)
+    return ClusterHistory(tuple(before), seen.counting, seen.lineages, seen.clock_revisions)
 
 
 def collect_member_data(seen: ClusterState) -> dict[str, MemberData]:
@@ -159,7 +159,7 @@ def read_running_data(seen: ClusterState) -> dict[str, MemberData]:
 def read_disk_data(seen: ClusterState) -> dict[str, MemberData]:
     return {
         name: MemberData(name, disk.cluster_id, disk.revision, disk.term, disk.index)
-        for name, disk in seen.disks.items()
+        for name, disk in seen.log_positions.items()
         if isinstance(disk, LogPosition) and disk.cluster_id
     }
 

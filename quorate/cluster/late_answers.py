@@ -107,7 +107,7 @@ def list_missing_answers(seen: ClusterState) -> Iterator[str]:
         if isinstance(etcd, NoAnswer):
             yield f"etcd: {etcd.reason}"
         elif name in seen.late_reads and not seen.has_quorum:
-            yield f"a linearizable read: {seen.unread.get(name, name)}"
+            yield f"a linearizable read: {seen.read_errors.get(name, name)}"
 
 
 def explain_timed_out_reads(settings: Cluster, seen: ClusterState) -> str:

@@ -23,7 +23,7 @@ def find_power_doubts(cluster: Cluster, seen: ClusterState) -> tuple[str, ...]:
 
 
 def find_power_contradictions(seen: ClusterState) -> Iterator[str]:
-    for name in sorted(seen.off):
+    for name in sorted(seen.absences.powered_off):
         if name in seen.reachable:
             yield f"{name} was declared off, but it answers over SSH"
         elif name in seen.answering:
@@ -34,7 +34,7 @@ def find_unconfirmed_nodes(cluster: Cluster, seen: ClusterState) -> Iterator[str
     for member in cluster.members:
         if member.name not in seen.unreachable:
             continue
-        if member.name not in seen.off:
+        if member.name not in seen.absences.powered_off:
             yield f"{member.name} was not declared off (`--powered-off {member.name}=EVIDENCE`)"
             continue
         found = get_connection_results(seen, member)

@@ -7,6 +7,7 @@ revisions were never written, so they do not count as lost.
 from dataclasses import replace
 
 from quorate.backup.catalogue import Manifest
+from quorate.cluster.answers import get_answer
 from quorate.cluster.state import ClusterState, Lineage
 from quorate.continuous.changes import Moment
 from quorate.continuous.log_records import get_chain_cluster_id
@@ -15,8 +16,10 @@ from quorate.etcd.data_loss import LossAccount, account_loss, choose_stop_time
 
 def account_source_loss(seen: ClusterState, cluster_id: str, revision: int, since: float) -> LossAccount:
     """Account for data that lacks no write from before `since`. Only the survey tells whether the loss has ended."""
-    account = account_loss(seen.samples, cluster_id, revision, since, seen.asked_at)
-    follower = seen.follower if seen.follower and not seen.follower.is_stale(seen.asked_at) else None
+    account = account_loss(get_answer(seen.writes.samples, ()), cluster_id, revision, since, seen.asked_at)
+    follower = (
+        seen.writes.follower if seen.writes.follower and not seen.writes.follower.is_stale(seen.asked_at) else None
+    )
     ended_before = 0.0
     if not seen.has_quorum and seen.is_write_stop_seen:
         ended_before = account.ended_before or choose_stop_time(
@@ -31,7 +34,11 @@ def account_backup_loss(seen: ClusterState, backup: Manifest) -> LossAccount:
 
 def account_moment_loss(seen: ClusterState, moment: Moment) -> LossAccount:
     """Account for a moment of a chain, heartbeats aside."""
-    cluster_id, follower, survey = get_chain_cluster_id(moment.chain), seen.follower, seen.moment_survey
+    cluster_id, follower, survey = (
+        get_chain_cluster_id(moment.chain),
+        seen.writes.follower,
+        seen.restore.moment_survey,
+    )
     account = account_source_loss(seen, cluster_id, moment.revision, moment.not_before).without_heartbeats()
     if survey and survey.moment == moment and survey.first_lost_between:
         return account.narrow(LossAccount(*survey.first_lost_between))

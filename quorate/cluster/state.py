@@ -5,6 +5,7 @@ from datetime import datetime
 
 from quorate.backup.catalogue import Manifest, prefer_own_backups
 from quorate.backup.untrusted_backups import UntrustedBackup, list_untrusted_backups
+from quorate.cluster.answers import NOT_ASKED, Answer, NotAsked, Passed, get_answer, get_failure
 from quorate.continuous.changes import Moment
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.moment_survey import MomentSurvey
@@ -34,50 +35,137 @@ class Lineage:
 
 
 @dataclass(frozen=True, slots=True)
+class BackupListing:
+    """The backups of a cluster in its store."""
+
+    manifests: tuple[Manifest, ...] = ()
+    untrusted: dict[str, str] = field(default_factory=dict)  # by id, why a backup has no trusted signature
+    quarantined: dict[str, str] = field(default_factory=dict)  # by id, when a backup was found damaged
+    proved_at: datetime | None = None  # the last proof in the sandbox
+    compared_at: float = 0.0  # when a cached listing was last compared with the store; 0: just now
+    older_count: int = 0  # backups in the store that are not among `manifests`
+
+    @property
+    def counting(self) -> tuple[Manifest, ...]:
+        """The snapshots that `latest` may choose."""
+        return prefer_own_backups(self.foldable)
+
+    @property
+    def foldable(self) -> tuple[Manifest, ...]:
+        """The snapshots that a moment may be folded from. An import is one of them once it was restored."""
+        out = self.discounted
+        return tuple(each for each in self.manifests if each.counts and each.id not in out)
+
+    @property
+    def discounted(self) -> frozenset[str]:
+        """The ids of snapshots that are only used when requested by id."""
+        return frozenset((*self.untrusted, *self.quarantined))
+
+
+@dataclass(frozen=True, slots=True)
+class OutageDetails:
+    """What a survey asks of the nodes if a member is silent or the quorum is lost."""
+
+    disks: dict[str, LogPosition | NoAnswer] | NotAsked = NOT_ASKED  # where the log of each member ends
+    dials: dict[str, dict[str, str] | NoAnswer] | NotAsked = NOT_ASKED  # by node and `host:port`
+
+
+@dataclass(frozen=True, slots=True)
+class LastWrites:
+    """What a survey asks if a restore may be needed, to tell what each source would lose."""
+
+    latest_moment: Answer[Moment | None] = NOT_ASKED  # None: the change log has no moment
+    suspect_moment: Answer[MomentSurvey | None] = NOT_ASKED  # that moment; None unless too many of its keys are gone
+    samples: Answer[tuple[RevisionSample, ...]] = NOT_ASKED  # of the revision clock, since the newest backup
+    follower: FollowerState | NotAsked | None = NOT_ASKED  # None: this machine knows no follower
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreChecks:
+    """What the plan of a restore asks. `quorate doctor` asks for the first two as well."""
+
+    refused_forwarding: dict[str, str] | NotAsked = NOT_ASKED  # by node, why its sshd forwards no port to etcd
+    unreachable_members: dict[str, str] | NotAsked = NOT_ASKED  # those that cannot be reached directly either
+    unreadable_backups: dict[str, str] | NotAsked = NOT_ASKED  # by id, why the requested backup cannot be opened
+    installed_versions: dict[str, str | NoAnswer] | NotAsked = NOT_ASKED  # by node, if no member tells etcd's version
+    kubeconfig: Answer[Passed] = NOT_ASKED  # whether the inventory's kubeconfig can verify the API servers
+    moment_survey: MomentSurvey | NotAsked = NOT_ASKED  # of the requested moment
+    fold_room: Answer[Passed] = NOT_ASKED  # whether this machine has the room to fold that moment
+    bootstrap: StartFindings | NotAsked = NOT_ASKED  # whether the servers of K3s or RKE2 would start on the data
+
+
+@dataclass(frozen=True, slots=True)
+class Absences:
+    """The nodes that the plan of a restore takes as gone, by the word of a person or of an earlier restore."""
+
+    powered_off: dict[str, str] = field(default_factory=dict)  # by node, the evidence
+    left_out: tuple[str, ...] = ()  # members that are gone for good
+
+
+NO_BACKUPS = BackupListing()
+
+
+@dataclass(frozen=True, slots=True)
 class ClusterState:
     """Everything that one survey observed; nodes and members are by name.
 
-    `reads` holds linearizable reads, which succeed only with a quorum.
+    A field tells an answer from `NoAnswer` and from `NOT_ASKED`. A property gives only what is known.
     """
 
+    # Every survey asks the nodes and the members.
     nodes: dict[str, NodeState | NoAnswer]
     etcd: dict[str, EtcdStatus | NoAnswer]
-    reads: dict[str, int] = field(default_factory=dict)
-    unread: dict[str, str] = field(default_factory=dict)  # why a linearizable read failed
-    manifests: tuple[Manifest, ...] = ()
-    lineages: tuple[Lineage, ...] = ()
-    store: str = ""  # why the store cannot be read, or ""
-    disks: dict[str, LogPosition | NoAnswer] = field(default_factory=dict)  # read only without a quorum
+    reads: dict[str, int] = field(default_factory=dict)  # revisions of linearizable reads, which need a quorum
+    read_errors: dict[str, str] = field(default_factory=dict)
+    late_reads: frozenset[str] = frozenset()  # members whose read timed out
     certificates: dict[str, dict[str, tuple[Certificate, ...]]] = field(default_factory=dict)  # by node and file
-    dials: dict[str, dict[str, str]] = field(default_factory=dict)  # by node and `host:port`; without a quorum only
-    us: frozenset[str] = frozenset()  # this machine's addresses towards the members, if no node can report them
-    off: dict[str, str] = field(default_factory=dict)  # nodes that a person says are off, with their evidence
-    doubted: dict[str, str] = field(default_factory=dict)  # snapshots without a trusted signature, and why
-    quarantined: dict[str, str] = field(default_factory=dict)  # snapshots that were found damaged, and when
-    proved: datetime | None = None  # when a backup was last proved in the sandbox
-    sealed: dict[str, str] = field(default_factory=dict)  # why the requested snapshot cannot be decrypted
-    kubeconfig: str = ""  # why the inventory's cannot be used; checked only for a restore
-    clocked: int = 0  # the highest revision on the revision clock, of any cluster id
-    clock: dict[str, int] = field(default_factory=dict)  # the same by cluster id
-    asked_at: float = 0.0  # when the members were asked, by this machine's clock; 0 if unknown
-    compared: float = 0.0  # when the cached catalogue was last compared with the store; 0: just now
-    older: int = 0  # backups in the store that are not among `manifests`
-    unforwarded: dict[str, str] = field(default_factory=dict)  # nodes whose sshd forwards no port to etcd
-    unreached: dict[str, str] = field(default_factory=dict)  # those whose etcd cannot be reached directly either
-    vitals: ClusterVitals = field(default_factory=ClusterVitals)  # read only for a person's survey
-    left_out: tuple[str, ...] = ()  # members that the plan leaves out, because they are gone for good
-    left_out_by: dict[str, str] = field(default_factory=dict)  # by name, the restore that left a member out
-    late_reads: frozenset[str] = frozenset()  # members whose linearizable read timed out
-    installed: dict[str, str] = field(default_factory=dict)  # etcd's version by node, if no member answers for it
+    asked_at: float = 0.0  # by this machine's clock; 0 if unknown
     timeout_s: float = 0.0  # how long the survey waited for each answer; 0 for the usual short limits
-    latest_moment: Moment | None = None  # of the change log; read only if a restore may be needed
-    suspect_moment: MomentSurvey | None = None  # that moment, if too many of its keys are gone
-    is_log_asked: bool = False  # for `latest_moment`, also if the store was too slow to tell it
-    moment_survey: MomentSurvey | None = None  # of the moment that a restore asks for
-    samples: tuple[RevisionSample, ...] = ()  # since the newest backup; read only if a restore may be needed
-    follower: FollowerState | None = None  # the same
-    fold_problem: str = ""  # why this machine has no room to fold that moment
-    bootstrap: StartFindings | None = None  # of the servers of K3s and RKE2; examined only for a restore
+    # Every survey asks the store and this machine.
+    listing: Answer[BackupListing] = NOT_ASKED
+    lineages: tuple[Lineage, ...] = ()  # read with `listing`, which tells whether that has failed
+    clock: Answer[dict[str, int]] = NOT_ASKED  # by cluster id, the highest revision on the revision clock
+    left_out_by: dict[str, str] = field(default_factory=dict)  # by member, the restore that left it out
+    # Only some surveys ask.
+    own_addresses: frozenset[str] | NotAsked = NOT_ASKED  # of this machine; asked if nodes see only a jump host
+    vitals: ClusterVitals | NotAsked = NOT_ASKED  # asked for a person who reads the diagnosis
+    outage: OutageDetails = OutageDetails()
+    writes: LastWrites = LastWrites()
+    restore: RestoreChecks = RestoreChecks()
+    absences: Absences = field(default_factory=Absences)
+
+    @property
+    def store_error(self) -> str:
+        return get_failure(self.listing)
+
+    @property
+    def backups(self) -> BackupListing:
+        return get_answer(self.listing, NO_BACKUPS)
+
+    @property
+    def manifests(self) -> tuple[Manifest, ...]:
+        return self.backups.manifests
+
+    @property
+    def counting(self) -> tuple[Manifest, ...]:
+        return self.backups.counting
+
+    @property
+    def clock_revisions(self) -> dict[str, int]:
+        """A damaged revision clock counts as empty, so that it prevents no restore."""
+        return get_answer(self.clock, {})
+
+    @property
+    def log_positions(self) -> dict[str, LogPosition | NoAnswer]:
+        return self.outage.disks or {}
+
+    @property
+    def refused_forwarding(self) -> dict[str, str]:
+        return self.restore.refused_forwarding or {}
+
+    @property
+    def known_vitals(self) -> ClusterVitals:
+        return self.vitals or ClusterVitals()
 
     @property
     def answering(self) -> dict[str, EtcdStatus]:
@@ -101,7 +189,7 @@ class ClusterState:
         stopped = [
             name
             for name, etcd in self.etcd.items()
-            if name in self.off
+            if name in self.absences.powered_off
             or (not etcd.leader if isinstance(etcd, EtcdStatus) else etcd.is_refused and name in self.reachable)
         ]
         return self.voters - len(stopped) < self.quorum
@@ -142,27 +230,11 @@ class ClusterState:
         listed = sum(row.name in self.unreachable for row in self.listed_voters)
         return len(self.unreachable) >= compute_quorum(len(self.etcd)) or listed >= self.quorum
 
-    @property
-    def counting(self) -> tuple[Manifest, ...]:
-        """The snapshots that `latest` may choose."""
-        return prefer_own_backups(self.foldable)
-
-    @property
-    def foldable(self) -> tuple[Manifest, ...]:
-        """The snapshots that a moment may be folded from. An import is one of them once it was restored."""
-        out = self.discounted
-        return tuple(each for each in self.manifests if each.counts and each.id not in out)
-
-    @property
-    def discounted(self) -> frozenset[str]:
-        """The ids of snapshots that are only used when requested by id."""
-        return frozenset((*self.doubted, *self.quarantined))
-
     def list_passed_over(self, chosen: Manifest | None) -> tuple[UntrustedBackup, ...]:
         """List the untrusted backups that are newer than the chosen one, and than all of this cluster that count."""
         ids = self.related()
         counting = (each for each in self.counting if each.cluster_id in ids)
-        return list_untrusted_backups(self.manifests, self.doubted, (*counting, *filter(None, (chosen,))))
+        return list_untrusted_backups(self.manifests, self.backups.untrusted, (*counting, *filter(None, (chosen,))))
 
     def related(self) -> frozenset[str]:
         """Return every cluster id that restores on record link with the observed one, or with the newest backup."""
@@ -180,13 +252,14 @@ class ClusterState:
 
         One of a foreign cluster only makes the bump larger.
         """
+        latest = get_answer(self.writes.latest_moment, None)
         return max(
             [
                 *(seen.revision for seen in self.answering.values()),
                 *(each.revision for each in self.manifests),
                 *(link.served_revision for link in self.lineages),
-                self.clocked,
-                self.latest_moment.revision if self.latest_moment else 0,
+                *self.clock_revisions.values(),
+                latest.revision if latest else 0,
             ],
             default=0,
         )

@@ -63,7 +63,7 @@ LATENCY_LIMITS = (
 
 def diagnose_latency(case: DiagnosisContext) -> Iterator[Finding]:
     """Report slow members. The percentiles count since each member's start; the alerts use the last five minutes."""
-    latencies = case.seen.vitals.members
+    latencies = case.seen.known_vitals.members
     for mark in LATENCY_LIMITS:
         slow = {
             name: took for name, each in sorted(latencies.items()) if (took := mark.of(each)) and took > mark.good_s
@@ -125,7 +125,7 @@ def diagnose_fragmentation(case: DiagnosisContext) -> Iterator[Finding]:
 
 
 def diagnose_member_count(case: DiagnosisContext) -> Iterator[Finding]:
-    voters, nodes = len(case.settings.members), case.seen.vitals.nodes or 0
+    voters, nodes = len(case.settings.members), case.seen.known_vitals.nodes or 0
     advice = advise("page", "scale", comment="how members are added and removed")
     if voters == 1:
         source = "the change log" if case.settings.backup.continuous else "a backup"
@@ -155,7 +155,7 @@ def diagnose_member_count(case: DiagnosisContext) -> Iterator[Finding]:
 
 def diagnose_machine_size(case: DiagnosisContext) -> Iterator[Finding]:
     """Report small machines. Only clusters with Kubernetes are checked, since the table is for them."""
-    if (nodes := case.seen.vitals.nodes) is None:
+    if (nodes := case.seen.known_vitals.nodes) is None:
         return
     size = get_advised_size(nodes)
     small = {

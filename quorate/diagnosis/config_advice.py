@@ -194,7 +194,7 @@ def diagnose_short_election(short: dict[str, ElectionTiming]) -> Iterator[Findin
 
 
 def diagnose_slow_peers(case: DiagnosisContext, times: dict[str, ElectionTiming]) -> Iterator[Finding]:
-    medians = {name: each.peer_median_s for name, each in case.seen.vitals.members.items()}
+    medians = {name: each.peer_median_s for name, each in case.seen.known_vitals.members.items()}
     far = {
         name: f"{name} {1000 * took:.0f} ms"
         for name, time in times.items()

@@ -52,7 +52,13 @@ class DiagnosisContext:
     def awaits_site_restore(self) -> bool:
         """Tell whether the cluster replaces a lost one, is still blank, and has no backup of its own."""
         seen = self.seen
-        if not self.settings.backup.restore_from or seen.answering or seen.manifests or seen.store or self.claim:
+        if (
+            not self.settings.backup.restore_from
+            or seen.answering
+            or seen.manifests
+            or seen.store_error
+            or self.claim
+        ):
             return False
         return all(self.wiped(member.name) for member in self.settings.members)
 
@@ -115,7 +121,7 @@ class DiagnosisContext:
 
         A log that could not be read in time does not count as lost.
         """
-        node, disk = self.seen.nodes.get(name), self.seen.disks.get(name)
+        node, disk = self.seen.nodes.get(name), self.seen.log_positions.get(name)
         stopped = isinstance(node, NodeState) and self.unit(node).gone and self.has_data(node)
         if isinstance(disk, NoAnswer) and disk.kind != Unreachable.kind:
             return False  # etcd does not serve a database without its log

@@ -25,6 +25,7 @@ def exclude_nodes(case: DiagnosisContext, out: Collection[str]) -> DiagnosisCont
     def kept(each: dict[str, T]) -> dict[str, T]:
         return {name: value for name, value in each.items() if name not in out}
 
+    disks, dials = seen.outage.disks, seen.outage.dials
     members = tuple(member for member in case.settings.members if member.name not in out)
     return replace(
         case,
@@ -34,10 +35,9 @@ def exclude_nodes(case: DiagnosisContext, out: Collection[str]) -> DiagnosisCont
             nodes=kept(seen.nodes),
             etcd=kept(seen.etcd),
             reads=kept(seen.reads),
-            unread=kept(seen.unread),
-            disks=kept(seen.disks),
+            read_errors=kept(seen.read_errors),
             certificates=kept(seen.certificates),
-            dials=kept(seen.dials),
+            outage=replace(seen.outage, disks=disks and kept(disks), dials=dials and kept(dials)),
         ),
     )
 

@@ -77,7 +77,7 @@ def choose_best_member(case: DiagnosisContext, ending: frozenset[str]) -> str:
 
 def find_rejoin_problem(case: DiagnosisContext, name: str) -> str:
     """Return why a member cannot rejoin, from the member id on its disk or from its log; "" if neither shows it."""
-    rows, disk = get_member_list(case.seen.answering), case.seen.disks.get(name)
+    rows, disk = get_member_list(case.seen.answering), case.seen.log_positions.get(name)
     if rows and isinstance(disk, LogPosition) and disk.member_id not in {"", *(row.id for row in rows)}:
         return f"its data is of member {disk.member_id}, which the cluster does not list"
     node = case.seen.reachable.get(name)

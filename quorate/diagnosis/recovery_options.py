@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from quorate.advice import Advice, advise
 from quorate.backup.catalogue import LATEST
+from quorate.cluster.answers import get_answer
 from quorate.cluster.data_source import MemberHoldings, MemberSource, describe_member_losses, find_member_source
 from quorate.cluster.founders import describe_lone_loss, list_lone_founders, list_lone_servers
 from quorate.cluster.history import (
@@ -220,7 +221,7 @@ def offer_restores(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     moment = offer_latest_moment(case)
     newest = (moment, member) if member and is_change_log_ahead(case.seen, member.member) else (member, moment)
     found = tuple(way for way in (*newest, backup, *offer_uncompared_members(case)) if way)
-    found = offer_moment_before_shrink(case.name, case.seen.suspect_moment, found)
+    found = offer_moment_before_shrink(case.name, get_answer(case.seen.writes.suspect_moment, None), found)
     return found or offer_database_only(case)
 
 
@@ -244,7 +245,7 @@ def offer_latest_moment(case: DiagnosisContext) -> RecoveryOption | None:
 
 def is_change_log_ahead(seen: ClusterState, member: str) -> bool:
     """Tell whether the change log surely has a higher revision than a member's data. False if that is unknown."""
-    status, position = seen.answering.get(member), seen.disks.get(member)
+    status, position = seen.answering.get(member), seen.log_positions.get(member)
     revision = max(status.revision if status else 0, position.revision if isinstance(position, LogPosition) else 0)
     return bool(revision and find_newer_moment(seen, revision))
 
@@ -256,9 +257,9 @@ def offer_slow_member(case: DiagnosisContext) -> RecoveryOption | None:
     """
     seen, foreign = case.seen, find_foreign_members(case.seen)
     corrupt = {name for name, each in seen.answering.items() if (each.member_id, "CORRUPT") in each.alarms}
-    answers = (*seen.nodes.items(), *seen.disks.items())
+    answers = (*seen.nodes.items(), *seen.log_positions.items())
     slow = {name for name, each in answers if isinstance(each, NoAnswer) and each.late} - {*foreign, *corrupt}
-    if not slow or seen.store:
+    if not slow or seen.store_error:
         return None
     name = max(sorted(slow), key=lambda each: seen.answering[each].revision if each in seen.answering else 0)
     what = f"restore from {name}, whose node is slow: its data is compared when the restore is planned"
@@ -330,7 +331,7 @@ def offer_uncompared_members(case: DiagnosisContext) -> Iterator[RecoveryOption]
             by_id.setdefault(data.cluster_id, []).append(data)
     for group in sorted(by_id.values(), key=lambda each: -max(data.revision for data in each)):
         way = offer_member_restore(case, *able[max(group, key=lambda each: each.order).member])
-        yield replace(way, what=f"{way.what}; not compared with the backups: {case.seen.store}")
+        yield replace(way, what=f"{way.what}; not compared with the backups: {case.seen.store_error}")
 
 
 def is_comparable(case: DiagnosisContext, known: ClusterHistory, data: MemberData) -> bool:
@@ -338,7 +339,7 @@ def is_comparable(case: DiagnosisContext, known: ClusterHistory, data: MemberDat
 
     A readable store without backups is enough: then no older cluster is known.
     """
-    return not case.seen.store or known.compared(data)
+    return not case.seen.store_error or known.compared(data)
 
 
 def find_complete_members(case: DiagnosisContext) -> dict[str, tuple[MemberSource, MemberHoldings]]:

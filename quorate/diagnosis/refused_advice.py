@@ -16,10 +16,10 @@ def advise_step_before_restore(settings: Cluster, seen: ClusterState, advice: Ad
     if advice.command != advise("restore").command:
         return advice
     if not (gate := find_refusing_node_gate(settings, seen)):
-        is_tool_missing = not seen.store and lacks_restore_tool(settings.etcd, seen.reachable.values())
+        is_tool_missing = not seen.store_error and lacks_restore_tool(settings.etcd, seen.reachable.values())
         return advise_fetch(advice.arguments[0], then=advice) if is_tool_missing else advice
     if gate == "node-unreachable":
-        names = sorted(seen.unreachable.keys() - seen.left_out)
+        names = sorted(seen.unreachable.keys() - seen.absences.left_out)
         without = advice.with_arguments(*(word for name in names for word in ("--without", name)))
         comment = f"first try to reach {', '.join(names)}, whose data may still count"
         if seen.answering.keys().isdisjoint(names):

@@ -16,7 +16,7 @@ from quorate.node.programs.restore_tool import (
 
 def diagnose_restore_tools(case: DiagnosisContext) -> Iterator[Finding]:
     """Report the problem while the members run. If the store cannot be read, it is unknown whether it has a tool."""
-    if not case.settings.is_managed("restore") or case.seen.store or case.claim:
+    if not case.settings.is_managed("restore") or case.seen.store_error or case.claim:
         return
     nodes_by_problem: dict[str, list[str]] = {}
     for name in sorted(case.seen.reachable.keys() & case.seen.answering.keys()):

@@ -118,11 +118,11 @@ def diagnose_certificates(case: DiagnosisContext) -> Iterator[Finding]:
 
 
 def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
-    if case.seen.store:
+    if case.seen.store_error:
         message = "the backup store cannot be read"
         copies = case.settings.backup.copies
         instead = advise("snapshots ls", case.name, "--store", copies[0]) if copies else advise("doctor", case.name)
-        yield Finding("store-unreachable", "FAIL", message, case.seen.store, instead)
+        yield Finding("store-unreachable", "FAIL", message, case.seen.store_error, instead)
         return
     objectives = case.settings.objectives
     policy = case.settings.backup
@@ -151,7 +151,7 @@ def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
         message = f"{untrusted.manifest.id} does not count: no signer listed in `trust` has signed it"
         evidence = ". ".join(filter(None, (untrusted.reason, untrusted.format_trust_advice(case.settings.trust))))
         yield Finding("manifest-unsigned", "FAIL", message, evidence, advise("doctor", case.name))
-    if case.seen.manifests and (why := case.seen.quarantined.get(case.seen.manifests[-1].id)):
+    if case.seen.manifests and (why := case.seen.backups.quarantined.get(case.seen.manifests[-1].id)):
         good = f"; the newest that counts is {newest.id}" if newest else "; none counts"
         message = f"{case.seen.manifests[-1].id} does not count: it is quarantined"
         yield Finding("backup-quarantined", "FAIL", message, why + good, take)
@@ -166,9 +166,9 @@ def diagnose_restore_proofs(case: DiagnosisContext) -> Iterator[Finding]:
     """Report that no backup was proved by a restore lately, if an objective requires it."""
     objectives = case.settings.objectives
     allowed_s = objectives.restore_proof if objectives else None
-    if not allowed_s or case.seen.store or case.claim:
+    if not allowed_s or case.seen.store_error or case.claim:
         return
-    proved = case.seen.proved
+    proved = case.seen.backups.proved_at
     if proved is None or (age_s := (case.now - proved).total_seconds()) > allowed_s:
         last = f"the last proof was {age_s / 3600:.0f} hours ago" if proved else "no backup was ever proved"
         message = "no backup was proved by a restore within the allowed time"

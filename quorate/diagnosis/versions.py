@@ -39,8 +39,8 @@ def get_etcd_versions(case: DiagnosisContext) -> dict[str, str]:
 
 def get_kubernetes_versions(case: DiagnosisContext) -> dict[str, str]:
     """Return kube-apiserver's version by URL; if none answers, the version in its manifest by node."""
-    if case.seen.vitals.apis:
-        return dict(sorted(case.seen.vitals.apis.items()))
+    if case.seen.known_vitals.apis:
+        return dict(sorted(case.seen.known_vitals.apis.items()))
     found = {name: read_api_image_version(case, node) for name, node in sorted(case.seen.reachable.items())}
     return {name: version for name, version in found.items() if version}
 

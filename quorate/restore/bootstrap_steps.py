@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
+from quorate.cluster.answers import NOT_ASKED, NotAsked
 from quorate.distributions.start_checks import AUTHORITY_FILES, StartFindings
 from quorate.engine.approved_plan import Step
 from quorate.engine.step_detail import StepDetail
@@ -42,9 +43,9 @@ def add_bootstrap_steps(steps: tuple[Step, ...], overrides: Collection[str]) -> 
     return tuple(each for step in steps for each in (*before.get(step.key, ()), step, *after.get(step.key, ())))
 
 
-def describe_key_changes(findings: StartFindings | None) -> Iterator[str]:
+def describe_key_changes(findings: StartFindings | NotAsked) -> Iterator[str]:
     """Describe which keys go back to those of the data, and whom that affects."""
-    if findings is None:
+    if findings is NOT_ASKED:
         return
     yield from findings.unknown
     if findings.has_changed_token:
@@ -68,9 +69,9 @@ def describe_key_changes(findings: StartFindings | None) -> Iterator[str]:
         yield "the key of the service accounts goes back: restart the pods that got their token with the newer key"
 
 
-def list_agent_followups(findings: StartFindings | None) -> Iterator[str]:
+def list_agent_followups(findings: StartFindings | NotAsked) -> Iterator[str]:
     """Name the remedy for a reinstalled agent. Quorate has no login on agents, so it cannot compare passwords."""
-    if findings is None or (not findings.agents and not findings.unknown):
+    if findings is NOT_ASKED or (not findings.agents and not findings.unknown):
         return
     names = ", ".join(findings.agents[:NAMES_MAX]) + (", …" if len(findings.agents) > NAMES_MAX else "")
     yield (

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
+from quorate.cluster.answers import get_failure
 from quorate.cluster.data_source import MemberHoldings, RestoreOrigin
 from quorate.cluster.state import ClusterState
 from quorate.inventory.models import Cluster
@@ -39,7 +40,7 @@ def check_disk_space(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin
         more += [each.told(name) for each in extras if each.path in lacking]
     listed = ", ".join(f"{format_mib(size_bytes)} at {path}" for path, size_bytes in everywhere.items())
     on_nodes = f"{'; '.join(short)}; needed are {listed}{''.join(more)}" if short else ""
-    return "; ".join(filter(None, (on_nodes, seen.fold_problem)))
+    return "; ".join(filter(None, (on_nodes, get_failure(seen.restore.fold_room))))
 
 
 def compute_space_needs(cluster: Cluster, size_bytes: int) -> dict[str, int]:

@@ -41,7 +41,7 @@ def describe_unit_risks(settings: Cluster, source: MemberSource | None, seen: Cl
         "if a load balancer such as HAProxy runs on a server, its clients reach the API before etcd is verified, and "
         "a rollback discards their writes"
     )
-    join_ports = seen.bootstrap.join_ports if seen.bootstrap else ()
+    join_ports = seen.restore.bootstrap.join_ports if seen.restore.bootstrap else ()
     if ports := [str(each) for each in join_ports if each not in distribution.api_ports]:
         yield (
             f"until etcd is verified, no program on a server can open a connection to port {', '.join(ports)} of "

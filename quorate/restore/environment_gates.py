@@ -6,6 +6,7 @@ Each check describes what it found, or returns "".
 from collections.abc import Iterator, Mapping
 from urllib.parse import urlsplit
 
+from quorate.cluster.answers import get_failure
 from quorate.cluster.control_plane import (
     describe_duplicate_manifests,
     find_duplicate_manifests,
@@ -133,7 +134,12 @@ def list_known_addresses(cluster: Cluster, seen: ClusterState) -> set[str]:
     said |= {each.host for each in cluster.api_servers}
     signs = [node.signs for node in seen.reachable.values()]
     inside = {address for each in signs for address in each.addresses}
-    return {normalize_address(each) for each in said} | {each.us for each in signs} | inside | seen.us
+    return (
+        {normalize_address(each) for each in said}
+        | {each.us for each in signs}
+        | inside
+        | set(seen.own_addresses or ())
+    )
 
 
 def check_second_etcd(_: Cluster, seen: ClusterState) -> str:
@@ -203,7 +209,8 @@ def check_duplicate_manifests(cluster: Cluster, seen: ClusterState) -> str:
 
 def check_kubeconfig(_: Cluster, seen: ClusterState) -> str:
     """Refuse if the kubeconfig is unusable. It is needed to verify the control plane after the swap."""
-    return f"the API servers could not be verified: {seen.kubeconfig}" if seen.kubeconfig else ""
+    problem = get_failure(seen.restore.kubeconfig)
+    return f"the API servers could not be verified: {problem}" if problem else ""
 
 
 def check_control_plane_certificates(_: Cluster, seen: ClusterState) -> str:
@@ -227,11 +234,11 @@ def describe_certificate_end(path: str, found: Certificate, now: float, least_da
 def check_forwarding(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
     """Refuse if the restored cluster could not be verified, or a temporary etcd on a node not be reached."""
     copies = (
-        f"{name}: {seen.unforwarded[name]}, and the temporary etcd on that node can only be reached through it"
+        f"{name}: {seen.refused_forwarding[name]}, and the temporary etcd on that node can only be reached through it"
         for name in list_copy_members(cluster, seen, origin)
-        if name in seen.unforwarded and name not in seen.unreached
+        if name in seen.refused_forwarding and name not in (seen.restore.unreachable_members or {})
     )
-    return "; ".join((*(why for _, why in sorted(seen.unreached.items())), *copies))
+    return "; ".join((*(why for _, why in sorted((seen.restore.unreachable_members or {}).items())), *copies))
 
 
 def list_copy_members(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> Iterator[str]:

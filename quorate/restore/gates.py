@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from quorate.backup.catalogue import Manifest
 from quorate.cluster import history, unreadable_members
+from quorate.cluster.answers import NOT_ASKED, get_answer
 from quorate.cluster.data_source import MemberHoldings, RestoreOrigin, find_newcomer_evidence, find_newer_members
 from quorate.cluster.deleted_data import is_quorum_ending
 from quorate.cluster.outage_causes import find_outage_causes
@@ -81,15 +82,16 @@ def check_suspect_backup(case: RestoreCase) -> str:
 
 
 def check_manifest_signature(case: RestoreCase) -> str:
-    return case.seen.doubted.get(case.origin.id, "") if isinstance(case.origin, Manifest) else ""
+    return case.seen.backups.untrusted.get(case.origin.id, "") if isinstance(case.origin, Manifest) else ""
 
 
 def check_quarantine(case: RestoreCase) -> str:
-    return case.seen.quarantined.get(case.origin.id, "") if isinstance(case.origin, Manifest) else ""
+    return case.seen.backups.quarantined.get(case.origin.id, "") if isinstance(case.origin, Manifest) else ""
 
 
 def check_sealed_backup(case: RestoreCase) -> str:
-    return case.seen.sealed.get(case.origin.id, "") if isinstance(case.origin, Manifest) else ""
+    unreadable = case.seen.restore.unreadable_backups or {}
+    return unreadable.get(case.origin.id, "") if isinstance(case.origin, Manifest) else ""
 
 
 def check_cluster_ids(case: RestoreCase) -> str:
@@ -123,7 +125,7 @@ def check_members_readable(cluster: Cluster, seen: ClusterState) -> str:
 
 def check_nodes_reachable(case: RestoreCase) -> str:
     """Refuse if a node is unreachable, since it cannot be fenced, unless it is left out and blocked."""
-    silent = {name: each for name, each in case.seen.unreachable.items() if name not in case.seen.left_out}
+    silent = {name: each for name, each in case.seen.unreachable.items() if name not in case.seen.absences.left_out}
     if not silent or check_majority_reachable(case):
         return ""
     return "; ".join(each.reason for _name, each in sorted(silent.items()))
@@ -361,12 +363,16 @@ def find_upgraded_version(cluster: Cluster, seen: ClusterState, origin: RestoreO
     major, minor, _ = parse_vendor_version(origin.version)
     tools = {name: find_restore_tool(cluster.etcd, node) for name, node in seen.reachable.items()}
     running = [each.version for each in seen.answering.values()] or [
-        tool.version if tool.image else seen.installed.get(name) or get_newest_version(seen)
+        tool.version if tool.image else get_installed_version(seen, name) or get_newest_version(seen)
         for name, tool in tools.items()
     ]
     versions = {each and get_minor_version(each) for each in (*running, *list_tool_versions(cluster, seen).values())}
     following = f"{major}.{minor + 1}"
     return following if versions == {following} else ""
+
+
+def get_installed_version(seen: ClusterState, name: str) -> str:
+    return get_answer((seen.restore.installed_versions or {}).get(name, NOT_ASKED), "")
 
 
 def get_newest_version(seen: ClusterState) -> str:
@@ -414,7 +420,7 @@ def ignore_origin(look: Callable[[Cluster, ClusterState], str]) -> Callable[[Res
 
 def get_server_evidence(gate: str) -> Callable[[RestoreCase], str]:
     """Return the check of a gate that the survey of the servers of K3s or RKE2 has already judged."""
-    return lambda case: case.seen.bootstrap.evidence.get(gate, "") if case.seen.bootstrap else ""
+    return lambda case: case.seen.restore.bootstrap.evidence.get(gate, "") if case.seen.restore.bootstrap else ""
 
 
 def list_tool_versions(cluster: Cluster, seen: ClusterState) -> dict[str, str]:

@@ -63,7 +63,9 @@ def choose_kept_data(
         each: found for each, node in seen.reachable.items() if (found := find_kept_data(settings, node, operation))
     }
     reaches = {
-        each: reach for each in there if isinstance(reach := seen.disks.get(each), LogPosition) and reach.cluster_id
+        each: reach
+        for each in there
+        if isinstance(reach := seen.log_positions.get(each), LogPosition) and reach.cluster_id
     }
     if name and name not in there:
         raise BadInput(
@@ -71,7 +73,7 @@ def choose_kept_data(
             next=advise("tidy", cluster),
         )
     if not reaches or (name and name not in reaches):
-        why = "; ".join(f"{each}: {seen.disks[each]}" for each in sorted(there) if each in seen.disks)
+        why = "; ".join(f"{each}: {seen.log_positions[each]}" for each in sorted(there) if each in seen.log_positions)
         reason = (
             f"none of the kept write-ahead logs can be read ({why})" if there else _describe_holders(operation, there)
         )

@@ -28,7 +28,7 @@ def choose_rehearsal_source(settings: Cluster, seen: ClusterState, origin: Resto
     if not needs_login(settings, origin):
         return None
     for member in settings.members:
-        if member.name in seen.reachable and member.name not in seen.left_out:
+        if member.name in seen.reachable and member.name not in seen.absences.left_out:
             with suppress(BadInput):
                 return MemberSource(
                     member.name, STAGED, build_temporary_etcd(settings, member, seen.reachable[member.name])

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from quorate.advice import advise
 from quorate.backup.catalogue import FOLD_FOLDER, Manifest
+from quorate.cluster.answers import get_answer
 from quorate.cluster.data_source import MemberSource
 from quorate.cluster.state import ClusterState
 from quorate.continuous.changes import Moment
@@ -78,10 +79,10 @@ def find_newer_moment(seen: ClusterState, revision: int) -> Moment | None:
 
     Its time comes from the name of a segment. If the plan has read the same revision, the time is taken from there.
     """
-    latest = seen.latest_moment
+    latest = get_answer(seen.writes.latest_moment, None)
     if latest is None or latest.revision <= revision:
         return None
-    read = seen.moment_survey.moment if seen.moment_survey else latest
+    read = seen.restore.moment_survey.moment if seen.restore.moment_survey else latest
     return read if (read.chain, read.revision) == (latest.chain, latest.revision) else latest
 
 
@@ -116,7 +117,7 @@ def offer_moment_before_shrink(
 
 def warn_of_deletions(cluster: str, source: MemberSource | None, seen: ClusterState) -> Iterator[str]:
     """Warn that the present data of a member may lack the same keys as the newest moment."""
-    if source and not source.operation and (survey := seen.suspect_moment):
+    if source and not source.operation and (survey := get_answer(seen.writes.suspect_moment, None)):
         yield (
             f"the data of {source.member} may contain a large deletion, as the newest moment does "
             f"({survey.suspicion}); `{advise('changes', cluster)}` shows how to take it back"

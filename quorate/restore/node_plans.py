@@ -64,7 +64,7 @@ def build_node_plan(
         (get_directory_ownership(seen, wal) or replace(looks, mode="700")) if wal else DirectoryOwnership("", "")
     )
     direct = list_verifier_addresses(member, whole, seen)
-    reached = member.name not in whole.unforwarded or bool(direct)
+    reached = member.name not in whole.refused_forwarding or bool(direct)
     return NodePlan(
         node=build_node(request.cluster, settings, member),
         machine=seen.machine,
@@ -184,7 +184,7 @@ def list_join_ports(settings: Cluster, member: Member, seen: ClusterState) -> tu
 
     That may be a server with the previous data, also behind a load balancer. Without an answer it reads its own data.
     """
-    configured = seen.bootstrap.join_ports if seen.bootstrap else ()
+    configured = seen.restore.bootstrap.join_ports if seen.restore.bootstrap else ()
     return tuple(dict.fromkeys((*list_api_ports(settings, member), *configured)))
 
 
@@ -209,9 +209,9 @@ def build_peer_firewall(settings: Cluster, member: Member, unit: UnitState) -> P
 
 def list_verifier_addresses(member: Member, whole: ClusterState, seen: NodeState) -> tuple[str, ...]:
     """List this machine's addresses that need direct access to a member, if its node forwards no ports."""
-    if member.name not in whole.unforwarded:
+    if member.name not in whole.refused_forwarding:
         return ()
-    return tuple(sorted(whole.us or {seen.signs.us} - {""}))
+    return tuple(sorted(whole.own_addresses or {seen.signs.us} - {""}))
 
 
 def list_client_ports(member: Member, unit: UnitState) -> tuple[int, ...]:

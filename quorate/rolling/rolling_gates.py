@@ -139,9 +139,9 @@ def check_nodes_reachable(case: RollingContext) -> str:
 
 def check_backup_possible(case: RollingContext) -> str:
     """Refuse without a store, unless there is a recent backup. Normally the first step takes one."""
-    if not case.seen.store or case.recent_backup:
+    if not case.seen.store_error or case.recent_backup:
         return ""
-    return f"there is no backup of the last hour, and none can be taken: {case.seen.store}"
+    return f"there is no backup of the last hour, and none can be taken: {case.seen.store_error}"
 
 
 ROLLING_GATES: GateTable[RollingContext] = (

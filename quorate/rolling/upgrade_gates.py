@@ -160,7 +160,9 @@ def check_sandbox(case: UpgradeContext) -> str:
             "the inventory has no `sandbox`, so the new version cannot be tried on a backup first; "
             "with --on-member, it is tried on the node of a follower"
         )
-    return "the store cannot be read, so there is no backup to try the new version on" if case.seen.store else ""
+    return (
+        "the store cannot be read, so there is no backup to try the new version on" if case.seen.store_error else ""
+    )
 
 
 UPGRADE_GATES: GateTable[UpgradeContext] = (

@@ -79,14 +79,19 @@ def build_requested_node(request: OperationRequest[LayOptions]) -> Node:
 def choose_bundle_backup(request: OperationRequest[LayOptions], seen: ClusterState) -> Manifest:
     """Return the requested backup, or the best one whose bundle has files of the node; Refusal if there is none."""
     backup_advice = advise("backup", request.cluster)
-    if seen.store:
-        raise Refusal(f"the store cannot be read: {seen.store}; nothing was changed", next=advise("doctor"))
+    if seen.store_error:
+        raise Refusal(f"the store cannot be read: {seen.store_error}; nothing was changed", next=advise("doctor"))
     holding = tuple(each for each in seen.manifests if request.options.member in list_bundle_nodes(each))
     if request.options.snapshot not in {"", LATEST}:
         found = find_backup(
-            seen.manifests, request.options.snapshot, request.cluster, seen.related(), seen.discounted, seen.store
+            seen.manifests,
+            request.options.snapshot,
+            request.cluster,
+            seen.related(),
+            seen.backups.discounted,
+            seen.store_error,
         )
-        if why := seen.doubted.get(found.id, seen.quarantined.get(found.id, "")):
+        if why := seen.backups.untrusted.get(found.id, seen.backups.quarantined.get(found.id, "")):
             raise Refusal(f"{found.id}: {why}; nothing was changed", next=advise("snapshots ls", request.cluster))
         if found not in holding:
             raise Refusal(
@@ -123,7 +128,9 @@ def find_fullest_backup(
     A backup taken after the loss holds fewer files of the node.
     """
     counting = [
-        each for each in manifests if each.counts and each.id not in seen.discounted and list_bundle_files(each, name)
+        each
+        for each in manifests
+        if each.counts and each.id not in seen.backups.discounted and list_bundle_files(each, name)
     ]
     has = {each.id: len(list_files_in_backup(each, name, lost)) for each in counting}
     most = max(has.values(), default=0)

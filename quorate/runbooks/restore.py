@@ -23,7 +23,7 @@ from quorate.cluster.revision_loss import (
     account_source_loss,
     describe_lost_revisions,
 )
-from quorate.cluster.state import ClusterState
+from quorate.cluster.state import Absences, ClusterState
 from quorate.comparison.announcements import Announcement
 from quorate.comparison.observations import Kind
 from quorate.continuous.moment_text import describe_moment_in_utc
@@ -314,7 +314,7 @@ class RestoreContext:
     @property
     def token_bundle(self) -> BundleRef | None:
         """The bundle whose token the servers get; None if they keep theirs."""
-        backup = self.seen.moment_survey.backup if self.seen.moment_survey else self.origin
+        backup = self.seen.restore.moment_survey.backup if self.seen.restore.moment_survey else self.origin
         if not self.request.options.with_old_token or not isinstance(backup, Manifest):
             return None
         if backup.bundle is None:
@@ -342,7 +342,7 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState) 
         changes=(
             *describe_member_changes(aim.member_changes),
             *describe_newer_etcd(aim.settings, seen, aim.origin),
-            *describe_key_changes(seen.bootstrap),
+            *describe_key_changes(seen.restore.bootstrap),
         ),
         added_members=aim.member_changes.added,
         former_hosts=(*aim.member_changes.former_hosts, *(host for each in aim.gone for host in each.hosts)),
@@ -360,7 +360,7 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState) 
             *control_plane.list_external_api_followups(aim.settings),
             *distribution_notes.list_unit_followups(aim.settings, aim.gone),
             *([OLD_TOKEN_NOTICE] if aim.token_bundle else []),
-            *list_agent_followups(seen.bootstrap),
+            *list_agent_followups(seen.restore.bootstrap),
             *environment_gates.list_certificate_renewals(aim.settings, aim.seen),
         ),
         loss=account_restore_loss(aim.origin, aim.seen),
@@ -382,7 +382,8 @@ def build_restore_context(request: OperationRequest[RestoreOptions], seen: Clust
     }
     without = tuple(dict.fromkeys((*request.options.without, *away)))
     request = replace(request, options=replace(request.options, without=without))
-    seen = replace(seen, off={**away, **parse_power_claims(request.options.powered_off)}, left_out=without)
+    powered_off = {**away, **parse_power_claims(request.options.powered_off)}
+    seen = replace(seen, absences=Absences(powered_off, left_out=without))
     staying, gone = split_members(request, seen)
     source, origin, snapshot = find_restore_source(request, seen)
     return RestoreContext(request, seen, staying, gone, source, origin, snapshot)
@@ -394,7 +395,7 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
     trial = choose_rehearsal_source(settings, seen, aim.origin)
     shares = tuple(build_node_plan(request, member, seen, aim.source or trial, aim.gone) for member in aim.staying)
     steps = select_restore_steps(settings, aim.source, aim.gone, shares, trial, lifts=has_earlier_block(aim))
-    if seen.moment_survey:
+    if seen.restore.moment_survey:
         steps = add_fold_steps(steps)
     if settings.has_server_token:
         steps = add_bootstrap_steps(steps, request.overrides)
@@ -423,7 +424,7 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
         rehearsal=trial,
         bundle=aim.token_bundle,
         absent=build_blocked_addresses(settings, aim.gone, shares, lifts=has_earlier_block(aim)),
-        moment=moments.build_moment_source(seen.moment_survey) if seen.moment_survey else None,
+        moment=moments.build_moment_source(seen.restore.moment_survey) if seen.restore.moment_survey else None,
     )
 
 
@@ -540,14 +541,18 @@ def find_restore_source(
     if request.options.from_member:
         source, holdings = find_member_source(request.options.from_member, request.cluster, request.settings, seen)
         return source, holdings, build_member_snapshot_ref(request, holdings)
-    if survey := seen.moment_survey:
+    if survey := seen.restore.moment_survey:
         return None, survey.origin, moments.build_moment_snapshot_ref(survey, request.settings)
     copies = " or ".join(f"--store {each}" for each in request.settings.backup.copies)
-    unread = f"{seen.store}; to restore from a copy, add {copies}" if seen.store and copies else seen.store
+    unread = (
+        f"{seen.store_error}; to restore from a copy, add {copies}"
+        if seen.store_error and copies
+        else seen.store_error
+    )
     if request.options.moment:
         raise Unreachable(f"the change log cannot be read: {unread}", next=advise("doctor", request.cluster))
     manifest = find_backup(
-        seen.manifests, request.options.snapshot, request.cluster, seen.related(), seen.discounted, unread
+        seen.manifests, request.options.snapshot, request.cluster, seen.related(), seen.backups.discounted, unread
     )
     return None, manifest, build_snapshot_ref(manifest, request.settings.backup.identities)
 
@@ -575,7 +580,7 @@ def account_restore_loss(origin: RestoreOrigin, seen: ClusterState) -> LossAccou
     """Account for the source of a plan. Of a member's data only the end is known before it is taken."""
     if not isinstance(origin, Manifest):
         return LossAccount(0.0, ended_before=account_source_loss(seen, origin.cluster_id, 0, 0.0).ended_before)
-    survey = seen.moment_survey
+    survey = seen.restore.moment_survey
     return (
         account_moment_loss(seen, survey.moment)
         if survey and survey.moment.chain
@@ -589,7 +594,7 @@ def describe_losses(origin: RestoreOrigin, source: MemberSource | None, seen: Cl
     if isinstance(origin, MemberHoldings) and source:
         return tuple(describe_member_losses(source, origin, seen))
     assert isinstance(origin, Manifest), "what is no member's is a backup"
-    survey = seen.moment_survey
+    survey = seen.restore.moment_survey
     point = describe_moment_in_utc(survey.moment) if survey else ""
     since_backup, *others = describe_backup_losses(origin, seen, point=point)
     details = moments.describe_lost_writes(survey, seen) if survey else moments.describe_saved_writes(origin, seen)
@@ -736,7 +741,7 @@ def describe_members(seen: ClusterState) -> Iterator[str]:
         else:
             role = "leader" if etcd.leads else "follower" if etcd.leader else "without a leader"
             yield f"{name}: {where}; etcd {etcd.version} {role}, revision {etcd.revision}, cluster {etcd.cluster_id}"
-    for name, disk in sorted(seen.disks.items()):
+    for name, disk in sorted(seen.log_positions.items()):
         if isinstance(disk, NoAnswer):
             yield f"{name}: its write-ahead log cannot be read ({disk.reason})"
         else:

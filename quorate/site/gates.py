@@ -245,8 +245,8 @@ def check_site_login(survey: SiteSurvey) -> str:
 
 def check_moment_keys(survey: SiteSurvey) -> str:
     """Refuse a moment after a rotation of the encryption key. A distribution keeps that key in etcd."""
-    moment = survey.seen.moment_survey
-    if moment is None or not survey.settings.control_plane:
+    moment = survey.seen.restore.moment_survey
+    if not moment or not survey.settings.control_plane:
         return ""
     files = (file.data or b"" for node in survey.nodes for file in node.template.files.values())
     configs = [parse_encryption_config(data) for data in files if b"EncryptionConfig" in data]

@@ -187,7 +187,7 @@ def adapt_steps_to_servers(steps: tuple[Step, ...], overrides: Collection[str]) 
 
 def describe_server_risks(survey: SiteSurvey) -> Iterator[str]:
     """Describe what the plan could not check of a distribution's servers, and the pods that no hold keeps back."""
-    yield from survey.seen.bootstrap.unknown if survey.seen.bootstrap else ()
+    yield from survey.seen.restore.bootstrap.unknown if survey.seen.restore.bootstrap else ()
     if names := sorted({each.name for each in survey.stored_nodes} & {each.node_name for each in survey.move.new}):
         yield f"the data has Nodes named like new machines ({', '.join(names)}): their pods start before a thaw"
 
@@ -197,7 +197,7 @@ def build_site_context(
 ) -> restore.RestoreContext:
     """Build the context of the backup, or of the surveyed moment that is folded from it."""
     settings = request.settings
-    if survey := seen.moment_survey:
+    if survey := seen.restore.moment_survey:
         origin, snapshot = survey.origin, build_moment_snapshot_ref(survey, settings)
     else:
         origin, snapshot = manifest, restore.build_snapshot_ref(manifest, settings.backup.identities)

@@ -26,6 +26,7 @@ from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.operations_on_fakes import OperationsOnFakes
 from tests.support.restore_on_fakes import resolve_hold, wait_for_hold
+from tests.support.state_changes import change_state
 
 RUN = dict.fromkeys("abc", ("active", "active", "inactive"))
 STOPPED = dict.fromkeys("abc", ("inactive", "inactive", "inactive"))
@@ -117,7 +118,7 @@ class TestFreezePlans:
     def test_freeze_needs_no_override_for_impostor_mixed_ids_or_lost_quorum(
         self, offline: OperationsOnFakes, changes: dict[str, object]
     ) -> None:
-        seen = replace(offline.seen, **changes)  # type: ignore[arg-type]
+        seen = change_state(offline.seen, **changes)  # type: ignore[arg-type]
         assert freeze.plan_freeze(offline.request("freeze", overrides=()), seen, {}).refusals == ()
 
     def test_freeze_leaves_out_silent_node_with_override(self, offline: OperationsOnFakes) -> None:
@@ -290,7 +291,7 @@ class TestInspect:
         }
 
     def test_inspect_advises_freeze_first_for_impostor_and_mixed_ids(self, offline: OperationsOnFakes) -> None:
-        impostor = replace(offline.seen, manifests=(manifest(revision=1000),))
+        impostor = change_state(offline.seen, manifests=(manifest(revision=1000),))
         assert self.found(offline, impostor)["impostor"] == "quorate freeze demo"
         mixed = replace(
             offline.seen, etcd={"a": etcd_status("1"), "b": etcd_status("2", cluster_id="c2"), "c": NoAnswer("-")}

@@ -49,6 +49,7 @@ from tests.fakes.machine import FakeHosts
 from tests.support.manifests import manifest
 from tests.support.operations_on_fakes import OperationsOnFakes
 from tests.support.restore_on_fakes import resolve_hold, wait_for_hold
+from tests.support.state_changes import build_state
 
 PKI = "/etc/kubernetes/pki"
 KEY, CRT, UNIT = f"{PKI}/apiserver.key", f"{PKI}/apiserver.crt", "/etc/systemd/system/kube-apiserver.service"
@@ -296,7 +297,7 @@ class TestBundleRestorePlan:
 
 class TestBundleSource:
     def seen(self, *manifests: Manifest, **changes: Any) -> ClusterState:
-        return ClusterState({}, {}, manifests=manifests, **changes)
+        return build_state({}, {}, manifests=manifests, **changes)
 
     def test_lay_uses_newest_backup_with_bundle_of_node(self, offline: OperationsOnFakes) -> None:
         mine, other = holding(KEY), holding(KEY, node="b", id="demo/20261122T104500Z-42")
@@ -312,12 +313,12 @@ class TestBundleSource:
         mine = holding(KEY)
         with pytest.raises(Refusal, match="nobody signed it; nothing was changed"):
             choose_bundle_backup(
-                asked(offline, snapshot=mine.id), self.seen(mine, doubted={mine.id: "nobody signed it"})
+                asked(offline, snapshot=mine.id), self.seen(mine, untrusted={mine.id: "nobody signed it"})
             )
 
     def test_lay_names_unreadable_store(self, offline: OperationsOnFakes) -> None:
         with pytest.raises(Refusal, match="the store cannot be read: no route"):
-            choose_bundle_backup(asked(offline), self.seen(store="no route"))
+            choose_bundle_backup(asked(offline), self.seen(store_error="no route"))
 
 
 def test_parent_directories_are_listed_from_outermost() -> None:

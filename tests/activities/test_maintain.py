@@ -38,6 +38,7 @@ from tests.support.operations_on_fakes import OperationsOnFakes
 from tests.support.restore_on_fakes import healthy_machine
 from tests.support.rolling_states import API_UNIT, OUTSIDE
 from tests.support.services import memory_services
+from tests.support.state_changes import change_state
 
 MIB = 1 << 20
 REAL_DISKS = EtcdMetrics(FileSecrets())
@@ -133,7 +134,7 @@ class TestGates:
         assert refusals(planned(world, survey(world, alarms=NOSPACE, db_in_use_bytes=690 * MIB))) == []
 
     def test_without_a_store_a_person_decides_to_go_on_without_a_backup(self, world: OperationsOnFakes) -> None:
-        seen = replace(survey(world), store="the bucket does not answer", asked_at=4e9)
+        seen = change_state(survey(world), store_error="the bucket does not answer", asked_at=4e9)
         assert refusals(planned(world, seen)) == ["no-backup"]
         made = planned(world, seen, overrides=("no-backup",))
         assert refusals(made) == []
@@ -141,7 +142,7 @@ class TestGates:
 
     def test_a_backup_of_the_last_hour_is_enough(self, world: OperationsOnFakes) -> None:
         recent = manifest()
-        seen = replace(survey(world, cluster_id=recent.cluster_id), manifests=(recent,), store="it does not answer")
+        seen = change_state(survey(world, cluster_id=recent.cluster_id), manifests=(recent,))
         young = replace(seen, asked_at=recent.created_at.timestamp() + 3500)
         assert (refusals(planned(world, young)), planned(world, young).recent_backup) == ([], recent.id)
         old = replace(seen, asked_at=recent.created_at.timestamp() + 3700)

@@ -52,7 +52,7 @@ class LoggedCluster:
         request = restore_request(self.surveyed.root)
         policy = request.settings.backup.model_copy(update={"continuous": Continuous() if is_continuous else None})
         settings = request.settings.model_copy(update={"backup": policy})
-        surveyor = replace(self.surveyed.surveyor(), patience=SurveyTimeouts(**limits))
+        surveyor = replace(self.surveyed.surveyor(), timeouts=SurveyTimeouts(**limits))
         return surveyor.plan(replace(request, settings=settings, options=RestoreOptions(moment=moment)))
 
 

@@ -42,6 +42,7 @@ from tests.support.operations_on_fakes import OperationsOnFakes
 from tests.support.restore_on_fakes import resolve_hold, wait_for_hold
 from tests.support.runbook_commands import StepRunner
 from tests.support.services import memory_services
+from tests.support.state_changes import change_state
 
 pytestmark = pytest.mark.slow
 
@@ -88,7 +89,7 @@ class Seen:
         }
         reads = {name: 41 for name in up if name in self.read} if len(up) > len(self.names) // 2 else {}
         whole = replace(self.offline.seen, etcd=etcd, reads=reads)
-        return replace(whole, **more)
+        return change_state(whole, **more)
 
 
 def planned(offline: OperationsOnFakes, seen: ClusterState, hashes: Any = ALIKE, **more: Any) -> Plan:

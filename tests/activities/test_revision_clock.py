@@ -214,9 +214,9 @@ class TestFile:
 
 
 class TestHighWater:
-    def surveyor(self, surveyed: SurveyedCluster, clocked: Callable[[str], int]) -> ClusterSurveyor:
+    def surveyor(self, surveyed: SurveyedCluster, read_clock: Callable[[str], int]) -> ClusterSurveyor:
         whole = surveyed.surveyor()
-        return replace(whole, clocked=clocked)
+        return replace(whole, read_clock=read_clock)
 
     def test_restore_bumps_above_revisions_seen_only_by_revision_clock(self, tmp_path: Path) -> None:
         file = SqliteRevisionSamples(tmp_path / "clock.db")
@@ -228,6 +228,6 @@ class TestHighWater:
     def test_damaged_revision_clock_does_not_prevent_restore(self, tmp_path: Path) -> None:
         (tmp_path / "clock.db").write_bytes(b"no database at all" * 100)
         whole, surveyed = inventory(tmp_path), SurveyedCluster(tmp_path)
-        clocked = SqliteRevisionSamples(tmp_path / "clock.db").heights
-        seen = self.surveyor(surveyed, clocked).survey("demo", whole.clusters["demo"], whole.stores["here"])
+        read_clock = SqliteRevisionSamples(tmp_path / "clock.db").heights
+        seen = self.surveyor(surveyed, read_clock).survey("demo", whole.clusters["demo"], whole.stores["here"])
         assert seen.high_water() == max(each.revision for each in seen.manifests)

@@ -14,8 +14,9 @@ from activities.cluster.survey import MANIFESTS_READ, SurveyTimeouts, has_too_fe
 from quorate.advice import Advice
 from quorate.backup.catalogue import find_snapshot_directory, select_newest_manifests
 from quorate.backup.marks import Mark, MarkKind, write_mark
+from quorate.cluster.answers import NOT_ASKED
 from quorate.cluster.data_source import STREAM
-from quorate.cluster.state import ClusterState
+from quorate.cluster.state import ClusterState, LastWrites, OutageDetails, RestoreChecks
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.operation_records import encode_result
 from quorate.engine.options import RestoreOptions
@@ -59,7 +60,7 @@ def test_unusable_kubeconfig_refuses_restore(surveyed: SurveyedCluster) -> None:
     whole = inventory(surveyed.root)
     kubernetes = Kubernetes(kubeconfig="file:/gone", api_urls=("https://127.0.0.1:6443",))
     demo = whole.clusters["demo"].model_copy(update={"kubernetes": kubernetes})
-    surveyor = replace(surveyed.surveyor(), why_no_kubeconfig="{} is not there".format)
+    surveyor = replace(surveyed.surveyor(), explain_unusable_kubeconfig="{} is not there".format)
     plan = surveyor.plan(OperationRequest("restore-1", "demo", demo, whole.stores["here"], "ann", RestoreOptions()))
     gates = {gate.id: gate.evidence for gate in plan.refusals}
     assert gates["no-kubeconfig"] == "the API servers could not be verified: file:/gone is not there"
@@ -73,7 +74,7 @@ def test_missing_api_right_refuses_restore(surveyed: SurveyedCluster, serves: bo
     if not serves:
         surveyed.backup_run.cluster.silent = {"a", "b", "c"}
     surveyor = replace(
-        surveyed.surveyor(), why_no_rights=lambda name, _: f"{name} does not allow this user to list nodes"
+        surveyed.surveyor(), explain_missing_rights=lambda name, _: f"{name} does not allow this user to list nodes"
     )
     plan = surveyor.plan(OperationRequest("restore-1", "demo", demo, whole.stores["here"], "ann", RestoreOptions()))
     gates = {gate.id: gate.evidence for gate in plan.refusals}
@@ -102,7 +103,9 @@ class TestForwarding:
         whole = inventory(surveyed.root)
         demo = whole.clusters["demo"]
         demo = demo.model_copy(update={"ssh": demo.ssh.model_copy(update={"forward": forward})})
-        surveyor = replace(surveyed.surveyor(), why_not_forwarded=lambda node, *_: f"{node.name}: {self.FORBIDDEN}")
+        surveyor = replace(
+            surveyed.surveyor(), explain_refused_forwarding=lambda node, *_: f"{node.name}: {self.FORBIDDEN}"
+        )
         if not answers:
             surveyor = replace(surveyor, etcds=Slow(surveyed.backup_run.cluster, "b", 99))
         return surveyor.plan(
@@ -221,8 +224,24 @@ def test_survey_finds_own_address_behind_jump_host(surveyed: SurveyedCluster) ->
     plain = whole.clusters["demo"]
     surveyor = surveyed.surveyor()
     jumping = plain.model_copy(update={"ssh": plain.ssh.model_copy(update={"jump": Jump(host="10.0.0.8")})})
-    direct, by_jump = (surveyor.survey("demo", each, whole.stores["here"]).us for each in (plain, jumping))
-    assert (direct, "127.0.0.1" in by_jump) == (frozenset(), True)
+    direct, by_jump = (surveyor.survey("demo", each, whole.stores["here"]).own_addresses for each in (plain, jumping))
+    assert (direct, "127.0.0.1" in by_jump) == (NOT_ASKED, True)
+
+
+def test_survey_tells_empty_answers_from_failed_and_unasked_ones(surveyed: SurveyedCluster) -> None:
+    whole = inventory(surveyed.root)
+    cluster, store = whole.clusters["demo"], whole.stores["here"]
+    healthy = surveyed.surveyor().survey("demo", cluster, store)
+    assert (healthy.outage, healthy.writes, healthy.restore) == (OutageDetails(), LastWrites(), RestoreChecks())
+    assert (healthy.clock, healthy.writes.samples) == ({}, NOT_ASKED)
+
+    def fail(*_):
+        raise Unreachable("the file is damaged")
+
+    surveyed.backup_run.cluster.silent = {"a", "b", "c"}
+    assert surveyed.surveyor().survey("demo", cluster, store).writes.samples == ()
+    damaged = replace(surveyed.surveyor(), read_clock=fail, read_samples=fail).survey("demo", cluster, store)
+    assert damaged.clock == damaged.writes.samples == NoAnswer("the file is damaged")
 
 
 def test_survey_records_why_member_serves_no_read(surveyed: SurveyedCluster) -> None:
@@ -230,7 +249,7 @@ def test_survey_records_why_member_serves_no_read(surveyed: SurveyedCluster) -> 
     whole = inventory(surveyed.root)
     seen = surveyed.surveyor().survey("demo", whole.clusters["demo"], whole.stores["here"])
     assert sorted(seen.reads) == ["a", "c"]
-    assert seen.unread == {"b": "b: failed to connect"}
+    assert seen.read_errors == {"b": "b: failed to connect"}
 
 
 def test_survey_does_not_wait_for_reads_without_possible_quorum(surveyed: SurveyedCluster) -> None:
@@ -249,7 +268,7 @@ def test_survey_does_not_wait_for_reads_without_possible_quorum(surveyed: Survey
         waiting.set()
     assert time.monotonic() - began < 10
     assert not seen.has_quorum
-    assert seen.unread["a"] == "too few members run for a quorum"
+    assert seen.read_errors["a"] == "too few members run for a quorum"
 
 
 @dataclass
@@ -343,7 +362,7 @@ class TestThousandsOfBackups:
     def looked(self, surveyed: SurveyedCluster, *, within_s: float) -> ClusterState:
         whole = inventory(surveyed.root)
         surveyor = replace(
-            surveyed.surveyor(), catalogued=lambda at, name: CachedBackupIndex(self.memory, at.place, name)
+            surveyed.surveyor(), open_backup_index=lambda at, name: CachedBackupIndex(self.memory, at.place, name)
         )
         return replace(surveyor, within_s=within_s).survey("demo", whole.clusters["demo"], whole.stores["here"])
 
@@ -357,11 +376,11 @@ class TestThousandsOfBackups:
 
     def test_survey_reads_newest_of_many_backups_and_counts_others(self, full: SurveyedCluster) -> None:
         whole = self.looked(full, within_s=0)
-        assert (len(whole.manifests), whole.older) == (self.MANY + 1, 0)
+        assert (len(whole.manifests), whole.backups.older_count) == (self.MANY + 1, 0)
         found = self.looked(full, within_s=150)
-        assert (len(found.manifests), found.older) == (MANIFESTS_READ, self.MANY + 1 - MANIFESTS_READ)
+        assert (len(found.manifests), found.backups.older_count) == (MANIFESTS_READ, self.MANY + 1 - MANIFESTS_READ)
         assert found.counting[-1] == whole.counting[-1]
-        assert found.compared
+        assert found.backups.compared_at
 
     def test_survey_reads_restore_records_listed_in_cached_index(self, full: SurveyedCluster) -> None:
         self.looked(full, within_s=0)
@@ -385,7 +404,7 @@ class TestThousandsOfBackups:
             )
         whole = self.looked(full, within_s=0)
         found = self.looked(full, within_s=150)
-        assert (found.manifests, found.older) == (whole.manifests, 0)
+        assert (found.manifests, found.backups.older_count) == (whole.manifests, 0)
         assert len(found.counting) == self.MANY + 1 - MANIFESTS_READ
 
 
@@ -406,7 +425,7 @@ def test_survey_ends_in_time_with_hanging_nodes(surveyed: SurveyedCluster) -> No
     """Two of three nodes hang, and their members with them; what the third says is told all the same."""
     whole, hosts = inventory(surveyed.root), Hanging(surveyed.backup_run.machines, ("b", "c"))
     surveyed.backup_run.cluster.silent, surveyed.backup_run.cluster.leader = {"b", "c"}, ""
-    surveyor = replace(surveyed.surveyor(hosts), patience=SurveyTimeouts(0.5, 1.0, 1.0, 0.5))
+    surveyor = replace(surveyed.surveyor(hosts), timeouts=SurveyTimeouts(0.5, 1.0, 1.0, 0.5))
     object.__setattr__(surveyor, "_read", lambda _: hosts.over.wait(30))
     began = time.monotonic()
     try:
@@ -417,7 +436,7 @@ def test_survey_ends_in_time_with_hanging_nodes(surveyed: SurveyedCluster) -> No
     assert took_s < 10
     assert list(seen.reachable) == ["a"]
     assert seen.unreachable["b"] == NoAnswer("b did not answer within 1 s")
-    assert seen.unread["a"] == "a did not answer within 0.5 s"
+    assert seen.read_errors["a"] == "a did not answer within 0.5 s"
     assert not seen.has_quorum
     assert seen.manifests
 
@@ -453,11 +472,11 @@ def test_survey_waits_for_slow_store_only_before_first_index(surveyed: SurveyedC
     cluster, store = whole.clusters["demo"], whole.stores["here"]
     surveyor = replace(
         surveyed.surveyor(),
-        catalogued=lambda settings, name: CachedBackupIndex(memory, settings.place, name),
-        patience=SurveyTimeouts(0.5, 1.0, 0.5, 0.5),
+        open_backup_index=lambda settings, name: CachedBackupIndex(memory, settings.place, name),
+        timeouts=SurveyTimeouts(0.5, 1.0, 0.5, 0.5),
     )
     if before:
-        assert surveyor.survey("demo", cluster, store).store == ""
+        assert surveyor.survey("demo", cluster, store).store_error == ""
     away = replace(surveyor, stores=Away(surveyed.store))
-    said = away.survey("demo", cluster, store).store
+    said = away.survey("demo", cluster, store).store_error
     assert said == ("the store did not answer within 0.5 s" if before else "the store does not answer")

@@ -37,6 +37,7 @@ from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.journaled_writer import Gateway, JournaledWriter
 from tests.support.manifests import BACKUP_TIME
 from tests.support.restore_request import restore_request
+from tests.support.state_changes import change_state
 from tests.support.stopped_clusters import CLUSTER_DOWN
 
 pytestmark = pytest.mark.server
@@ -211,7 +212,7 @@ def test_runbook_makes_the_snapshot_of_a_moment_with_the_offline_kit(
 def build_fold_input(logged: LoggedCluster, store: MemoryStore) -> ClusterStepInput:
     log = build_change_log(store, key=logged.key)
     survey = read_moment_survey(log, log.resolve_moment(MomentChoice(revision=20), (logged.backup,)), 50)
-    plan = plan_restore(restore_request(Path("/srv")), replace(CLUSTER_DOWN, moment_survey=survey))
+    plan = plan_restore(restore_request(Path("/srv")), change_state(CLUSTER_DOWN, moment_survey=survey))
     (task,) = plan.build_step_inputs(FOLD_STEP, 2, "ann")
     assert isinstance(task, ClusterStepInput)
     return replace(task, snapshot=replace(task.snapshot, identities=(logged.key.reference,)))

@@ -6,10 +6,11 @@ from datetime import timedelta
 import pytest
 
 from quorate.cluster.history import ClusterHistory, MemberData, find_cluster_id
-from quorate.cluster.state import ClusterState, Lineage
+from quorate.cluster.state import Lineage
 from quorate.database.wal import LogPosition
 from quorate.errors import NoAnswer
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.state_changes import build_state
 
 FAR = 10**9
 RESTORED = (Lineage("restore-1", "c0", "c1", FAR + 800),)
@@ -95,5 +96,5 @@ def test_last_cluster_id_is_derived_from_backups_and_restores(known: ClusterHist
 @pytest.mark.parametrize(("ids", "message"), [(("c1", "c1"), "c1"), (("c1", "c0"), ""), ((), "")])
 def test_cluster_id_is_read_from_disks_without_answers(ids: tuple[str, ...], message: str) -> None:
     disks = {name: LogPosition(cluster_id=each) for name, each in zip("ab", ids, strict=False)}
-    seen = ClusterState(nodes={}, etcd=dict.fromkeys("ab", NoAnswer("refused")), disks=dict(disks))
+    seen = build_state(nodes={}, etcd=dict.fromkeys("ab", NoAnswer("refused")), disks=dict(disks))
     assert find_cluster_id(seen) == message

@@ -28,6 +28,7 @@ from quorate.restore.gates import list_restore_gates
 from quorate.runbooks import freeze
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.state_changes import build_state, change_state
 
 NOW, DAY = BACKUP_TIME.timestamp(), 86400.0
 ETCD, API = (f"/etc/kubernetes/manifests/{name}.yaml" for name in ("etcd", "kube-apiserver"))
@@ -35,7 +36,7 @@ RUNS = {each: UnitState(each, "loaded", "active", "running") for each in (ETCD, 
 DATA = "/var/lib/etcd"
 NODE = NodeState(now=NOW, units=RUNS, spaces={DATA: 10**12}, tools={"/usr/local/bin/etcdutl": "3.6.14"})
 DOWN = UnitState(KUBELET_UNIT, "loaded", "inactive", "dead")
-WELL = ClusterState(
+WELL = build_state(
     nodes=dict.fromkeys("abc", NODE),
     etcd={name: etcd_status(str(n)) for n, name in enumerate("abc", 1)},
     reads=dict.fromkeys("abc", 41),
@@ -84,7 +85,9 @@ def test_controllers_that_are_parked_on_every_node_wait_for_a_thaw(cluster: Clus
 
 
 def test_restore_without_usable_kubeconfig_is_refused(cluster: Cluster) -> None:
-    evidence = shut(cluster, replace(WELL, kubeconfig="/pki/admin.conf: No such file or directory"))["no-kubeconfig"]
+    evidence = shut(cluster, change_state(WELL, kubeconfig=NoAnswer("/pki/admin.conf: No such file or directory")))[
+        "no-kubeconfig"
+    ]
     assert evidence == "the API servers could not be verified: /pki/admin.conf: No such file or directory"
     assert "no-kubeconfig" not in shut(cluster, WELL)
 

@@ -1,6 +1,5 @@
 """What a backup has seen of members that differ is a finding until one of them was replaced."""
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -13,6 +12,7 @@ from quorate.etcd.members import HashKV
 from tests.support.cluster_states import HEALTHY
 from tests.support.demo_cluster import inventory
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.state_changes import change_state
 
 
 @pytest.mark.parametrize(
@@ -27,7 +27,7 @@ def test_differing_members_are_a_finding_until_one_is_replaced(
     peers = tuple(ManifestMember(name=each, id=each, peer_urls=()) for each in backed_up)
     outcome = "degraded" if findings else "verified"
     newest = manifest().model_copy(update={"findings": findings, "outcome": outcome, "members": peers})
-    seen = replace(HEALTHY, manifests=(newest,))
+    seen = change_state(HEALTHY, manifests=(newest,))
     told = collect_findings(DiagnosisContext("demo", inventory(tmp_path).clusters["demo"], seen, BACKUP_TIME))
     assert [each.id for each in told] == found
     assert all(str(each.advice) == "quorate replace-member demo --odd-one-out" for each in told)

@@ -21,6 +21,7 @@ from quorate.node.supervision.supervised_processes import get_process
 from tests.support.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST, WIPED_NODE, node_with_etcd
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.state_changes import change_state
 
 SUSPECT = manifest(revision=3).model_copy(update={"outcome": "suspect", "findings": ("its revision is 3",)})
 
@@ -58,7 +59,7 @@ def test_single_corrupt_member_leads_to_its_replacement(
 
 
 def test_shrunken_cluster_finding_leaves_decision_to_a_person(tmp_path: Path) -> None:
-    (suspect,) = found(replace(HEALTHY, manifests=(*HEALTHY.manifests, SUSPECT)), tmp_path)
+    (suspect,) = found(change_state(HEALTHY, manifests=(*HEALTHY.manifests, SUSPECT)), tmp_path)
     command, _, question = str(suspect.advice).partition("  # ")
     assert command == "quorate snapshots ls demo"
     assert question.startswith("if the cluster shrank on purpose:")
@@ -100,7 +101,7 @@ def test_single_lost_member_does_not_lead_to_restore(tmp_path: Path) -> None:
 
 def test_all_findings_point_to_operation_that_claims_nodes(tmp_path: Path) -> None:
     claimed = node_with_etcd("inactive", claim="restore-1 4 1")
-    first, *others = found(replace(QUORUM_LOST, nodes=dict.fromkeys("abc", claimed), manifests=()), tmp_path)
+    first, *others = found(change_state(QUORUM_LOST, nodes=dict.fromkeys("abc", claimed), manifests=()), tmp_path)
     assert first.id == "claimed"
     assert {str(finding.advice) for finding in (first, *others)} == {"quorate watch restore-1"}
 
@@ -108,15 +109,15 @@ def test_all_findings_point_to_operation_that_claims_nodes(tmp_path: Path) -> No
 @pytest.mark.parametrize(
     ("seen", "wanted"),
     [
-        (replace(HEALTHY, manifests=(manifest(revision=1000),)), ["impostor"]),
+        (change_state(HEALTHY, manifests=(manifest(revision=1000),)), ["impostor"]),
         (replace(HEALTHY, etcd={**HEALTHY.etcd, "c": etcd_status("3", cluster_id="c2")}), ["mixed-ids"]),
         (replace(HEALTHY, etcd={**HEALTHY.etcd, "a": etcd_status("1", alarms=(("1", "NOSPACE"),))}), ["nospace"]),
         (replace(HEALTHY, nodes={**HEALTHY.nodes, "c": NO_ANSWER}), ["node-unreachable"]),
         (replace(HEALTHY, nodes={**HEALTHY.nodes, "c": replace(node_with_etcd(), now=99.0)}), ["clock-skew"]),
         (replace(HEALTHY, etcd={**HEALTHY.etcd, "a": etcd_status("1", quota_bytes=10**6)}), ["quota"]),
-        (replace(HEALTHY, manifests=()), ["no-backup"]),
-        (replace(HEALTHY, manifests=(*HEALTHY.manifests, SUSPECT)), ["backup-suspect"]),
-        (replace(HEALTHY, manifests=(), store="no route"), ["store-unreachable"]),
+        (change_state(HEALTHY, manifests=()), ["no-backup"]),
+        (change_state(HEALTHY, manifests=(*HEALTHY.manifests, SUSPECT)), ["backup-suspect"]),
+        (change_state(HEALTHY, manifests=(), store_error="no route"), ["store-unreachable"]),
     ],
 )
 def test_each_problem_has_its_own_finding_id(seen: ClusterState, wanted: list[str], tmp_path: Path) -> None:
@@ -159,14 +160,18 @@ def test_missing_restore_proof_is_a_finding_by_objective(
     goals = Objectives(rto=900, rpo=86400, restore_proof=2 * 86400)
     place = Sandbox(host="h") if sandbox else None
     settings = inventory(tmp_path).clusters["demo"].model_copy(update={"objectives": goals, "sandbox": place})
-    seen = replace(HEALTHY, proved=now - timedelta(hours=proved_h) if proved_h else None)
+    seen = change_state(HEALTHY, proved_at=now - timedelta(hours=proved_h) if proved_h else None)
     findings = collect_findings(DiagnosisContext("demo", settings, seen, now))
     assert [each.id for each in findings] == (["restore-unproved"] if evidence else [])
     assert all(evidence in each.evidence and str(each.advice).startswith(following) for each in findings)
 
 
 def test_every_finding_has_a_next_command(tmp_path: Path) -> None:
-    for seen in (QUORUM_LOST, replace(QUORUM_LOST, manifests=()), replace(HEALTHY, manifests=(), store="no route")):
+    for seen in (
+        QUORUM_LOST,
+        change_state(QUORUM_LOST, manifests=()),
+        change_state(HEALTHY, manifests=(), store_error="no route"),
+    ):
         assert all(finding.evidence and finding.advice for finding in found(seen, tmp_path))
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from pydantic import TypeAdapter
 
+from quorate.cluster.answers import NOT_ASKED
 from quorate.cluster.state import ClusterState
 from quorate.converge import Receipt, RemainingActs, Wait
 from quorate.distributions.start_checks import StartFindings
@@ -29,6 +30,7 @@ from quorate.restore.outage import measure_restore
 from quorate.runbooks.freeze import is_awaiting_data
 from quorate.runbooks.restore import plan_restore
 from tests.support.manifests import manifest
+from tests.support.state_changes import build_state
 
 SAMPLES = Path(__file__).parent / "samples" / "k3s-unit"
 DATA_DIR = "/var/lib/rancher/k3s/server/db/etcd"
@@ -57,9 +59,9 @@ def parse_cluster(old: str = "", new: str = "") -> Cluster:
     return parse_inventory(INVENTORY.replace(old, new), "quorate.yaml").clusters["demo"]
 
 
-def make_plan(settings: Cluster, findings: StartFindings | None = None) -> Plan:
+def make_plan(settings: Cluster, findings=NOT_ASKED) -> Plan:
     request = OperationRequest("restore-1", "demo", settings, Store(directory="/store"), "ann", RestoreOptions())
-    seen = ClusterState(nodes={"a": read_sample("running")}, etcd={}, manifests=(manifest(),), bootstrap=findings)
+    seen = build_state(nodes={"a": read_sample("running")}, etcd={}, manifests=(manifest(),), bootstrap=findings)
     return plan_restore(request, seen)
 
 

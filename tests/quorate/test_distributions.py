@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_findings
 from quorate.discovery.credential_files import DraftValue
@@ -20,6 +19,7 @@ from quorate.node.facts.probe import NodeState, PathState
 from quorate.node.facts.processes import NodeProcess, NodePrograms
 from tests.support.demo_cluster import LIVE, SSH, etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.state_changes import build_state
 from tests.support.visited_nodes import listed_status, node_address
 
 DIRECTORY = PathState("directory", "root:root", "700", "1", 4096)
@@ -102,7 +102,7 @@ def test_cluster_without_distribution_can_be_restored(tmp_path: Path) -> None:
 def test_healthy_distribution_has_no_findings_about_missing_units(tmp_path: Path) -> None:
     cluster = inventory(tmp_path).clusters["demo"].model_copy(update={"distribution": "rke2"})
     members = tuple(etcd_status().members)
-    seen = ClusterState(
+    seen = build_state(
         nodes=dict.fromkeys("abc", NodeState(machine="m", spaces={LIVE: 10**12})),
         etcd={name: etcd_status(str(n), members=members) for n, name in enumerate("abc", 1)},
         reads=dict.fromkeys("abc", 41),

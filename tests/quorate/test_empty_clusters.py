@@ -22,6 +22,7 @@ from quorate.node.supervision.systemd import SystemdUnit
 from quorate.restore.gates import list_restore_gates
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.state_changes import build_state, change_state
 
 FAR = 10**9
 ARGV = ("/usr/bin/etcd",)
@@ -48,7 +49,7 @@ def log(cluster_id: str, revision: int, index: int, term: int = 2) -> LogPositio
 
 
 WIPED, SURVIVOR = log("c0", 25, 61, term=5), log("c1", FAR + 900, 61)
-FROZEN = ClusterState(
+FROZEN = build_state(
     nodes=dict.fromkeys("abc", node("inactive", frozen=True)),
     etcd=dict.fromkeys("abc", SILENT),
     manifests=(BEFORE, BACKUP),
@@ -101,7 +102,7 @@ class TestEmptyClusterWithOldIds:
         }
 
     def test_empty_cluster_without_survivor_leads_to_backup_restore(self, settings: Cluster) -> None:
-        seen = replace(FROZEN, disks=dict.fromkeys("abc", WIPED))
+        seen = change_state(FROZEN, disks=dict.fromkeys("abc", WIPED))
         assert offered(seen, settings, "frozen") == [("backup", "")]
 
     def test_stopped_empty_cluster_is_not_started_again(self, settings: Cluster) -> None:
@@ -110,7 +111,7 @@ class TestEmptyClusterWithOldIds:
 
     def test_serving_empty_cluster_is_frozen_first(self, settings: Cluster) -> None:
         empty = etcd_status(cluster_id="c0", revision=25, raft_index=61)
-        seen = replace(
+        seen = change_state(
             FROZEN,
             nodes={"a": node(), "b": node(), "c": node("inactive")},
             etcd={"a": empty, "b": replace(empty, member_id="2"), "c": SILENT},
@@ -124,11 +125,13 @@ class TestEmptyClusterWithOldIds:
         assert {str(each.advice) for each in found(stopped, settings).values()} == {"quorate freeze demo"}
 
     def test_revision_clock_identifies_survivor_without_store(self, settings: Cluster) -> None:
-        seen = replace(FROZEN, manifests=(), lineages=(), store="no route", clock={"c0": 25, "c1": FAR + 880})
+        seen = change_state(
+            FROZEN, manifests=(), lineages=(), store_error="no route", clock={"c0": 25, "c1": FAR + 880}
+        )
         assert offered(seen, settings, "frozen") == [("from-member", "c")]
 
     def test_members_without_comparison_are_offered_with_remark(self, settings: Cluster) -> None:
-        seen = replace(FROZEN, manifests=(), lineages=(), store="no route")
+        seen = change_state(FROZEN, manifests=(), lineages=(), store_error="no route")
         ways = found(seen, settings)["frozen"].ways
         assert [way.member for way in ways] == ["c", "a"]
         assert all("not compared with the backups: no route" in way.what for way in ways)
@@ -138,7 +141,7 @@ class TestReplacedCluster:
     OLD, NEW = log("c0", 845, 845, term=3), log("c1", FAR + 900, 217)
 
     def test_replaced_cluster_data_is_not_preferred_to_restored_data(self, settings: Cluster) -> None:
-        seen = replace(FROZEN, disks={"a": self.NEW, "b": self.OLD, "c": self.OLD})
+        seen = change_state(FROZEN, disks={"a": self.NEW, "b": self.OLD, "c": self.OLD})
         findings = found(seen, settings)
         assert str(findings["frozen"].advice) == "quorate restore demo --from-member a"
         assert "c0, which restore-1 has replaced; see a" in findings["frozen"].evidence
@@ -150,7 +153,7 @@ class TestReplacedCluster:
 
     def test_serving_replaced_cluster_is_frozen(self, settings: Cluster) -> None:
         old = etcd_status(cluster_id="c0", revision=845, raft_index=845)
-        seen = replace(
+        seen = change_state(
             FROZEN,
             nodes=dict.fromkeys("abc", node()),
             etcd={"a": etcd_status(cluster_id="c1", revision=FAR + 900, raft_index=217), "b": old, "c": old},
@@ -162,7 +165,7 @@ class TestReplacedCluster:
 
 def test_member_in_replaced_cluster_is_replaced_while_majority_serves(settings: Cluster) -> None:
     """Its unit starts it again and again: the others refuse its messages, so it never answers."""
-    seen = replace(
+    seen = change_state(
         FROZEN,
         nodes={"a": node(), "b": node(), "c": node("activating")},
         etcd={each: etcd_status(each, cluster_id="c1", revision=FAR + 900, raft_index=61) for each in "ab"}
@@ -184,8 +187,10 @@ class TestUnreachableMembers:
 
     def unseen(self, kind: str, reason: str = REASON, **changes: object) -> ClusterState:
         refused: dict[str, EtcdStatus | NoAnswer] = dict.fromkeys("abc", NoAnswer(reason, kind))
-        base = replace(FROZEN, nodes=dict.fromkeys("abc", node()), etcd=refused, disks=dict.fromkeys("abc", SURVIVOR))
-        return replace(base, **changes)  # type: ignore[arg-type]
+        base = change_state(
+            FROZEN, nodes=dict.fromkeys("abc", node()), etcd=refused, disks=dict.fromkeys("abc", SURVIVOR)
+        )
+        return change_state(base, **changes)  # type: ignore[arg-type]
 
     @pytest.mark.parametrize("kind", [TlsRefused.kind, LoginRefused.kind, CredentialUnreadable.kind])
     def test_cluster_that_refuses_client_is_not_reported_as_lost(self, kind: str, settings: Cluster) -> None:
@@ -243,7 +248,7 @@ def test_backups_of_previous_cluster_id_count_during_restore(settings: Cluster) 
     """Its new id is on no record before it is over."""
     claimed = replace(node(), claim="restore-2 4 1 verify members.verify")
     fresh = {each: etcd_status(each, cluster_id="c2", revision=2 * FAR, raft_index=9) for each in "abc"}
-    seen = replace(
+    seen = change_state(
         FROZEN, nodes=dict.fromkeys("abc", claimed), etcd=fresh, disks={}, reads=dict.fromkeys("abc", 2 * FAR)
     )
     during = DiagnosisContext("demo", settings, seen, BACKUP_TIME)

@@ -22,6 +22,7 @@ from quorate.restore.gates import list_restore_gates
 from quorate.runbooks.restore import plan_restore
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.state_changes import build_state, change_state
 
 NOW = BACKUP_TIME.timestamp()
 DAY = 86400.0
@@ -37,7 +38,7 @@ SOUND = NodeState(
 )
 GOOD = Certificate("CN=b", NOW - DAY, NOW + 100 * DAY, ("127.0.0.1", "127.0.0.2", "127.0.0.3"))
 FILES = {CERT: (GOOD,), PEER: (GOOD,)}
-DOWN = ClusterState(
+DOWN = build_state(
     nodes=dict.fromkeys("abc", SOUND),
     etcd=dict.fromkeys("abc", NoAnswer("refused")),
     manifests=(manifest(),),
@@ -70,7 +71,7 @@ def calls(*addresses: str) -> ClusterState:
 
 
 def large(node: NodeState, size_bytes: int) -> ClusterState:
-    return replace(with_b(node), manifests=(manifest().model_copy(update={"size_bytes": size_bytes}),))
+    return change_state(with_b(node), manifests=(manifest().model_copy(update={"size_bytes": size_bytes}),))
 
 
 LEARNS = etcd_status("2", leader="", members=(ListedMember("2", "b", (), (), learner=True),))
@@ -141,7 +142,7 @@ def test_each_environment_problem_closes_an_overridable_gate(
         large(told(NodeDiagnostics(), f"--quota-backend-bytes={1000 * MIB}"), 799 * MIB),
         large(told(NodeDiagnostics(), "--quota-backend-bytes=$QUOTA"), 10 * MIB),
         calls("127.0.0.1", "127.0.0.3", "10.0.0.99"),
-        replace(calls("10.9.9.9"), us=frozenset({"10.9.9.9"})),
+        change_state(calls("10.9.9.9"), own_addresses=frozenset({"10.9.9.9"})),
         keys(a=(ENCRYPTION, SA), b=(ENCRYPTION, SA)),  # c runs no API server
         keys(a=(SA, replace(SA, sha256="5" * 64)), b=(replace(SA, sha256="5" * 64), SA)),
     ],

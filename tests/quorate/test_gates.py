@@ -14,6 +14,7 @@ from quorate.node.facts.processes import PodManifest
 from quorate.restore.gates import RESTORE_GATE_IDS, RESTORE_GATES, list_configuration_differences, list_restore_gates
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.manifests import manifest
+from tests.support.state_changes import change_state
 from tests.support.stopped_clusters import (
     CLUSTER_DOWN,
     ETCD_UNIT,
@@ -38,7 +39,7 @@ OTHER_DIR = replace(ETCD_UNIT, argv=("/usr/bin/etcd", "--data-dir", "/data"))
 FORCED = replace(ETCD_UNIT, argv=(*ETCD_UNIT.argv, "--force-new-cluster"))
 FLAGS = {"a": {"data-dir": LIVE, "quota-backend-bytes": "8589934592"}, "b": {"data-dir": LIVE}}
 MEMBER_MOUNTED = replace(RESTORABLE_NODE, directories={LIVE: DirectoryState(LIVE, member_mounted=True)})
-RECORDED = replace(CLUSTER_DOWN, manifests=(manifest().model_copy(update={"flags": FLAGS}),))
+RECORDED = change_state(CLUSTER_DOWN, manifests=(manifest().model_copy(update={"flags": FLAGS}),))
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from quorate.advice import Advice, advise
-from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.diagnosis.rules import collect_advice, collect_findings
@@ -27,6 +26,7 @@ from quorate.node.facts.probe import NodeState, PathState, UnitState, parse_prob
 from tests.support.demo_cluster import SSH
 from tests.support.distribution_clusters import build_inventory
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.state_changes import build_state
 from tests.support.visited_nodes import listed_status, node_address, unreachable_node
 
 ANSWERS = json.loads((Path(__file__).parents[1] / "support/k3s_server_answers.json").read_text())
@@ -128,7 +128,7 @@ def diagnose_servers(**silent: NodeState) -> DiagnosisContext:
     nodes: dict[str, NodeState | NoAnswer] = {
         name: silent.get(name, parse_probe_output(ANSWERS["survey"])) for name in NAMES
     }
-    seen = ClusterState(
+    seen = build_state(
         nodes=nodes,
         etcd={each.name: NoAnswer("refused") if each.name in silent else each.etcd for each in met},
         reads={name: STATUS.revision for name in NAMES if name not in silent},

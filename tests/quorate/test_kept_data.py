@@ -18,6 +18,7 @@ from quorate.runbooks.restore import plan_restore
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.demo_plans import plan, plan_after_abort
 from tests.support.restore_request import restore_request
+from tests.support.state_changes import build_state, change_state
 
 OP = "restore-01M7ZK75000000000000000000"
 KEPT = f"{LIVE}.before-{OP}"
@@ -35,13 +36,13 @@ def settings(tmp_path: Path) -> Cluster:
 
 
 def seen(**changes: object) -> ClusterState:
-    base = ClusterState(
+    base = build_state(
         nodes={"a": NODE, "b": NODE, "c": replace(NODE, kept={})},
         etcd=dict.fromkeys("abc", etcd_status(revision=1500)),
         disks={"a": SHORT, "b": FAR},
         lineages=(Lineage(OP, "c0", "c1", 1100),),
     )
-    return replace(base, **changes)  # type: ignore[arg-type]
+    return change_state(base, **changes)  # type: ignore[arg-type]
 
 
 def held(settings: Cluster, there: ClusterState, name: str = "") -> tuple[str, str]:

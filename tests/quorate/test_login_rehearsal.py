@@ -21,6 +21,7 @@ from tests.support.demo_cluster import LIVE, inventory
 from tests.support.demo_plans import plan, plan_with_authentication
 from tests.support.manifests import manifest
 from tests.support.restore_request import restore_request
+from tests.support.state_changes import change_state
 from tests.support.stopped_clusters import CLUSTER_DOWN, RESTORABLE_NODE
 
 AUTH = Auth(user="root", password="file:/etc/quorate/root.password")
@@ -132,6 +133,6 @@ def test_login_rehearsal_works_while_member_runs() -> None:
 
 @pytest.mark.parametrize(("gib", "timeout_s"), [(1, 900), (20, 6000)])
 def test_login_rehearsal_timeout_grows_with_snapshot_size(gib: int, timeout_s: float, tmp_path: Path) -> None:
-    seen = replace(CLUSTER_DOWN, manifests=(THEN.model_copy(update={"size_bytes": gib << 30}),))
+    seen = change_state(CLUSTER_DOWN, manifests=(THEN.model_copy(update={"size_bytes": gib << 30}),))
     steps = plan_restore(restore_request(tmp_path, settings=settings(tmp_path, auth=AUTH)), seen).chosen.steps
     assert [step.patience_s for step in steps if step.key == "rehearse"] == [timeout_s]

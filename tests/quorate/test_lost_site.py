@@ -52,6 +52,7 @@ from tests.support.lost_site import (
     pack_node,
 )
 from tests.support.manifests import manifest
+from tests.support.state_changes import change_state
 from worker.service.operations.requests import check_restore_options
 from worker.service.setup.lost_site import describe_old_endpoint
 
@@ -231,7 +232,7 @@ def test_other_data_directory_than_at_the_backup_refuses(bundle: BundleContents)
 
 
 def test_untrusted_backup_is_refused_before_its_bundle_is_opened(survey: SiteSurvey) -> None:
-    seen = replace(survey.seen, doubted={MANIFEST.id: "its manifest is not signed"})
+    seen = change_state(survey.seen, untrusted={MANIFEST.id: "its manifest is not signed"})
     refused = plan_source_refusal(build_request(survey), seen, MANIFEST)
     assert refused
     assert [gate.id for gate in refused.refusals] == ["manifest-unsigned"]
@@ -263,7 +264,7 @@ def test_options_that_a_lost_site_does_not_have_are_bad_input(survey: SiteSurvey
 
 def test_plan_says_that_the_change_log_has_later_writes(survey: SiteSurvey) -> None:
     latest = Moment(MANIFEST.id, f"chain-{MANIFEST.cluster_id}", MANIFEST.revision + 100, "", 1.0, 2.0)
-    logged = replace(survey, seen=replace(survey.seen, latest_moment=latest))
+    logged = replace(survey, seen=change_state(survey.seen, latest_moment=latest))
     assert "--at latest" not in "".join(plan_site_restore(build_request(survey), survey).losses)
     assert "`--at latest` would save 100 revisions" in "".join(
         plan_site_restore(build_request(logged), logged).losses
@@ -275,7 +276,7 @@ def test_moment_is_folded_first_and_the_revision_passes_the_end_of_the_log(surve
     assert check_restore_options(options, "new", survey.settings) == options
     moment = Moment(MANIFEST.id, "chain", MANIFEST.revision + 1, "a" * 64, 1.0, 2.0)
     found = survey_moment(ResolvedMoment(moment, MANIFEST), earlier=(), later=(), shrink_percent=50)
-    seen = replace(survey.seen, moment_survey=found, latest_moment=replace(moment, revision=5 * 10**9))
+    seen = change_state(survey.seen, moment_survey=found, latest_moment=replace(moment, revision=5 * 10**9))
     chosen = plan_site_restore(replace(build_request(survey), options=options), replace(survey, seen=seen)).chosen
     keys = [step.key for step in chosen.steps]
     assert (keys[:2], keys[keys.index("compare") + 1]) == (["claim", "fold"], "discard-fold")
@@ -325,7 +326,7 @@ resources: [{resources: [secrets], providers: [aescbc: {keys: [{name: old, secre
     found = survey_moment(moment, earlier=[Transaction(revision, (secret,), 1.0, 2.0)], later=(), shrink_percent=50)
     survey = replace(
         survey,
-        seen=replace(survey.seen, moment_survey=found),
+        seen=change_state(survey.seen, moment_survey=found),
         nodes=(replace(node, template=replace(node.template, files=files)),),
     )
     assert ("encryption-key-missing" in {gate.id for gate in list_site_gates(survey)}) == is_refused

@@ -31,6 +31,7 @@ from quorate.runbooks import restore
 from quorate.runbooks.restore import MEMBER_SNAPSHOT_STEPS, RESTORE_STEPS, order_restore_steps
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.demo_plans import TEMPORARY_ETCD, plan, plan_from_member
+from tests.support.state_changes import build_state, change_state
 
 DB = PathState("regular file", "etcd:etcd", "600", "1", 4096)
 UNIT = UnitState("etcd.service", "loaded", "inactive", user="etcd", argv=("/usr/local/bin/etcd", "--cert-file=/c"))
@@ -48,12 +49,12 @@ def node(**changes: object) -> NodeState:
 
 def seen(**changes: object) -> ClusterState:
     silent = NoAnswer("connection refused")
-    base = ClusterState(
+    base = build_state(
         nodes={"a": node(), "b": node(), "c": silent},
         etcd=dict.fromkeys("abc", silent),
         disks={"a": HERE, "b": HERE},
     )
-    return replace(base, **changes)  # type: ignore[arg-type]
+    return change_state(base, **changes)  # type: ignore[arg-type]
 
 
 @pytest.fixture

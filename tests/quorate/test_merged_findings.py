@@ -3,7 +3,6 @@
 from pathlib import Path
 
 from quorate.advice import Advice, advise
-from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.merge import merge_findings, merge_options
@@ -14,6 +13,7 @@ from quorate.node.facts.certificates import Certificate
 from quorate.node.facts.probe import NodeState, UnitState
 from tests.support.demo_cluster import inventory
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.state_changes import build_state
 
 
 def expired(member: str, days: str = "1.0") -> Finding:
@@ -60,7 +60,7 @@ def test_certificate_expired_on_all_members_is_one_finding(tmp_path: Path) -> No
     now, day = BACKUP_TIME.timestamp(), 86400.0
     unit = UnitState("etcd.service", "loaded", "failed", argv=("/usr/bin/etcd",))
     ended = {"/pki/peer.crt": (Certificate("CN=etcd", now - 9 * day, now - day),)}
-    seen = ClusterState(
+    seen = build_state(
         nodes=dict.fromkeys("abc", NodeState(now=now, units={"etcd.service": unit})),
         etcd=dict.fromkeys("abc", NoAnswer("refused")),
         manifests=(manifest(),),

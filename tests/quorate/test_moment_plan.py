@@ -18,6 +18,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.engine.plan import Plan
 from quorate.engine.recovery_option import RecoveryOption
+from quorate.errors import NoAnswer
 from quorate.report.time_format import format_interval
 from quorate.restore.moments import find_newer_moment, offer_moment_before_shrink
 from quorate.runbooks.restore import plan_restore
@@ -25,6 +26,7 @@ from tests.support.cluster_states import QUORUM_LOST
 from tests.support.kubernetes_changes import WrittenLog
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.restore_request import restore_request
+from tests.support.state_changes import change_state
 from tests.support.stopped_clusters import CLUSTER_DOWN
 from worker.service.operations.plans import choose_next_command, choose_source_options
 from worker.service.operations.requests import approve_shown_plan
@@ -54,7 +56,7 @@ def survey_log(log: list[Transaction], revision: int, *notes: str) -> MomentSurv
 
 
 def plan_moment(survey: MomentSurvey) -> Plan:
-    return plan_restore(REQUEST, replace(CLUSTER_DOWN, moment_survey=survey))
+    return plan_restore(REQUEST, change_state(CLUSTER_DOWN, moment_survey=survey))
 
 
 def update_key(key: bytes) -> list[Change]:
@@ -84,7 +86,7 @@ def test_plan_names_the_first_lost_writes_without_values_or_heartbeats() -> None
 def test_plan_shows_one_time_for_its_revision() -> None:
     survey = survey_log(LOG, 42)
     by_name = replace(survey.moment, chain_hash="", not_before=START + 70, not_after=START + 70)
-    seen = replace(CLUSTER_DOWN, moment_survey=survey, latest_moment=by_name)
+    seen = change_state(CLUSTER_DOWN, moment_survey=survey, latest_moment=by_name)
     assert plan_moment(survey).losses[0] == "every write after revision 42, written by 2026-11-21 10:46:00Z"
     assert find_newer_moment(seen, BACKUP.revision) == survey.moment
 
@@ -116,12 +118,12 @@ def test_approved_request_and_printed_command_name_the_revision_that_was_shown()
 
 
 def test_bump_passes_the_newest_revision_of_the_log() -> None:
-    seen = replace(CLUSTER_DOWN, moment_survey=survey_log(LOG, 42), latest_moment=build_moment(5 * 10**9))
+    seen = change_state(CLUSTER_DOWN, moment_survey=survey_log(LOG, 42), latest_moment=build_moment(5 * 10**9))
     assert 42 + plan_restore(REQUEST, seen).chosen.bump > 5 * 10**9
 
 
 def test_plan_of_the_newest_backup_says_what_the_log_would_save() -> None:
-    plan = plan_restore(REQUEST, replace(CLUSTER_DOWN, latest_moment=build_moment(141)))
+    plan = plan_restore(REQUEST, change_state(CLUSTER_DOWN, latest_moment=build_moment(141)))
     assert plan.losses[1].startswith("`--at latest` would save 100 revisions")
     assert plan.chosen.digest() == plan_restore(REQUEST, CLUSTER_DOWN).chosen.digest()
 
@@ -161,7 +163,7 @@ def test_plan_says_if_the_moment_is_not_the_time_that_was_asked_for() -> None:
 )
 def test_log_is_ranked_against_the_data_of_a_member_by_revision(member_revision: int, order: list[str]) -> None:
     survivor = replace(QUORUM_LOST.answering["a"], revision=member_revision)
-    seen = replace(QUORUM_LOST, etcd={**QUORUM_LOST.etcd, "a": survivor}, latest_moment=build_moment(55))
+    seen = change_state(QUORUM_LOST, etcd={**QUORUM_LOST.etcd, "a": survivor}, latest_moment=build_moment(55))
     ways = find_recovery_options(DiagnosisContext("demo", REQUEST.settings, seen, BACKUP_TIME))
     assert [way.id for way in ways] == order
     assert ways[order.index("moment")].command == "quorate restore demo --at latest"
@@ -170,7 +172,7 @@ def test_log_is_ranked_against_the_data_of_a_member_by_revision(member_revision:
 @pytest.mark.parametrize(("finding", "is_offered"), [("ada accepts that: rebuilt", False), ("no quorum", True)])
 def test_longer_log_gives_way_to_a_later_backup_only_if_that_was_accepted(finding, is_offered):
     earlier = Moment("demo/earlier", "chain-c1", 5000, "", START - 3600, START - 3600)
-    seen = replace(
+    seen = change_state(
         QUORUM_LOST, latest_moment=earlier, manifests=(BACKUP.model_copy(update={"findings": (finding,)}),)
     )
     ways = find_recovery_options(DiagnosisContext("demo", REQUEST.settings, seen, BACKUP_TIME))
@@ -219,7 +221,7 @@ def test_command_after_a_plan_has_the_least_loss_unless_a_source_was_named():
 
 
 def test_plan_is_refused_without_room_for_the_fold():
-    seen = replace(CLUSTER_DOWN, moment_survey=survey_log(LOG, 42), fold_problem="only 35 MiB are free")
+    seen = change_state(CLUSTER_DOWN, moment_survey=survey_log(LOG, 42), fold_room=NoAnswer("only 35 MiB are free"))
     assert [gate.id for gate in plan_restore(REQUEST, seen).refusals] == ["no-space"]
 
 
@@ -247,7 +249,7 @@ def test_loss_during_a_gap_begins_at_the_end_of_the_former_chain():
 
 def test_suspect_newest_moment_is_not_advised_and_a_member_gets_a_warning():
     survey = survey_log(build_log((1, update_key(b"/kept")), (200, delete_keys(0, 15))), 43)
-    seen = replace(QUORUM_LOST, latest_moment=survey.moment, suspect_moment=survey)
+    seen = change_state(QUORUM_LOST, latest_moment=survey.moment, suspect_moment=survey)
     ways = find_recovery_options(DiagnosisContext("demo", REQUEST.settings, seen, BACKUP_TIME))
     assert [way.id for way in ways] == ["from-member", "before-shrink", "backup"]
     plan = plan_restore(replace(REQUEST, options=replace(REQUEST.options, from_member="a")), seen)

@@ -26,6 +26,7 @@ from quorate.runbooks import lay, replace_member, thaw
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.request_changes import change_request
+from tests.support.state_changes import build_state
 
 FOLDER, DATA = "/etc/kubernetes/manifests", "/var/lib/etcd"
 ETCD, API = f"{FOLDER}/etcd.yaml", f"{FOLDER}/kube-apiserver.yaml"
@@ -58,7 +59,7 @@ def seen(node: NodeState, *manifests: Manifest, answers: bool = False) -> Cluste
     urls = {name: f"https://127.0.0.{number}:2380" for number, name in enumerate("abc", 1)}
     rows = tuple(ListedMember(name, name, (url,), ()) for name, url in urls.items())
     etcd: dict[str, EtcdStatus | NoAnswer] = {name: etcd_status(name, members=rows, leader="a") for name in "abc"}
-    return ClusterState(
+    return build_state(
         nodes={"a": NODE, "b": node, "c": NODE},
         etcd=etcd if answers else {**etcd, "b": NoAnswer("connection refused")},
         reads=dict.fromkeys("abc" if answers else "ac", 41),

@@ -37,6 +37,7 @@ from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.request_changes import change_request
 from tests.support.restore_request import restore_request
+from tests.support.state_changes import change_state
 from tests.support.stopped_clusters import CLUSTER_DOWN, ETCD_UNIT, RESTORABLE_NODE
 
 REQUEST = restore_request(Path("/srv"))
@@ -62,7 +63,7 @@ def cluster_with(tool: str, *flags: str) -> ClusterState:
 
 def plan_of(backup: Manifest, seen: ClusterState = CLUSTER_DOWN, **settings: object) -> Plan:
     request = change_request(REQUEST, snapshot=backup.id, settings=REQUEST.settings.model_copy(update=settings))
-    return plan_restore(request, replace(seen, manifests=(backup, *seen.manifests)))
+    return plan_restore(request, change_state(seen, manifests=(backup, *seen.manifests)))
 
 
 def test_backup_of_the_minor_version_before_needs_no_override_and_the_plan_says_so() -> None:
@@ -80,7 +81,7 @@ def test_backup_of_the_minor_version_before_needs_no_override_and_the_plan_says_
         ("3.4.37", CLUSTER_DOWN),
         ("3.7.0", CLUSTER_DOWN),
         ("3.5.33", replace(CLUSTER_DOWN, etcd={**CLUSTER_DOWN.etcd, "a": etcd_status(version="3.5.33", leader="")})),
-        ("3.5.33", replace(CLUSTER_DOWN, manifests=())),
+        ("3.5.33", change_state(CLUSTER_DOWN, manifests=())),
     ],
     ids=["two versions before", "a later version", "only the tool is new", "nothing shows an upgrade"],
 )
@@ -184,4 +185,6 @@ def test_unreadable_store_names_its_copies() -> None:
     settings = REQUEST.settings
     copied = settings.model_copy(update={"backup": settings.backup.model_copy(update={"copies": ("offsite",)})})
     with pytest.raises(Unreachable, match="not mounted; to restore from a copy, add --store offsite"):
-        plan_restore(replace(REQUEST, settings=copied), replace(CLUSTER_DOWN, manifests=(), store="not mounted"))
+        plan_restore(
+            replace(REQUEST, settings=copied), change_state(CLUSTER_DOWN, manifests=(), store_error="not mounted")
+        )

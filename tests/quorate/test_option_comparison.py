@@ -15,8 +15,9 @@ from tests.support.demo_plans import plan_from_member
 from tests.support.manifests import manifest
 from tests.support.moment_on_fakes import MOMENT
 from tests.support.restore_request import restore_request
+from tests.support.state_changes import change_state
 
-SURVEY = replace(QUORUM_LOST, latest_moment=replace(MOMENT, backup=manifest().id))
+SURVEY = change_state(QUORUM_LOST, latest_moment=replace(MOMENT, backup=manifest().id))
 WAYS = find_recovery_options(
     DiagnosisContext("demo", restore_request(Path("/srv")).settings, SURVEY, manifest().created_at)
 )

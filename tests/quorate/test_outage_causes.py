@@ -17,6 +17,7 @@ from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.supervision.log_errors import format_log_line
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.state_changes import build_state, change_state
 
 NOW = BACKUP_TIME.timestamp()
 DAY = 86400.0
@@ -30,14 +31,14 @@ SOUND = NodeState(
     spaces={LIVE: 10**10},
     signs=NodeDiagnostics(addresses=frozenset({"127.0.0.1", "10.0.0.2"})),
 )
-DOWN = ClusterState(
+DOWN = build_state(
     nodes=dict.fromkeys("abc", SOUND), etcd=dict.fromkeys("abc", NoAnswer("refused")), manifests=(manifest(),)
 )
 GOOD = Certificate("CN=b", NOW - DAY, NOW + 100 * DAY)
 
 
 def with_b(node: NodeState, **changes: object) -> ClusterState:
-    return replace(DOWN, nodes={**DOWN.nodes, "b": node}, **changes)  # type: ignore[arg-type]
+    return change_state(DOWN, nodes={**DOWN.nodes, "b": node}, **changes)  # type: ignore[arg-type]
 
 
 def words(*said: str) -> NodeState:

@@ -32,10 +32,11 @@ from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.demo_plans import plan as small_plan
 from tests.support.manifests import manifest
 from tests.support.restore_request import restore_request
+from tests.support.state_changes import change_state
 from tests.support.stopped_clusters import CLUSTER_DOWN, ONE_MEMBER_LEFT, RESTORABLE_NODE
 
 # A version of its own minor that cannot bump, so that no other gate is shut.
-OLD = replace(
+OLD = change_state(
     CLUSTER_DOWN,
     nodes=dict.fromkeys("abc", replace(RESTORABLE_NODE, tools={"/usr/local/bin/etcdutl": "3.5.9"})),
     manifests=(manifest().model_copy(update={"source": SnapshotSource(name="a", id="1", version="3.5.9")}),),
@@ -53,7 +54,7 @@ def test_different_choices_change_plan_digest(tmp_path: Path) -> None:
     first = plan_restore(restore_request(tmp_path), CLUSTER_DOWN).chosen.digest()
     others = (
         plan_restore(restore_request(tmp_path, overrides=("impostor",)), CLUSTER_DOWN),
-        plan_restore(restore_request(tmp_path), replace(CLUSTER_DOWN, manifests=(manifest(42),))),
+        plan_restore(restore_request(tmp_path), change_state(CLUSTER_DOWN, manifests=(manifest(42),))),
         plan_restore(
             restore_request(tmp_path),
             replace(CLUSTER_DOWN, etcd=CLUSTER_DOWN.etcd | {"a": etcd_status("1", leader="")}),

@@ -20,6 +20,7 @@ from tests.support.cluster_states import NO_ANSWER
 from tests.support.manifests import BACKUP_TIME
 from tests.support.repository import ROOT
 from tests.support.rolling_states import entry, etcd_node, observe, refused, request, row, settings, url
+from tests.support.state_changes import change_state
 
 NOW, MIB = BACKUP_TIME.timestamp(), 1 << 20
 FULL = {"alarms": (("a", "NOSPACE"),), "quota_bytes": 100 * MIB, "db_bytes": 100 * MIB}
@@ -105,7 +106,7 @@ FAILED = FAULTS["process_failed"]
         ("budget", FAILED, {"runs": (RemedyRun(NOW - 3599, True),)}),
         ("budget", FAILED, {"runs": (RemedyRun(NOW - 9000, False),)}),
         ("budget", FAILED, {"runs": (RemedyRun(NOW - 9000, True), RemedyRun(NOW - 80000, True))}),
-        ("recent-backup", replace(FAILED, manifests=()), {}),
+        ("recent-backup", change_state(FAILED, manifests=()), {}),
         ("other-owner", FAILED, {"owner_paths": ("/run/cluster-api",)}),
         ("approval", FAILED, {"cluster": {"approval": {"people": 2}}}),
         ("fault", observe(db_in_use_bytes=70 * MIB + 1, **FULL), {}),

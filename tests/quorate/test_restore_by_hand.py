@@ -16,6 +16,7 @@ from quorate.etcd.members import ListedMember
 from tests.support.cluster_states import HEALTHY
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.state_changes import change_state
 from worker.service.health.cluster_health import ClusterHealth, summarize_health
 from worker.service.health.overview import Overview, ServerState
 from worker.service.json.overview import cluster_json
@@ -47,7 +48,7 @@ def test_old_backup_with_another_id_is_a_failure(tmp_path: Path) -> None:
 
 
 def test_first_backup_after_a_restore_by_hand_ends_the_warning(tmp_path: Path) -> None:
-    case = restore_by_hand(tmp_path, replace(HEALTHY, manifests=(BACKUP, manifest(cluster_id="c2"))))
+    case = restore_by_hand(tmp_path, change_state(HEALTHY, manifests=(BACKUP, manifest(cluster_id="c2"))))
     assert (collect_findings(case), case.newest) == ((), manifest(cluster_id="c2"))
 
 

@@ -12,6 +12,7 @@ from quorate.node.facts.stored_tool import StoredTool
 from tests.support.cluster_states import HEALTHY, node_with_etcd
 from tests.support.demo_cluster import inventory
 from tests.support.manifests import BACKUP_TIME
+from tests.support.state_changes import change_state
 
 TOOL, VERSION = "/usr/local/bin/etcdutl", HEALTHY.answering["a"].version
 STORED = StoredTool("tools/x", "etcdutl", VERSION, 1, "", "")
@@ -19,7 +20,7 @@ STORED = StoredTool("tools/x", "etcdutl", VERSION, 1, "", "")
 
 def list_evidence(tmp_path: Path, store_problem: str = "", **node: Any) -> list[str]:
     nodes = dict.fromkeys("abc", replace(node_with_etcd(), architecture="x86_64", **node))
-    seen = replace(HEALTHY, nodes=nodes, store=store_problem)
+    seen = change_state(HEALTHY, nodes=nodes, store_error=store_problem)
     findings = collect_findings(DiagnosisContext("demo", inventory(tmp_path).clusters["demo"], seen, BACKUP_TIME))
     return [each.evidence for each in findings if each.id == "no-restore-tool"]
 

@@ -24,6 +24,7 @@ from quorate.rolling.certificate_gates import RotationContext
 from quorate.runbooks.rotate_certificates import plan_rotation
 from tests.support.operations_on_fakes import OperationsOnFakes
 from tests.support.rolling_states import KUBERNETES, request, settings
+from tests.support.state_changes import change_state
 
 NOW = 1_800_000_000.0
 PKI = "/etc/etcd/pki"
@@ -48,7 +49,7 @@ def observe(dry: OperationsOnFakes, **changes: object) -> ClusterState:
     seen = dry.seen
     nodes = {name: replace(node, now=NOW) for name, node in seen.reachable.items()}
     at = seen.manifests[0].created_at.timestamp()
-    return replace(seen, nodes=nodes, asked_at=at, **changes)  # type: ignore[arg-type]
+    return change_state(seen, nodes=nodes, asked_at=at, **changes)  # type: ignore[arg-type]
 
 
 def plan(dry: OperationsOnFakes, found: dict[str, NodeLeaves], seen: ClusterState | None = None) -> Plan:

@@ -18,6 +18,7 @@ from quorate.node.supervision.systemd import SystemdUnit
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.member_states import serving_cluster_of
+from tests.support.state_changes import build_state
 
 DB = {f"{LIVE}/member/snap/db": PathState("regular file", "etcd:etcd", "600", "1", 1)}
 SILENT = NoAnswer("it did not answer in time")
@@ -53,7 +54,7 @@ def test_survey_waits_for_starting_members_that_can_form_quorum(
 def test_starting_member_data_is_preferred_to_older_backup(tmp_path: Path) -> None:
     """The others are wiped; it was restarted a moment ago."""
     cluster = inventory(tmp_path).clusters["demo"]
-    seen = ClusterState(
+    seen = build_state(
         nodes={"a": WIPED, "b": WIPED, "c": UP},
         etcd=dict.fromkeys("abc", SILENT),
         manifests=(manifest(800, "c0"),),
@@ -73,7 +74,7 @@ def test_frozen_single_survivor_is_used_as_restore_source(tmp_path: Path) -> Non
     unit = UnitState("etcd.service", "loaded", "inactive", argv=("/usr/bin/etcd",), drop_ins=(bar.drop_in,))
     flag = {bar.flag: PathState("regular file", "root:root", "600", "1", 0)}
     frozen = NodeState(units={"etcd.service": unit}, paths={**DB, **flag})
-    seen = ClusterState(
+    seen = build_state(
         nodes={"a": replace(frozen, paths=flag), "b": replace(frozen, paths=flag), "c": frozen},
         etcd=dict.fromkeys("abc", SILENT),
         manifests=(manifest(800, "c0"),),
@@ -109,7 +110,7 @@ FAILING = node("activating", said='{"level":"fatal","msg":"discovery failed"}')
     ],
 )
 def test_restarting_majority_is_awaited_once_before_a_freeze(nodes, waited, command, awaited, tmp_path: Path) -> None:
-    seen = ClusterState(
+    seen = build_state(
         nodes=dict(zip("abc", nodes, strict=True)),
         etcd=dict.fromkeys("abc", SILENT),
         manifests=(manifest(800, "c0"),),

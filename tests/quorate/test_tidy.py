@@ -1,7 +1,6 @@
 """`quorate tidy`: only names of ours, nothing young, and never a last copy that may still be wanted."""
 
 import subprocess
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -24,6 +23,7 @@ from quorate.runbooks import get_exit_code, tidy
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.manifests import manifest
 from tests.support.operations_on_fakes import OperationsOnFakes
+from tests.support.state_changes import change_state
 
 OLD = "restore-01M7ZK75000000000000000000"  # 2026-11-21
 OLDER = "restore-01M5000000000000000000000A"
@@ -109,8 +109,8 @@ class TestKeptLeftovers:
 
     def judged(self, offline: OperationsOnFakes, *, backed_up: bool = True, **changes: object) -> dict[str, str]:
         at = manifest().model_copy(update={"created_at": NOW - timedelta(days=1 if backed_up else 365)})
-        seen = replace(offline.seen, manifests=(at,))
-        seen = replace(seen, **changes)  # type: ignore[arg-type]
+        seen = change_state(offline.seen, manifests=(at,))
+        seen = change_state(seen, **changes)  # type: ignore[arg-type]
         rows = tidy.decide_leftovers(offline.request("tidy", overrides=()), seen, self.copies, NOW.timestamp())
         return {row.kept.path: row.stays for row in rows}
 

@@ -2,11 +2,11 @@
 
 from dataclasses import replace
 
-from quorate.cluster.state import ClusterState
 from quorate.errors import NoAnswer
 from quorate.node.facts.probe import NodeState, PathState, UnitState
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.manifests import manifest
+from tests.support.state_changes import build_state
 
 DATABASE_PATHS = {f"{LIVE}/member/snap/db": PathState("regular file", "etcd:etcd", "600", "1", 10**6)}
 
@@ -19,7 +19,7 @@ def node_with_etcd(state: str = "active", *, data: bool = True, claim: str = "")
 NO_ANSWER = NoAnswer("connection refused")
 
 
-HEALTHY = ClusterState(
+HEALTHY = build_state(
     nodes=dict.fromkeys("abc", node_with_etcd()),
     etcd={"a": etcd_status("1"), "b": etcd_status("2"), "c": etcd_status("3")},
     reads=dict.fromkeys("abc", 41),

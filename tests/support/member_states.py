@@ -10,6 +10,7 @@ from quorate.node.facts.diagnostics import NodeDiagnostics
 from quorate.node.facts.probe import NodeState
 from tests.support.cluster_states import NO_ANSWER, QUORUM_LOST, WIPED_NODE, node_with_etcd
 from tests.support.demo_cluster import etcd_status
+from tests.support.state_changes import change_state
 
 ETCD_ARGV = ("/usr/bin/etcd", "--name=x")
 
@@ -43,7 +44,7 @@ def cluster_of(
     there = zip("abc", "123", nodes, strict=True)
     disks = {name: LogPosition("c1", member, 2, 50, 50) for name, member, kind in there if kind in "sc"}
     base = {"nodes": seen, "etcd": dict(zip("abc", etcd, strict=True)), "disks": disks}
-    return replace(QUORUM_LOST, **{**base, **changes})  # type: ignore[arg-type]
+    return change_state(QUORUM_LOST, **{**base, **changes})  # type: ignore[arg-type]
 
 
 def serving_cluster_of(nodes: str, **changes: object) -> ClusterState:

@@ -38,6 +38,7 @@ from tests.support.manifests import manifest
 from tests.support.queues import STEPS_QUEUE
 from tests.support.request_changes import change_request
 from tests.support.restore_on_fakes import RestoreOnFakes
+from tests.support.state_changes import build_state
 from workflows.freeze import Freeze
 from workflows.lay import Lay
 from workflows.maintain import Maintain
@@ -122,7 +123,7 @@ class MachineSurvey:
         there = {m.name: m for m in cluster.members if not self.machines[m.name].away}
         up = [name for name in there if self.machines[name].units["etcd.service"].state == "active"]
         silent = NoAnswer("does not answer")
-        return ClusterState(
+        return build_state(
             nodes={
                 m.name: hosts.survey(build_node(name, cluster, m), restore.build_survey_probe(cluster))
                 if m.name in there

@@ -15,6 +15,7 @@ from tests.support.cluster_states import DATABASE_PATHS, NO_ANSWER
 from tests.support.demo_cluster import LIVE, SSH, etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.request_changes import change_request
+from tests.support.state_changes import build_state
 
 ETCD_UNIT, API_UNIT = "etcd.service", "kube-apiserver.service"
 KUBERNETES = {"kubeconfig": "file:/kubeconfig", "api_urls": ["https://10.0.1.1:6443"]}
@@ -72,7 +73,7 @@ def observe(
     up = [name for name in names if name not in down]
     usual = {name: etcd_node(name, "failed" if name in down else "active") for name in names}
     status = {"leader": up[0], "members": tuple(map(row, names)), **status}
-    return ClusterState(
+    return build_state(
         nodes=usual | {name: etcd_node(name, "inactive", data=False) for name in new} | (nodes or {}),
         etcd={name: etcd_status(name, **status) if name in up else NO_ANSWER for name in names + new},
         reads=dict.fromkeys(up, 41) if 2 * len(up) > len(names) else {},

@@ -17,6 +17,7 @@ from quorate.inventory.models import Cluster, Inventory
 from tests.support.cluster_states import HEALTHY, QUORUM_LOST
 from tests.support.demo_cluster import inventory
 from tests.support.manifests import manifest
+from tests.support.state_changes import change_state
 from worker.runtime.operations_client import OperationRun, OperationStatus
 from worker.service.health.cluster_health import ClusterHealth, summarize_health
 from worker.service.health.cluster_summary import ClusterSummary
@@ -60,7 +61,8 @@ def build_health(name="demo", survey: ClusterState = HEALTHY, *, backup_age_s=60
     """`settings` are fields of the cluster, such as `environment` and `labels`."""
     now = datetime.now(UTC)
     backup = manifest().model_copy(update={"cluster": name, "created_at": now - timedelta(seconds=backup_age_s)})
-    survey = replace(survey, manifests=(backup,), proved=now - timedelta(hours=5))
+    if not survey.store_error:
+        survey = change_state(survey, manifests=(backup,), proved_at=now - timedelta(hours=5))
     context = DiagnosisContext(name, get_demo_settings().model_copy(update=settings), survey, now)
     return ClusterHealth(context, collect_findings(context), LossEstimate(backup_age_s - 10, backup_age_s))
 

@@ -7,6 +7,7 @@ from quorate.errors import NoAnswer
 from quorate.node.facts.probe import NodeState, UnitState
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.manifests import manifest
+from tests.support.state_changes import build_state, change_state
 
 ETCD_UNIT = UnitState("etcd.service", "loaded", "active", argv=("/usr/bin/etcd", f"--data-dir={LIVE}"))
 
@@ -16,7 +17,7 @@ RESTORABLE_NODE = NodeState(
 )
 
 
-CLUSTER_DOWN = ClusterState(
+CLUSTER_DOWN = build_state(
     nodes=dict.fromkeys("abc", RESTORABLE_NODE),
     etcd=dict.fromkeys("abc", NoAnswer("refused")),
     manifests=(manifest(),),
@@ -36,7 +37,7 @@ NO_ROUTE = NoAnswer("no route")
 DIALLED_PORTS = ("127.0.0.2:1", "127.0.0.2:11", "127.0.0.3:1", "127.0.0.3:11")
 
 
-TWO_NODES_GONE = replace(
+TWO_NODES_GONE = change_state(
     CLUSTER_DOWN,
     nodes={"a": RESTORABLE_NODE, "b": NO_ROUTE, "c": NO_ROUTE},
     dials={"a": dict.fromkeys(DIALLED_PORTS, "silent")},

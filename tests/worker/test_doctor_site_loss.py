@@ -14,6 +14,7 @@ from quorate.node.facts.stored_tool import StoredTool
 from tests.support.cluster_states import HEALTHY
 from tests.support.distribution_clusters import RECIPIENT, build_inventory
 from tests.support.manifests import manifest
+from tests.support.state_changes import change_state
 from worker.service.doctor.site_loss import check_site_loss
 
 TOKEN = "/var/lib/rancher/k3s/server/token"
@@ -31,7 +32,7 @@ def build_survey(*paths: str) -> ClusterState:
         key="k", size_bytes=1, sha256="0" * 64, stored_bytes=1, stored_sha256="0" * 64, files=files
     )
     backup: Manifest = manifest().model_copy(update={"bundle": bundle})
-    return replace(HEALTHY, manifests=(backup,))
+    return change_state(HEALTHY, manifests=(backup,))
 
 
 @pytest.mark.parametrize(
@@ -58,10 +59,14 @@ def test_warning_about_the_inventory_ends_with_its_lines_and_a_backup(
 @pytest.mark.parametrize(
     ("distribution", "survey", "verdict"),
     [
-        ("k3s", replace(HEALTHY, manifests=()), "NOT survive the loss of all its machines: the store has no backup"),
+        (
+            "k3s",
+            change_state(HEALTHY, manifests=()),
+            "NOT survive the loss of all its machines: the store has no backup",
+        ),
         ("k3s", HEALTHY, "has no bundle, so it does not have the server token"),
         ("k3s", build_survey("/etc/rancher/k3s/config.yaml"), "does not have the server token"),
-        ("k3s", replace(HEALTHY, store="it is down"), "it is unknown whether"),
+        ("k3s", change_state(HEALTHY, store_error="it is down"), "it is unknown whether"),
         (None, build_survey(CA), "has no key of a certificate authority"),
         (None, build_survey(CA, CA_KEY, "/etc/k8s/ca.pem"), "has no key beside /etc/k8s/ca.pem"),
     ],

@@ -17,6 +17,7 @@ from tests.support.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST
 from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import prod_manifest
 from tests.support.sample_fleet import LATE_BACKUP_S, build_health, get_demo_settings
+from tests.support.state_changes import change_state
 from tests.support.watched_fleet import build_backup_index
 from worker.daemon.monitoring.fleet_observations import (
     AgeLimits,
@@ -163,8 +164,10 @@ def test_late_member_does_not_hide_a_failure_of_the_nodes():
 
 @pytest.mark.parametrize(("list_age_s", "states"), [(100, ["unknown", "FAIL"]), (1, ["OK", "OK"])])
 def test_survey_that_finds_the_store_dead_or_empty_overrules_only_an_older_listing(list_age_s, states):
-    dead = summarize(health=build_health(survey=replace(HEALTHY, store="no answer")), list_age_s=list_age_s)
-    catalogue = observe(list_age_s=list_age_s).choose_catalogue(replace(HEALTHY, manifests=()), time.time() - 60)
+    dead = summarize(
+        health=build_health(survey=change_state(HEALTHY, store_error="no answer")), list_age_s=list_age_s
+    )
+    catalogue = observe(list_age_s=list_age_s).choose_catalogue(change_state(HEALTHY, manifests=()), time.time() - 60)
     assert [dead.state, summarize(catalogue=catalogue).state] == states
 
 

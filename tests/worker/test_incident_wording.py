@@ -20,6 +20,7 @@ from quorate.runbooks.restore import describe_backup_losses
 from tests.support.command_lines import cluster_with_api_servers
 from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.state_changes import build_state, change_state
 from worker.__main__ import run_command_line
 from worker.cli.common.context import CliContext
 from worker.cli.common.follow import print_result
@@ -67,7 +68,7 @@ def test_result_of_restore_from_member_ends_with_the_backup_command(capsys: pyte
 
 
 def test_overview_explains_degraded_backup_and_offers_a_new_one_if_nothing_runs(tmp_path: Path) -> None:
-    health = ClusterHealth(build_case(tmp_path, replace(SERVING, manifests=(DEGRADED,))), ())
+    health = ClusterHealth(build_case(tmp_path, change_state(SERVING, manifests=(DEGRADED,))), ())
     text = render_overview(Overview((summarize_health(health),), ServerState({})), ViewStyle(HERE.format_advice))
     assert "reason: taken from a alone by restore-1" in text
     assert text.endswith("next: quorate backup demo")
@@ -77,7 +78,7 @@ def test_overview_explains_degraded_backup_and_offers_a_new_one_if_nothing_runs(
 
 
 def test_offer_of_degraded_backup_says_so_and_gives_one_time_for_age_and_loss(tmp_path: Path) -> None:
-    way = offer_backup_restore(build_case(tmp_path, ClusterState(nodes={}, etcd={}, manifests=(DEGRADED,))))
+    way = offer_backup_restore(build_case(tmp_path, build_state(nodes={}, etcd={}, manifests=(DEGRADED,))))
     assert way
     assert way.what.endswith("the newest usable backup (degraded), 1 min 20 s old")
     assert way.loses.endswith("at most 1 min 20 s of writes")

@@ -1,7 +1,6 @@
 """The entry of new machines, the advice while they are blank, and the test whether the old ones answer."""
 
 import socket
-from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -17,6 +16,7 @@ from quorate.node.facts.probe import NodeState, PathState
 from quorate.site.new_entry import move_urls
 from tests.support.lost_site import NEW, build_entry
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.state_changes import change_state
 from worker.cli.views.daemon import render_next_steps
 from worker.service.setup.lost_site import format_setting
 
@@ -57,7 +57,7 @@ def test_blank_machines_lead_to_the_restore_of_the_lost_cluster() -> None:
     "changes",
     [
         {"manifests": (manifest(),)},
-        {"store": "no answer"},
+        {"store_error": "no answer"},
         {"nodes": BLANK.nodes | {"x": NoAnswer("timed out")}},
         {
             "nodes": BLANK.nodes
@@ -70,7 +70,7 @@ def test_blank_machines_lead_to_the_restore_of_the_lost_cluster() -> None:
     ],
 )
 def test_cluster_that_may_have_data_of_its_own_keeps_its_findings(changes: dict[str, Any]) -> None:
-    seen = replace(BLANK, **changes)
+    seen = change_state(BLANK, **changes)
     assert diagnose_new_cluster(seen, restore_from="prod") == diagnose_new_cluster(seen)
 
 

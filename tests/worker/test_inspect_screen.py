@@ -20,6 +20,7 @@ from quorate.text.quantities import format_short_duration
 from tests.support.command_lines import API_SERVER_UNIT, cluster_with_api_servers, node_with_flags
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.state_changes import build_state, change_state
 from worker.cli.common.context import CliContext
 from worker.cli.views.format import TextColours, ViewStyle, wrap_text
 from worker.cli.views.inspect import render_cluster
@@ -52,7 +53,7 @@ def seen() -> ClusterState:
     quick = ((0.001, 50.0), (0.002, 99.0), (0.004, 100.0), (float("inf"), 100.0))
     etcd = {name: member(number) for number, name in enumerate(NAMES, 1)}
     etcd["etcd-eu-2"] = member(2, revision=184_220_309)
-    return ClusterState(
+    return build_state(
         nodes={**{name: machine(203) for name in NAMES}, "etcd-eu-3": SILENT},
         etcd={**etcd, "etcd-eu-3": NoAnswer("etcd-eu-3: timed out")},
         reads={name: 184_220_317 for name in NAMES if name != "etcd-eu-3"},
@@ -235,7 +236,7 @@ def test_status_screen_fits_80_columns(tmp_path: Path) -> None:
 
 
 def test_findings_of_several_clusters_are_numbered_in_one_sequence(tmp_path: Path) -> None:
-    cluster = looked(tmp_path, replace(seen(), manifests=()))
+    cluster = looked(tmp_path, change_state(seen(), manifests=()))
     text = render_overview(
         Overview((summarize_health(cluster),) * 2, ServerState({})), ViewStyle(HERE.format_advice, TextColours())
     )
@@ -245,7 +246,7 @@ def test_findings_of_several_clusters_are_numbered_in_one_sequence(tmp_path: Pat
 
 @pytest.mark.parametrize("screen", ["quorate", "quorate inspect"])
 def test_status_screen_ends_with_command_of_most_urgent_finding(tmp_path: Path, screen: str) -> None:
-    silent = looked(tmp_path, replace(seen(), manifests=()))
+    silent = looked(tmp_path, change_state(seen(), manifests=()))
     later = replace(silent.findings[0], id="later", level="WARN", advice=advise("doctor"))
     found = replace(silent, findings=(*silent.findings, later))
     text = (

@@ -14,6 +14,7 @@ from quorate.restore.gates import list_restore_gates
 from quorate.runbooks.restore import plan_restore
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.request_changes import change_request
+from tests.support.state_changes import change_state
 from tests.support.stopped_clusters import BOTH_REASONS, DIALLED_PORTS, RESTORABLE_NODE, TWO_NODES_GONE
 from worker.service.operations.requests import check_powered_off
 
@@ -25,23 +26,34 @@ def shut(seen: ClusterState, root: Path) -> dict[str, str]:
 
 
 def found_by_a(**changes: str) -> ClusterState:
-    return replace(TWO_NODES_GONE, off=BOTH_REASONS, dials={"a": {**TWO_NODES_GONE.dials["a"], **changes}})
+    return change_state(
+        TWO_NODES_GONE, powered_off=BOTH_REASONS, dials={"a": {**TWO_NODES_GONE.outage.dials["a"], **changes}}
+    )
 
 
 @pytest.mark.parametrize(
     ("seen", "message"),
     [
         (TWO_NODES_GONE, "b was not declared off (`--powered-off b=EVIDENCE`)"),
-        (replace(TWO_NODES_GONE, off={"b": "it is"}), "c was not declared off"),
-        (replace(TWO_NODES_GONE, off=BOTH_REASONS, dials={}), "a could not test whether the ports of b are closed"),
+        (change_state(TWO_NODES_GONE, powered_off={"b": "it is"}), "c was not declared off"),
+        (
+            change_state(TWO_NODES_GONE, powered_off=BOTH_REASONS, dials={}),
+            "a could not test whether the ports of b are closed",
+        ),
         (found_by_a(**{DIALLED_PORTS[1]: "untried"}), "a could not test whether the ports of b are closed"),
         (found_by_a(**{DIALLED_PORTS[2]: "open"}), "a reaches 127.0.0.3:1, so c is not off"),
         (
-            replace(TWO_NODES_GONE, off=BOTH_REASONS, etcd={**TWO_NODES_GONE.etcd, "c": etcd_status("3", leader="")}),
+            change_state(
+                TWO_NODES_GONE,
+                powered_off=BOTH_REASONS,
+                etcd={**TWO_NODES_GONE.etcd, "c": etcd_status("3", leader="")},
+            ),
             "c was declared off, but its etcd answers",
         ),
         (
-            replace(TWO_NODES_GONE, nodes={**TWO_NODES_GONE.nodes, "b": RESTORABLE_NODE}, off=BOTH_REASONS),
+            change_state(
+                TWO_NODES_GONE, nodes={**TWO_NODES_GONE.nodes, "b": RESTORABLE_NODE}, powered_off=BOTH_REASONS
+            ),
             "b was declared off, but it answers over SSH",
         ),
     ],

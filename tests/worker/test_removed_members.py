@@ -19,6 +19,7 @@ from tests.support.edited_inventory import build_inventory, format_inventory
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.restore_request import restore_request
 from tests.support.rolling_states import entry, observe, request, settings, url
+from tests.support.state_changes import change_state
 from tests.support.surveyed_cluster import SurveyedCluster
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
@@ -98,6 +99,6 @@ def test_member_that_was_added_by_hand_counts_again() -> None:
     assert has_rejoined(REMOVED_C, observe())
     row = ManifestMember(name="c", id="c", peer_urls=REMOVED_C.peer_urls)
     backup = manifest().model_copy(update={"members": (row,)})
-    down = replace(observe(), reads={}, manifests=(backup,))
+    down = change_state(observe(), reads={}, manifests=(backup,))
     assert not has_rejoined(REMOVED_C, down)
     assert has_rejoined(replace(REMOVED_C, removed_at=0.0), down)

@@ -1,6 +1,5 @@
 """A newer backup of an untrusted signer is named wherever the newest backup is chosen, and is never chosen."""
 
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
@@ -23,6 +22,7 @@ from tests.support.demo_cluster import inventory
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.manifests import manifest
 from tests.support.signing import FOREIGN_KEY, SIGNING_KEY
+from tests.support.state_changes import change_state
 from tests.support.surveyed_cluster import SurveyedCluster
 from worker.service.doctor.protection import check_other_signers
 
@@ -37,7 +37,9 @@ def read_trust_line(text: str) -> object:
 
 
 def with_backups(seen: ClusterState, *manifests: Manifest) -> ClusterState:
-    return replace(seen, manifests=manifests, doubted=dict(find_untrusted_backups(manifests, TRUST, SshSignatures())))
+    return change_state(
+        seen, manifests=manifests, untrusted=dict(find_untrusted_backups(manifests, TRUST, SshSignatures()))
+    )
 
 
 @pytest.fixture

@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 from quorate.advice import NO_ADVICE, advise
-from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.monitoring.obstacles import BackupObstacle
 from tests.support.demo_cluster import INVENTORY
 from tests.support.sample_fleet import build_health
+from tests.support.state_changes import build_state
 from worker.daemon.process.health import DaemonReadiness, watch_health
 from worker.daemon.process.logging_setup import LOG_MAX_BYTES
 from worker.inventory_file import Settings, load_settings
@@ -114,7 +114,7 @@ async def test_daemon_rotates_its_large_log(settings: Settings, systemd: socket.
 def test_obstacle_of_the_daemon_is_a_finding_of_the_clusters_concerned(
     settings: Settings, cluster: str, store_error: str, is_shown: bool
 ) -> None:
-    seen = ClusterState({}, {}, store=store_error)
+    seen = build_state({}, {}, store_error=store_error)
     case = DiagnosisContext(name="demo", settings=settings.get_cluster("demo"), seen=seen, now=datetime.now(UTC))
     with lock_state_directory(settings), open_health_file(settings) as write_obstacles:
         write_obstacles([BackupObstacle("store", "the key is wrong", advise("doctor"), cluster)])

@@ -28,5 +28,5 @@ def test_daemon_plans_with_the_timeout_of_a_request_on_the_same_connections(tmp_
     config.write_text(INVENTORY.format(state=tmp_path, store=tmp_path))
     wiring = Wiring(load_settings(config), chain="test")
     surveyor = wiring.plan_activities.with_timeout(60.0).surveyor
-    assert (surveyor.hosts.timeout_s, surveyor.patience.timeout_s) == (60.0, 60.0)
+    assert (surveyor.hosts.timeout_s, surveyor.timeouts.timeout_s) == (60.0, 60.0)
     assert replace(surveyor.hosts, timeout_s=0.0) == wiring.hosts

@@ -87,9 +87,9 @@ T = TypeVar("T")
 PROBE_TIMEOUT_S = 1.0  # for each answer to the probe of a drill
 CLI_CHAIN = "cli"  # audit chain of commands
 # For nodes and stores that accept a connection and are slow.
-TERMINAL_TIMEOUTS = SurveyTimeouts(node_s=10.0, store_s=10.0, closer_s=15.0, settle_s=0.0)
+TERMINAL_TIMEOUTS = SurveyTimeouts(node_s=10.0, store_s=10.0, outage_s=15.0, settle_s=0.0)
 # Longer, because an operation would be refused if a busy node were taken for a dead one.
-OPERATION_TIMEOUTS = SurveyTimeouts(node_s=30.0, store_s=30.0, closer_s=30.0)
+OPERATION_TIMEOUTS = SurveyTimeouts(node_s=30.0, store_s=30.0, outage_s=30.0)
 
 
 @dataclass(eq=False)
@@ -236,10 +236,10 @@ class Wiring:
         return RestoreSurveyor(
             *adapters,
             *local_records,
-            why_no_kubeconfig=self.explain_unusable_kubeconfig,
-            why_not_forwarded=self.explain_refused_forwarding,
-            why_no_rights=self.explain_missing_rights,
-            patience=timeouts.extend(self.timeout_s),
+            explain_unusable_kubeconfig=self.explain_unusable_kubeconfig,
+            explain_refused_forwarding=self.explain_refused_forwarding,
+            explain_missing_rights=self.explain_missing_rights,
+            timeouts=timeouts.extend(self.timeout_s),
             patient=self.patient_clients if self.begins_operation or self.chain != CLI_CHAIN else None,
             is_logged_in=self.hosts.is_logged_in,
             report_progress=self.report_progress,

@@ -67,9 +67,9 @@ def render_header(health: ClusterHealth, paint: TextColours) -> str:
         lines.append(f"change log: {state}")
     restore = "a restore with --at latest" if health.uses_log else "a restore"
     rpo = [f"{restore} now loses {summary.format_loss()} of writes"] if health.loss else []
-    if health.survey.proved:
+    if health.survey.backups.proved_at:
         rpo.append(f"proved by a restore {summary.format_restore_proof(context.now.timestamp())}")
-    elif not survey.store:
+    elif not survey.store_error:
         rpo.append("never proved by a restore")
     return "\n".join([*lines, *([" · ".join(rpo)] if rpo else [])])
 

@@ -8,10 +8,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 
+from activities.cluster.survey import build_listing
 from quorate.advice import advise
 from quorate.backup.catalogue import BackupIndex
 from quorate.cluster.revision_loss import account_backup_loss
-from quorate.cluster.state import ClusterState, Lineage
+from quorate.cluster.state import BackupListing, ClusterState, Lineage
 from quorate.continuous.follower_state import FollowerState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
@@ -31,7 +32,6 @@ from quorate.etcd.members import EtcdStatus
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState
 from quorate.restore.moments import MOMENT_OPTION
-from quorate.runbooks.prove import get_last_proof_time
 from worker.daemon.monitoring.pacing import DEFAULT_PACING
 from worker.service.health.cluster_health import (
     ClusterHealth,
@@ -95,7 +95,7 @@ def reduce_survey(health: ClusterHealth, started_at: float) -> SurveyResult:
         tuple(each for each in health.findings if each.id not in polled_ids),
         {name: NodeState(claim=node.claim) for name, node in survey.reachable.items() if node.holder},
         survey.lineages,
-        store_error=survey.store,
+        store_error=survey.store_error,
         loss=health.loss,
         is_loss_final=bool(newest and account_backup_loss(survey, newest).ended_before),
         backup_id=newest.id if newest else "",
@@ -104,34 +104,24 @@ def reduce_survey(health: ClusterHealth, started_at: float) -> SurveyResult:
     )
 
 
-def reduce_catalogue(index: BackupIndex, doubts: Mapping[str, str], now: float) -> ClusterState:
-    listing = ClusterState(
-        {},
-        {},
-        manifests=index.manifests,
-        doubted=dict(doubts),
-        quarantined=dict(index.quarantined),
-        proved=get_last_proof_time(index),
-    )
-    return reduce_listing(listing, now)
+def reduce_catalogue(index: BackupIndex, doubts: Mapping[str, str], now: float) -> BackupListing:
+    return reduce_listing(build_listing(index, doubts), now)
 
 
-def reduce_listing(seen: ClusterState, listed_at: float) -> ClusterState:
+def reduce_listing(listing: BackupListing, listed_at: float) -> BackupListing:
     """Keep the manifests that findings depend on: of each cluster id the newest that counts, and the last of all.
 
     The newest one without a trusted signature stands for all of them.
     """
-    newest = {each.cluster_id: each for each in seen.counting}
-    untrusted = [each for each in seen.manifests if each.id in seen.doubted]
-    ids = {each.id for each in (*newest.values(), *untrusted[-1:], *seen.manifests[-1:])}
-    return ClusterState(
-        nodes={},
-        etcd={},
-        manifests=tuple(each for each in seen.manifests if each.id in ids),
-        doubted={key: seen.doubted[key] for key in ids & seen.doubted.keys()},
-        quarantined={key: seen.quarantined[key] for key in ids & seen.quarantined.keys()},
-        proved=seen.proved,
-        compared=listed_at,
+    newest = {each.cluster_id: each for each in listing.counting}
+    untrusted = [each for each in listing.manifests if each.id in listing.untrusted]
+    ids = {each.id for each in (*newest.values(), *untrusted[-1:], *listing.manifests[-1:])}
+    return BackupListing(
+        manifests=tuple(each for each in listing.manifests if each.id in ids),
+        untrusted={key: listing.untrusted[key] for key in ids & listing.untrusted.keys()},
+        quarantined={key: listing.quarantined[key] for key in ids & listing.quarantined.keys()},
+        proved_at=listing.proved_at,
+        compared_at=listed_at,
     )
 
 
@@ -166,7 +156,7 @@ class ClusterObservations:
     fingerprint_since: float = 0.0
     loss: LossEstimate | None = None
     polled_at: float = 0.0
-    catalogue: ClusterState | None = None  # only its fields about the store are set
+    catalogue: BackupListing | None = None  # only its fields about the store are set
     store_error: str = ""
     survey: SurveyResult | None = None
     survey_error: str = ""  # why the last attempt gave no result
@@ -247,17 +237,21 @@ class ClusterObservations:
         summary = summarize_health(health, quorum)
         return replace(
             summary,
-            store=replace(summary.store, observed_at=self.catalogue.compared if self.catalogue else 0.0),
+            store=replace(summary.store, observed_at=self.catalogue.compared_at if self.catalogue else 0.0),
             unknown_reasons=tuple(self._list_unknown_reasons(now, limits)),
             surveyed_at=self.surveyed_at,
             survey_finding_ids=tuple(each.id for each in self.survey_findings),
         )
 
-    def choose_catalogue(self, seen: ClusterState, started_at: float) -> ClusterState | None:
+    def choose_catalogue(self, seen: ClusterState, started_at: float) -> BackupListing | None:
         """Prefer the listing of a survey if it is the newer one. One from the cache may lack older backups."""
-        if seen.store or seen.compared or (self.catalogue and self.catalogue.compared > started_at):
+        if (
+            seen.store_error
+            or seen.backups.compared_at
+            or (self.catalogue and self.catalogue.compared_at > started_at)
+        ):
             return self.catalogue
-        return reduce_listing(seen, started_at)
+        return reduce_listing(seen.backups, started_at)
 
     def renew_summary(self, summary: ClusterSummary, now: float) -> ClusterSummary | None:
         """Add a poll that has shown no change, which is much cheaper than a new summary. None if that is needed."""
@@ -282,16 +276,16 @@ class ClusterObservations:
     def _describe_missing_catalogue(self, now: float, limits: AgeLimits) -> str:
         if self.catalogue is None:
             return "the backups have not been listed yet"
-        if self.survey and self.survey.store_error and self.survey.started_at > self.catalogue.compared:
+        if self.survey and self.survey.store_error and self.survey.started_at > self.catalogue.compared_at:
             return f"the backups could not be listed: {self.survey.store_error}"
-        return "the list of backups is out of date" if now - self.catalogue.compared > limits.catalogue_s else ""
+        return "the list of backups is out of date" if now - self.catalogue.compared_at > limits.catalogue_s else ""
 
     def _build_context(self, now: float, limits: AgeLimits) -> tuple[DiagnosisContext, QuorumSummary]:
         """Put the polls together as if they were a survey, so that the same rules apply to them."""
         survey, store_problem = self.valid_survey, self.store_error or self._describe_missing_catalogue(now, limits)
         reads: dict[str, int] = {}
-        seen = replace(
-            self.catalogue if self.catalogue and not store_problem else ClusterState({}, {}, store=store_problem),
+        seen = ClusterState(
+            listing=self.catalogue if self.catalogue and not store_problem else NoAnswer(store_problem),
             nodes=dict(survey.claims) if survey else {},
             etcd=dict(self.statuses) if self._is_poll_recent(now) else {},
             reads=reads,
@@ -333,7 +327,7 @@ class ClusterObservations:
         findings += (restate_loss(each, health) if is_same_backup else each for each in self.survey_findings)
         # Only a survey reads which restores link a new cluster id with the backups.
         is_undecided = survey.awaits_site_restore if survey else context.is_newest_unlinked
-        if self.store_error or not (context.seen.store or is_undecided):
+        if self.store_error or not (context.seen.store_error or is_undecided):
             findings += diagnose_store(context)
         findings.sort(key=lambda each: (each.id not in FIRST_FINDINGS, each.level != "FAIL"))
         return (*findings, *diagnose_records(health))

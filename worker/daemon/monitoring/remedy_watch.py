@@ -124,7 +124,7 @@ class RemedyWatch:
     def survey_if_due(self) -> None:
         if self.now() - self.last_survey_at >= self._choose_interval_s():
             self.last_survey_at = self.now()
-            surveyor = replace(self.wiring.surveyor, patience=OPERATION_TIMEOUTS)
+            surveyor = replace(self.wiring.surveyor, timeouts=OPERATION_TIMEOUTS)
             state = surveyor.survey(self.cluster, self.settings, self.wiring.settings.get_store(self.cluster))
             self._handle_faults(
                 select_members(

@@ -149,11 +149,11 @@ def check_crictl_installed(node: Node, cluster: Cluster, survey: ClusterState) -
 
 def check_forwarding(node: Node, survey: ClusterState) -> DoctorCheck:
     """Check SSH forwarding, through which a restored etcd is verified."""
-    if reason := survey.unreached.get(node.name):
+    if reason := (survey.restore.unreachable_members or {}).get(node.name):
         remedy = advise_login(node, comment="and allow it in sshd_config there: AllowTcpForwarding local")
         return DoctorCheck("forwarding", node.name, ok=False, evidence=reason, advice=remedy)
     directly = "sshd does not forward ports: etcd is reached directly"
-    message = directly if node.name in survey.unforwarded else "sshd forwards ports"
+    message = directly if node.name in survey.refused_forwarding else "sshd forwards ports"
     return DoctorCheck("forwarding", node.name, ok=True, evidence=message)
 
 

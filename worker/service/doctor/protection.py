@@ -171,7 +171,7 @@ def check_other_signers(name: str, cluster: Cluster, survey: ClusterState) -> It
     The line for `trust` is not among the lines to add, because a forger may own that key.
     """
     newer = survey.list_passed_over(None)
-    for each in list_untrusted_backups(survey.manifests, survey.doubted):
+    for each in list_untrusted_backups(survey.manifests, survey.backups.untrusted):
         message = ". ".join(filter(None, (each.describe(survey.now), each.format_trust_advice(cluster.trust))))
         if each in newer:
             yield build_warning("trust", name, f"the newer backup {message}")

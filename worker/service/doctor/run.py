@@ -159,7 +159,7 @@ def check_machines(wiring: Wiring, name: str, cluster: Cluster, cluster_ids: dic
     yield from jump_checks
     jump_remedy = next((each.advice for each in jump_checks if not each.ok), NO_ADVICE)
     survey = wiring.surveyor.survey(name, cluster, wiring.settings.get_store(name))
-    survey = wiring.surveyor.with_forwarding(name, cluster, survey)
+    survey = wiring.surveyor.add_forwarding(name, cluster, survey)
     cluster_ids[name] = survey.cluster_id
     yield from check_other_signers(name, cluster, survey)
     yield check_site_loss(name, cluster, survey)

@@ -41,7 +41,7 @@ def check_site_loss(name: str, cluster: Cluster, survey: ClusterState) -> Doctor
     if reason := site_loss.explain_left_out_keys(cluster):
         lines = list_bundle_lines(name, cluster)
         return warn_of_loss(reason, NO_ADVICE if lines else advise("page", "encryption"), lines)
-    if survey.store:
+    if survey.store_error:
         return warn_of_doubt("the store cannot be read")
     if (newest := find_newest_backup(survey.counting, ())) is None:
         return warn_of_loss("the store has no backup that counts", advise("backup", name))

@@ -169,7 +169,12 @@ def summarize_store(context: DiagnosisContext) -> StoreSummary:
             findings=manifest.findings,
             has_other_id=manifest.cluster_id not in survey.related(),
         )
-    return StoreSummary(not survey.store, newest, survey.proved, survey.compared or context.now.timestamp())
+    return StoreSummary(
+        not survey.store_error,
+        newest,
+        survey.backups.proved_at,
+        survey.backups.compared_at or context.now.timestamp(),
+    )
 
 
 def summarize_change_log(health: ClusterHealth) -> ChangeLogSummary:
@@ -249,7 +254,7 @@ def read_detailed_health(
 
 def survey_cluster(wiring: Wiring, name: str, cluster: Cluster) -> ClusterState:
     timeouts = SurveyTimeouts(cluster.ssh.connect_timeout_s, ANSWER_S, ANSWER_S, PEER_TEST_S).extend(wiring.timeout_s)
-    surveyor = replace(wiring.surveyor, within_s=FRESH_S, patience=timeouts)
+    surveyor = replace(wiring.surveyor, within_s=FRESH_S, timeouts=timeouts)
     return surveyor.survey(name, cluster, wiring.settings.get_store(name))
 
 

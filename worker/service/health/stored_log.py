@@ -17,7 +17,7 @@ SUBJECT = "the listing of the change log"
 
 def read_stored_log(wiring: Wiring, name: str, survey: ClusterState, newest_key: str) -> StoredLog | NoAnswer:
     """List the log. A late listing goes on in a thread that does not keep the command from ending."""
-    if survey.store:
+    if survey.store_error:
         return NoAnswer("the store cannot be read")
     cluster = wiring.settings.get_cluster(name)
     assert cluster.backup.continuous
@@ -26,7 +26,7 @@ def read_stored_log(wiring: Wiring, name: str, survey: ClusterState, newest_key:
     def list_log() -> StoredLog:
         log = wiring.surveyor.open_change_log(name, cluster, wiring.settings.get_store(name))
         index = log.read_index()
-        latest = find_latest_moment(log, index, survey.foldable, survey.related())
+        latest = find_latest_moment(log, index, survey.backups.foldable, survey.related())
         summary = summarize_stored_log(index, latest, kept_since=kept_since)
         return replace(summary, is_listed_late=log.is_unlisted(newest_key, index))
 

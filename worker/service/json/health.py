@@ -52,11 +52,11 @@ def cluster_health_json(
             "etcd": get_etcd_versions(health.context),
             "kubernetes": get_kubernetes_versions(health.context),
         },
-        "kubernetes_nodes": survey.vitals.nodes,
+        "kubernetes_nodes": survey.known_vitals.nodes,
         "members": [member_json(health, name) for name in survey.etcd],
         "backups": [backup_json(each, now) for each in reversed(survey.manifests)],
-        "older_backups": survey.older,
-        "store_error": survey.store or None,
+        "older_backups": survey.backups.older_count,
+        "store_error": survey.store_error or None,
         "findings": [finding_json(each, format_advice) for each in health.findings],
         "advice": [finding_json(each, format_advice) for each in health.notes],
     }
@@ -73,9 +73,9 @@ def member_json(health: ClusterHealth, name: str) -> dict[str, Any]:
             "behind": health.get_revision_lag(name),
             **to_json_value(etcd),
         }
-        if reason := health.survey.unread.get(name):
+        if reason := health.survey.read_errors.get(name):
             fields |= {"error": reason}
-    vitals = health.survey.vitals.members.get(name)
+    vitals = health.survey.known_vitals.members.get(name)
     fields |= {
         "fsync_p99_s": vitals.fsync_p99_s if vitals else None,
         "commit_p99_s": vitals.commit_p99_s if vitals else None,

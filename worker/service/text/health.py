@@ -32,8 +32,8 @@ def describe_log_state(health: ClusterHealth) -> str:
 
 
 def explain_missing_backups(health: ClusterHealth) -> str:
-    if health.survey.store:
-        return f"backups are unknown: {health.survey.store}"
+    if health.survey.store_error:
+        return f"backups are unknown: {health.survey.store_error}"
     reason = f"{health.name} has none of its own" if health.context.awaits_site_restore else "the store is empty"
     return f"no backups: {reason}"
 
@@ -44,7 +44,7 @@ def format_versions(health: ClusterHealth) -> str:
     if not health.context.settings.control_plane and not health.context.settings.kubernetes:
         del versions["Kubernetes"]
     parts = [f"{product} {format_version_groups(each)}" for product, each in versions.items()]
-    nodes, silent = health.survey.vitals.nodes, health.survey.vitals.silent_apis
+    nodes, silent = health.survey.known_vitals.nodes, health.survey.known_vitals.silent_apis
     if nodes is not None:
         parts[-1] += f", {nodes} node{'' if nodes == 1 else 's'}"
     return " · ".join([*parts, *([f"no answer in time from {', '.join(silent)}"] if silent else [])])
@@ -67,7 +67,7 @@ def get_member_health(health: ClusterHealth, name: str) -> str:
 
 
 def get_fsync_p99_s(health: ClusterHealth, name: str) -> float | None:
-    vitals = health.survey.vitals.members.get(name)
+    vitals = health.survey.known_vitals.members.get(name)
     return vitals.fsync_p99_s if vitals else None
 
 

@@ -1,0 +1,76 @@
+"""Examine a cluster whose members are silent: how far their logs reach, and which nodes reach each other."""
+
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+
+from activities.cluster.queries import ask_all
+from activities.streams.compression import decompress_any
+from quorate.cluster.answers import NOT_ASKED
+from quorate.cluster.connectivity import list_dial_targets, needs_connection_tests
+from quorate.cluster.state import ClusterState, OutageDetails
+from quorate.database.last_revision import build_file_part_command, find_last_revision
+from quorate.database.wal import LogPosition, build_last_segment_command, read_log_position
+from quorate.errors import NoAnswer, QuorateError
+from quorate.inventory.models import Cluster
+from quorate.node.facts.probe import Probe
+from quorate.ports import RemoteNodes
+from quorate.remote.command import Node, build_node
+from quorate.runbooks.restore import get_wal_directory
+
+
+@dataclass(frozen=True, slots=True)
+class OutageSurveyor:
+    hosts: RemoteNodes
+    name: str
+    cluster: Cluster
+    timeout_s: float | None
+
+    def survey(self, seen: ClusterState) -> OutageDetails:
+        """Ask what the first answers leave open. A healthy cluster is not asked, so it gets no load from surveys."""
+        is_any_silent = any(isinstance(each, NoAnswer) for each in seen.etcd.values())
+        with ThreadPoolExecutor(2) as pool:
+            disks = pool.submit(self._read_log_positions, seen) if is_any_silent or not seen.has_quorum else None
+            dials = pool.submit(self._test_connections, seen) if needs_connection_tests(seen) else None
+        return OutageDetails(
+            disks=disks.result() if disks else NOT_ASKED, dials=dials.result() if dials else NOT_ASKED
+        )
+
+    def _read_log_positions(self, seen: ClusterState) -> dict[str, LogPosition | NoAnswer]:
+        """Read the logs of silent members, or of all without a quorum.
+
+        They show which member has the most data, and its cluster id.
+        """
+        nodes = {each.name: build_node(self.name, self.cluster, each) for each in self.cluster.members}
+        logs = {
+            name: log
+            for name, node in seen.reachable.items()
+            if (name not in seen.answering or not seen.has_quorum) and (log := get_wal_directory(self.cluster, node))
+        }
+        database = f"{self.cluster.etcd.data_dir}/member/snap/db"
+        return ask_all(
+            logs,
+            lambda name: read_data_position(self.hosts, nodes[name], log=logs[name], database=database),
+            self.timeout_s,
+        )
+
+    def _test_connections(self, seen: ClusterState) -> dict[str, dict[str, str] | NoAnswer]:
+        members = {each.name: each for each in self.cluster.members if each.name in seen.reachable}
+
+        def dial_peers(name: str) -> dict[str, str]:
+            probe = Probe(dials=list_dial_targets(self.cluster, members[name]))
+            return self.hosts.survey(build_node(self.name, self.cluster, members[name]), probe).dials
+
+        return ask_all(members, dial_peers, self.timeout_s)
+
+
+def read_data_position(hosts: RemoteNodes, node: Node, *, log: str, database: str) -> LogPosition:
+    """Read the end of a log, with the highest possible revision: the database's plus one for each later entry."""
+    segment = decompress_any(hosts.read(node, build_last_segment_command(log)), f"the log of {node.name}")
+    position = read_log_position(segment)
+    try:
+        last = find_last_revision(
+            lambda offset, size: b"".join(hosts.read(node, build_file_part_command(database, offset, size)))
+        )
+    except QuorateError:
+        return position  # the member's own etcd will report the defect
+    return replace(position, revision=last.revision + max(0, position.index - last.index))
