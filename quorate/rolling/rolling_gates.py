@@ -138,10 +138,10 @@ def check_nodes_reachable(case: RollingContext) -> str:
 
 
 def check_backup_possible(case: RollingContext) -> str:
-    """Refuse without a store, unless there is a recent backup. Normally the first step takes one."""
-    if not case.seen.store_error or case.recent_backup:
+    """Refuse without a store: no backup is known then, and the first step could take none."""
+    if not case.seen.store_error:
         return ""
-    return f"there is no backup of the last hour, and none can be taken: {case.seen.store_error}"
+    return f"no backup of the last hour is known, and none can be taken: {case.seen.store_error}"
 
 
 ROLLING_GATES: GateTable[RollingContext] = (

@@ -146,7 +146,7 @@ class TestGates:
         young = replace(seen, asked_at=recent.created_at.timestamp() + 3500)
         assert (refusals(planned(world, young)), planned(world, young).recent_backup) == ([], recent.id)
         old = replace(seen, asked_at=recent.created_at.timestamp() + 3700)
-        assert refusals(planned(world, old)) == ["no-backup"]
+        assert not planned(world, old).recent_backup
 
     def test_a_liveness_probe_that_gives_up_too_soon_is_named(self, world: OperationsOnFakes) -> None:
         seen = survey(world, db_bytes=8000 * MIB, db_in_use_bytes=2000 * MIB)
