@@ -258,7 +258,7 @@ def test_survey_does_not_wait_for_reads_without_possible_quorum(surveyed: Survey
     cluster = surveyed.backup_run.cluster
     cluster.leader, cluster.silent = "", {"b", "c"}
     surveyor = surveyed.surveyor()
-    object.__setattr__(surveyor, "_read", lambda _: waiting.wait(20))
+    object.__setattr__(surveyor, "_read_revision", lambda _: waiting.wait(20))
     for name in ("b", "c"):
         surveyed.backup_run.machines[name].units["etcd.service"] = Unit(state="failed", argv=ETCD_ARGV)
     began = time.monotonic()
@@ -426,7 +426,7 @@ def test_survey_ends_in_time_with_hanging_nodes(surveyed: SurveyedCluster) -> No
     whole, hosts = inventory(surveyed.root), Hanging(surveyed.backup_run.machines, ("b", "c"))
     surveyed.backup_run.cluster.silent, surveyed.backup_run.cluster.leader = {"b", "c"}, ""
     surveyor = replace(surveyed.surveyor(hosts), timeouts=SurveyTimeouts(0.5, 1.0, 1.0, 0.5))
-    object.__setattr__(surveyor, "_read", lambda _: hosts.over.wait(30))
+    object.__setattr__(surveyor, "_read_revision", lambda _: hosts.over.wait(30))
     began = time.monotonic()
     try:
         seen = surveyor.survey("demo", whole.clusters["demo"], whole.stores["here"])
