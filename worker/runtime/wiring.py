@@ -229,13 +229,18 @@ class Wiring:
 
     @cached_property
     def surveyor(self) -> RestoreSurveyor:
-        adapters = (self.hosts, self.etcds, self.stores, self.certificate_reader, self.cipher, self.signatures)
         terminal_timeouts = OPERATION_TIMEOUTS if self.begins_operation else TERMINAL_TIMEOUTS
         timeouts = terminal_timeouts if self.chain == CLI_CHAIN else SurveyTimeouts()
-        local_records = (self.open_backup_index, self.revision_samples.heights, self.left_out_records.read_members)
         return RestoreSurveyor(
-            *adapters,
-            *local_records,
+            hosts=self.hosts,
+            etcds=self.etcds,
+            stores=self.stores,
+            certificates=self.certificate_reader,
+            cipher=self.cipher,
+            signatures=self.signatures,
+            open_backup_index=self.open_backup_index,
+            read_clock=self.revision_samples.heights,
+            left_out=self.left_out_records.read_members,
             explain_unusable_kubeconfig=self.explain_unusable_kubeconfig,
             explain_refused_forwarding=self.explain_refused_forwarding,
             explain_missing_rights=self.explain_missing_rights,
