@@ -129,7 +129,7 @@ def restate_loss(finding: Finding, health: ClusterHealth) -> Finding:
     """Give the best restore the cluster's present loss. Its own figure is as old as the survey."""
     if not (finding.ways and health.loss):
         return finding
-    best, loss = MOMENT_OPTION if health.follower else "backup", health.loss
+    best, loss = MOMENT_OPTION if health.uses_log else "backup", health.loss
     ways = tuple(replace(way, loses=loss.restate(way.loses)) if way.id == best else way for way in finding.ways)
     return replace(finding, ways=ways)
 
