@@ -4,8 +4,8 @@ import math
 import sys
 import time
 from collections import deque
-from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -18,6 +18,7 @@ from activities.continuous.segment_codec import (
     decrypt_body,
     encode_segment,
 )
+from activities.continuous.segment_prefetch import READERS, OpenedSegment, open_segments_ahead
 from activities.engine.services import Services
 from quorate.advice import advise
 from quorate.backup.catalogue import BackupIndex, Manifest, load_backup_index, read_small_object
@@ -57,8 +58,6 @@ from quorate.inventory.stores import Store
 from quorate.ports import Cipher, KeySigner, ObjectStore, StoredObject
 from quorate.remote.command import Ticket
 
-READERS = 16  # the S3 adapter has a connection for each
-AHEAD_SEGMENTS, AHEAD_BYTES = 64, 32 << 20  # fetched before the reader needs them
 SEGMENT_BYTES_MAX = 256 << 20
 RECENT_KEYS_MAX = 256
 INFERRING_SEGMENTS_MAX = 10
@@ -252,7 +251,7 @@ class ChangeLog:
         backups = self.read_backups() if backups is None else backups
         index = index or self.read_index()
         unusable: dict[str, str] = {}
-        opened: dict[SegmentName, tuple[SegmentHeader, bytes]] = {}
+        opened: dict[SegmentName, OpenedSegment] = {}
 
         def read_segment(name: SegmentName) -> Iterator[tuple[Transaction, bytes]]:
             try:
@@ -355,7 +354,7 @@ class ChangeLog:
             names = select_path([each for each in chain.segments if each not in unusable], after, until)
             if not names:
                 raise self._explain_gap(chain, after, until, unusable)
-            with closing(self._open_side_by_side(names)) as segments:
+            with closing(open_segments_ahead(names, self.fetch_object, self._open_fetched)) as segments:
                 for name, opening in segments:
                     try:
                         for record in continue_chain(*opening.result(), after, known_hash):
@@ -386,28 +385,12 @@ class ChangeLog:
                 raise Corrupt(f"{key} is too large for a segment")
         return b"".join(chunks)
 
-    def _open_segment(self, name: SegmentName) -> tuple[SegmentHeader, bytes]:
-        segment = self.fetch_segment(name)
-        return segment.header, decrypt_body(segment, self.cipher, self.identities)
+    def _open_segment(self, name: SegmentName) -> OpenedSegment:
+        return self._open_fetched(name, self.fetch_object(name.key))
 
-    def _open_side_by_side(
-        self, names: Sequence[SegmentName]
-    ) -> Generator[tuple[SegmentName, Future[tuple[SegmentHeader, bytes]]], None, None]:
-        """Fetch, check and decrypt segments ahead of the reader, within a limit of memory."""
-        pool = ThreadPoolExecutor(READERS, "segments")
-        waiting: deque[tuple[SegmentName, Future[tuple[SegmentHeader, bytes]]]] = deque()
-        try:
-            for count, name in enumerate(names):
-                ahead_max = min(AHEAD_SEGMENTS, 1 + count // 2)  # a reader that stops early has fetched little
-                while len(waiting) >= ahead_max or (
-                    waiting and name.size_bytes + sum(each.size_bytes for each, _ in waiting) > AHEAD_BYTES
-                ):
-                    yield waiting.popleft()
-                waiting.append((name, pool.submit(self._open_segment, name)))
-            while waiting:
-                yield waiting.popleft()
-        finally:
-            pool.shutdown(wait=False, cancel_futures=True)
+    def _open_fetched(self, name: SegmentName, data: bytes) -> OpenedSegment:
+        segment = check_segment(data, name.key, self.signers, strict=self.strict)
+        return segment.header, decrypt_body(segment, self.cipher, self.identities)
 
     def _read_record(self, stored: StoredObject) -> LogRecord:
         """Read a record, unless it was already checked with the same keys."""
