@@ -239,6 +239,7 @@ class Plan:
             replaced=self._get_joining(step),
             size_bytes=self.size_bytes,
             folded_chain=self.chosen.moment.moment.chain if self.chosen.moment else "",
+            had_quorum=self.had_quorum,
             bundle=self.chosen.bundle,
         )
 
