@@ -3,14 +3,14 @@
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
-from activities.cluster.queries import ask_all
+from activities.cluster.queries import ask_all, try_asking
 from activities.streams.compression import decompress_any
 from quorate.cluster.answers import NOT_ASKED
 from quorate.cluster.connectivity import list_dial_targets, needs_connection_tests
 from quorate.cluster.state import ClusterState, OutageDetails
 from quorate.database.last_revision import build_file_part_command, find_last_revision
 from quorate.database.wal import LogPosition, build_last_segment_command, read_log_position
-from quorate.errors import NoAnswer, QuorateError
+from quorate.errors import NoAnswer
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import Probe
 from quorate.ports import RemoteNodes
@@ -65,12 +65,14 @@ class OutageSurveyor:
 
 def read_data_position(hosts: RemoteNodes, node: Node, *, log: str, database: str) -> LogPosition:
     """Read the end of a log, with the highest possible revision: the database's plus one for each later entry."""
-    segment = decompress_any(hosts.read(node, build_last_segment_command(log)), f"the log of {node.name}")
-    position = read_log_position(segment)
-    try:
-        last = find_last_revision(
-            lambda offset, size: b"".join(hosts.read(node, build_file_part_command(database, offset, size)))
-        )
-    except QuorateError:
+
+    def read_database(offset: int, size_bytes: int) -> bytes:
+        return b"".join(hosts.read(node, build_file_part_command(database, offset, size_bytes)))
+
+    with ThreadPoolExecutor(1) as pool:
+        search = pool.submit(try_asking, find_last_revision, read_database)
+        segment = decompress_any(hosts.read(node, build_last_segment_command(log)), f"the log of {node.name}")
+        position = read_log_position(segment)
+    if isinstance(last := search.result(), NoAnswer):
         return position  # the member's own etcd will report the defect
     return replace(position, revision=last.revision + max(0, position.index - last.index))
