@@ -2,17 +2,17 @@
 
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from activities.backup.key_counts import count_keys
 from activities.cluster.queries import try_asking
 from activities.engine.services import Services
-from activities.streams.pipeline import run_both
 from quorate.converge import Heartbeat
 from quorate.database.snapshot_check import SnapshotProperties
 from quorate.errors import NoAnswer, QuorateError
 from quorate.etcd.hash_comparison import MemberAgreement, compare_member_hashes
 from quorate.etcd.members import HashKV
+from quorate.ports import EtcdClient
 from quorate.remote.command import Ticket
 from quorate.runbooks.backup import (
     KUBERNETES_PREFIX,
@@ -22,6 +22,7 @@ from quorate.runbooks.backup import (
     add_measurements,
 )
 
+MeasuredSnapshot = SnapshotProperties | StreamedSnapshot
 COMPARE_S = 10.0  # for all members, so that a hash does not delay a backup
 
 
@@ -29,39 +30,29 @@ COMPARE_S = 10.0  # for all members, so that a hash does not delay a backup
 class RevisionMeasurement:
     services: Services
 
-    def measure_source(self, task: BackupStepInput, ticket: Ticket, revision: int) -> SnapshotMeasurements:
-        """Ask the source for its number of keys and its hash. A failure is a finding, and prevents no backup."""
-        assert task.choice is not None, "measured before it was chosen"
-        keys: dict[str, int] = {}
-        try:
-            with self.services.etcds.at(task.choice.target, ticket) as etcd:
-                keys = {prefix: etcd.count(prefix, revision) for prefix in ("", KUBERNETES_PREFIX)}
-                return SnapshotMeasurements(keys, etcd.hash_kv(revision))
-        except QuorateError as error:
-            return SnapshotMeasurements(keys, findings=(format_unmeasured(revision, error),))
-
-    def measure_rest(
-        self, task: BackupStepInput, ticket: Ticket, put: StreamedSnapshot, tick: Heartbeat
+    def of(
+        self, task: BackupStepInput, ticket: Ticket, put: MeasuredSnapshot, tick: Heartbeat
     ) -> SnapshotMeasurements:
-        """Count the source's keys by prefix while the other members compute their hashes, one at a time."""
-        assert task.choice is not None, "measured before it was chosen"
-        source = SnapshotMeasurements(put.keys, put.hash_kv)
-        if not source.keys:
-            source = self.measure_source(task, ticket, put.revision)
-        key_count = source.keys.get("", 0)
+        """Count keys and compare hashes at the snapshot's revision. A failure is a finding, and prevents no backup.
+
+        Keys are read from the source while the other members compute their hashes, one at a time.
+        """
+        choice = task.choice
+        assert choice is not None, "measured before it was chosen"
         try:
-            with self.services.etcds.at(task.choice.target, ticket) as etcd:
-                counted, agreement = run_both(
-                    lambda: count_keys(etcd, put.revision, key_count, put.size_bytes, self.services.clock, tick),
-                    lambda: MemberHashReader(self.services).of(task, ticket, put, source.hash_kv, tick),
-                )
+            with self.services.etcds.at(choice.target, ticket) as etcd, ThreadPoolExecutor(1, "compare") as pool:
+                keys, hash_kv, found = measure_revision(etcd, put.revision)
+                comparing = pool.submit(MemberHashReader(self.services).of, task, ticket, put, hash_kv, tick)
+                counted = count_keys(etcd, put.revision, keys.get("", 0), put.size_bytes, self.services.clock, tick)
+                alike = comparing.result()
         except QuorateError as error:
-            return replace(source, findings=(format_unmeasured(put.revision, error),))
-        return replace(
-            source,
+            return SnapshotMeasurements(findings=(format_unmeasured(put.revision, error),))
+        return SnapshotMeasurements(
+            keys=keys,
+            hash_kv=hash_kv,
             live=counted.live,
-            findings=(*source.findings, *agreement.findings),
-            notes=(*agreement.notes, *counted.notes),
+            findings=(*found, *alike.findings),
+            notes=(*alike.notes, *counted.notes),
         )
 
 
@@ -77,9 +68,21 @@ class EarlyMeasurement:
         self.answer = self.pool.submit(self.ask, facts)
 
     def told(self, put: StreamedSnapshot) -> StreamedSnapshot:
-        """Add the results. If there are none, the source is asked again during the read-back."""
+        """Add the results. If there are none, the members are asked again during the read-back."""
         said = self.answer.result() if self.answer else SnapshotMeasurements()
         return add_measurements(put, said) if said.keys else put
+
+
+def measure_revision(etcd: EtcdClient, revision: int) -> tuple[dict[str, int], HashKV | None, tuple[str, ...]]:
+    """Measure one member. There is no result if the cluster compacts the revision before."""
+    keys: dict[str, int] = {}
+    hash_kv = None
+    try:
+        keys = {prefix: etcd.count(prefix, revision) for prefix in ("", KUBERNETES_PREFIX)}
+        hash_kv = etcd.hash_kv(revision)
+    except QuorateError as error:
+        return keys, hash_kv, (format_unmeasured(revision, error),)
+    return keys, hash_kv, ()
 
 
 def format_unmeasured(revision: int, error: QuorateError) -> str:
@@ -91,7 +94,7 @@ class MemberHashReader:
     services: Services
 
     def of(
-        self, task: BackupStepInput, ticket: Ticket, put: StreamedSnapshot, mine: HashKV | None, tick: Heartbeat
+        self, task: BackupStepInput, ticket: Ticket, put: MeasuredSnapshot, mine: HashKV | None, tick: Heartbeat
     ) -> MemberAgreement:
         """Compare the members that the choice names with the source, at the revision of its snapshot."""
         choice, most_bytes = task.choice, task.request.compare_bytes

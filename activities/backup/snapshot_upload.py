@@ -111,7 +111,7 @@ class SnapshotActivities:
     def read_back(self, task: BackupStepInput) -> ReadBackResult:
         """Read the snapshot back, and compare it with the bytes that etcd sent.
 
-        Meanwhile, count the keys and compare the members.
+        Measure members that were not measured before.
         """
         ticket = build_ticket(task)
         return run_with_heartbeat(lambda tick: self._proof(task, ticket, tick), self.services.tick)
@@ -257,7 +257,7 @@ class SnapshotActivities:
                 return join_blobs(easing.over(blobs, pace))
 
             with ThreadPoolExecutor(1, "measure") as pool:
-                early = EarlyMeasurement(lambda facts: measuring.measure_source(task, ticket, facts.revision), pool)
+                early = EarlyMeasurement(lambda facts: measuring.of(task, ticket, facts, tick), pool)
                 return early.told(self._put(task, sent, started, floor, ticket, tick, early.known))
 
     def _put(
@@ -322,11 +322,12 @@ class SnapshotActivities:
     def _proof(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> ReadBackResult:
         """Read back in one thread while the members compute their hashes, which costs this machine nothing."""
         put = get_streamed(task)
-        if put.live:  # an older version has measured everything in the step before
+
+        if put.keys:
             return self._read_back(task, ticket, tick)
         found, said = run_both(
             lambda: self._read_back(task, ticket, tick),
-            lambda: RevisionMeasurement(self.services).measure_rest(task, ticket, put, tick),
+            lambda: RevisionMeasurement(self.services).of(task, ticket, put, tick),
         )
         return replace(found, measured=said)
 

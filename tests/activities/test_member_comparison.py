@@ -67,11 +67,7 @@ def test_silent_member_is_noted_when_hashes_are_compared(backup_run: BackupRun, 
     put = backup_run.environment.run(backup_run.snapshots.stream, task)
     assert put.hash_kv
     assert put.findings == ()
-    task = replace(task, turn=3, step="read-back", streamed=put)
-    measured = backup_run.environment.run(backup_run.snapshots.read_back, task).measured
-    assert measured
-    assert measured.findings == ()
-    assert ["c was not compared with b" in each for each in measured.notes] == [True]
+    assert ["c was not compared with b" in each for each in put.notes] == [True]
 
 
 def test_backup_is_kept_when_source_dies_after_sending(backup_run: BackupRun, cluster: FakeCluster) -> None:
@@ -94,8 +90,9 @@ def test_source_is_measured_again_after_short_absence(backup_run: BackupRun, clu
 
 def test_measurements_made_during_upload_are_not_repeated(backup_run: BackupRun) -> None:
     task = backup_run.read_back()
-    asked = [act.partition(":")[0] for act in backup_run.notes.acts if "hashkv" in act]
-    assert asked == ["stream b", "read-back c", "read-back a"]
+    assert task.read_back
+    assert task.read_back.measured is None
+    assert {act.split()[0] for act in backup_run.notes.acts if "hashkv" in act} == {"stream"}
     backup_run.publish(task)
     assert backup_run.manifest().keys == get_streamed(task).keys
     assert backup_run.manifest().hash_kv is not None

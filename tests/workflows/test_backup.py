@@ -282,7 +282,7 @@ class TestSteps:
         asked, rest = (
             [act for act in backup_run.notes.acts if ("hashkv" in act) is wanted] for wanted in (True, False)
         )
-        assert asked == [f"{each}: etcd hashkv 502 -> ActRun" for each in ("stream b", "read-back c", "read-back a")]
+        assert asked == [f"stream {name}: etcd hashkv 502 -> ActRun" for name in "bca"]  # while the store finishes
         assert rest == [
             "stream b: etcd snapshot -> ActRun",
             f"stream file:///unused: store put {where}/snapshot.db.zst -> ActRun",
