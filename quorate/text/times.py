@@ -31,6 +31,8 @@ ISO_TIME = (
     r"(?P<day>\d{4}-?(?:\d\d-?\d\d|W\d\d(?:-?\d)?))"
     r"(?P<clock>[Tt _].+|-\d\d:\d\d.*|-\d{4}(?:\d\d)?(?: ?[Z+].*)?)?"  # after a hyphen, nothing that may be a day
 )
+# Python would read `14-03` as an hour with an offset, and the end of `14.03` or `14:03.5` as a part of a second.
+AMBIGUOUS_ISO_CLOCK = r"[Tt _]\d\d-\d|[ _]\d{4}-\d{4}$|[Tt _]\d\d(:?\d\d)?[.,]"
 UNIX_UNITS_BY_DIGITS = {10: 1, 13: 10**3, 16: 10**6, 19: 10**9}
 BARE_SECONDS_AGE_MAX_S = 366 * 86400  # revisions also have ten digits once a restore has raised them
 NIGHT_RANGE_MAX_MIN = 240
@@ -81,8 +83,7 @@ def _expand_iso_time(words: str, *, date_is_midnight: bool) -> str:
     if iso and (iso["clock"] or date_is_midnight):
         with suppress(ValueError):
             words = str(date.fromisoformat(iso["day"])) + re.sub(r"^-", "T", iso["clock"] or "T00")
-            is_range = re.search(r"[ _](\d\d-\d\d(:\d\d)?|\d{4}-\d{4})$", words)
-            if not (is_range or re.fullmatch(CLOCK_TIME, words)):
+            if not (re.search(AMBIGUOUS_ISO_CLOCK, words) or re.fullmatch(CLOCK_TIME, words)):
                 return datetime.fromisoformat(words).isoformat()
     return words
 
