@@ -21,9 +21,13 @@ def describe_rejection(path: str, status: int, answer: str) -> str:
         return f"the API server answers with status {status}"
     if "/services" in path and any(phrase in message for phrase in ADDRESS_PHRASES):
         return ADDRESS_TAKEN
-    denial = min((each for each in DENIALS if each in message), key=message.index, default="")
-    if denial and any(resource in path for resource in VALUE_RESOURCES):
-        return f"{message.partition(denial)[0]}{denial}"[:MESSAGE_CHARACTERS]
+    if any(each in message for each in DENIALS) and any(resource in path for resource in VALUE_RESOURCES):
+        return cut_after_denial(message)[:MESSAGE_CHARACTERS]
     if status == INVALID and WEBHOOK_DENIAL not in message:
         return f"the API server calls it invalid: {', '.join(fields) or 'no field is named'}"[:MESSAGE_CHARACTERS]
     return message[:MESSAGE_CHARACTERS]
+
+
+def cut_after_denial(message: str) -> str:
+    """Drop the own text of a webhook or an admission policy, which may quote any value of the object."""
+    return message[: min((message.index(each) + len(each) for each in DENIALS if each in message), default=None)]

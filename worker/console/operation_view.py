@@ -21,6 +21,7 @@ from quorate.report.html_elements import JUDGEMENT_SIGNS
 from quorate.report.input import get_operation_title
 from quorate.report.objectives import explain_outcome, judge_outcome
 from quorate.text.actor_names import mark_decision
+from quorate.undelete.rejections import cut_after_denial
 from worker.console.step_rows import StepRow, build_recorded_progress, list_step_rows
 from worker.service.console.operation_detail import OperationDetail
 from worker.service.operations.open_operation import list_slow_steps
@@ -130,7 +131,10 @@ def build_plan_view(plan: Plan, requested_at: float) -> PlanView:
     return PlanView(
         digest=plan.chosen.digest(),
         source=source,
-        actions=plan_text.list_plan_actions(plan),
+        actions=[  # a viewer of the console need not have the right to read the objects
+            plan_text.PlanSection(each.heading, list(map(cut_after_denial, each.lines)))
+            for each in plan_text.list_plan_actions(plan)
+        ],
         estimate=plan_text.estimate_plan_time(plan),
         undo=plan_text.describe_undo(plan),
         comparison=compare_recovery_options(plan) if is_restore else None,

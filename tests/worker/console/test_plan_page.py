@@ -1,6 +1,7 @@
 """The page of a plan, as far as it needs no node. tests/e2e/test_console_plans.py runs its commands."""
 
 import threading
+from dataclasses import replace
 from urllib.parse import urlencode
 
 import pytest
@@ -8,14 +9,17 @@ from playwright.async_api import expect
 
 from activities.undelete.deleted_objects import KeptReadings
 from quorate.advice import advise, decode_advice
-from quorate.engine.undeletion import UndeleteChoice
+from quorate.engine.reversion import Reversion
+from quorate.engine.undeletion import Omission, UndeleteChoice
 from quorate.inventory.models import Cluster
 from tests.support.browser import check_appearance
 from tests.support.console import run_console
+from tests.support.demo_plans import plan as build_demo_plan
 from tests.support.in_process_cli import InProcessCli
 from tests.support.kubernetes_changes import SECRET_VALUE
 from tests.support.sample_fleet import SettableFleetSource, build_fleet, build_health
 from tests.support.sample_history import store_day
+from worker.console.operation_view import build_plan_view
 from worker.console.pages.plan import PLAN_THREADS
 from worker.console.plan_links import link_plan
 from worker.inventory_file import load_settings
@@ -114,3 +118,13 @@ def test_forgotten_records_leave_no_thread(console):
     kept.forget_operation(request)
     timer.join(60)
     assert (kept.values, timer.is_alive()) == ({}, False)
+
+
+def test_plan_names_a_webhook_that_denies_but_not_its_text():
+    denial = 'admission webhook "policy" denied the request'
+    reversion = Reversion(
+        "shop", "", 9, left_alone=(Omission("deployments/web", f"{denial}: env has {SECRET_VALUE}"),)
+    )
+    plan = build_demo_plan()
+    view = build_plan_view(replace(plan, chosen=replace(plan.chosen, runbook="revert", reversion=reversion)), 0.0)
+    assert [line for each in view.actions for line in each.lines] == [f"deployments/web: {denial}"]
