@@ -37,6 +37,7 @@ from quorate.etcd.revision_clock import DENSE_SPAN_S, RevisionSample
 from quorate.ports import EtcdClient, ObjectStore
 from quorate.remote.command import Ticket
 
+PAGES_MAX = 50
 LIST_S, LOG_S = 20.0, 15.0
 STOPPED_BEFORE = "etcd was stopped before the restore"
 KEYS_FILE = "keys-before.zst"
@@ -147,8 +148,12 @@ class KeyListActivities:
 
     def _keys(self, etcd: EtcdClient, revision: int, tick: Heartbeat) -> list[KeyRecord]:
         found, limit = list[KeyRecord](), self.services.clock.monotonic() + LIST_S
-        # etcd loads the values of a whole page, although it sends only the keys.
-        page_keys = choose_page_keys(etcd.count("", revision), etcd.look().db_in_use_bytes)
+        # etcd loads the values of a whole page, although it sends only the keys. But for each page, it also
+        # walks the rest of its index.
+        key_count = etcd.count("", revision)
+        page_keys = max(
+            choose_page_keys(key_count, etcd.look().db_in_use_bytes), min(key_count, KEYS_MAX) // PAGES_MAX
+        )
         for page in etcd.key_pages(revision, page_keys):
             found += page
             tick(f"{len(found)} keys listed")
