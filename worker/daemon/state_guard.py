@@ -4,6 +4,7 @@ Its paths then lead to the files of a successor, and an orderly stop would write
 process replaces itself by this module, which ends all threads together. That program only notifies the webhooks.
 """
 
+import errno
 import json
 import os
 import signal
@@ -104,7 +105,7 @@ def is_replaced(path: Path, descriptor: int) -> bool:
     try:
         return not os.path.samestat(path.stat(), os.fstat(descriptor))
     except OSError as error:  # any other error is a disk that fails, which is an obstacle and may pass
-        return isinstance(error, FileNotFoundError | NotADirectoryError)
+        return error.errno in {errno.ENOENT, errno.ENOTDIR, errno.ESTALE}
 
 
 def kill_children() -> None:
