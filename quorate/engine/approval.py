@@ -10,7 +10,7 @@ from quorate.engine.operation import AwaitedApproval, GivenApproval, find_approv
 from quorate.errors import NotApproved, Refusal
 from quorate.inventory.people import Approval
 from quorate.ssh_signatures import SshSignature, format_fingerprint, format_signature
-from quorate.text.actor_names import NOT_PROVED, find_account_refusal, warn_of_unlisted_requester
+from quorate.text.actor_names import NOT_PROVED, find_account_refusal, is_same_person, warn_of_unlisted_requester
 
 APPROVAL_NAMESPACE = "quorate-approve"
 
@@ -94,7 +94,8 @@ def judge_approval(check: ApprovalCheck, signature: SshSignature | None, now: fl
             name, f"it arrived after the approval expired at {format_expiry(check.awaiting.until)}", key
         )
     refusal = find_approval_refusal(approval, check.awaiting)
-    if check.awaiting.approved_by:  # the name of the requester was checked when the request was admitted
+    is_requester_first = name == check.requester and not check.awaiting.approved_by  # admission checked that name
+    if check.awaiting.people > 1 and not is_requester_first:
         refusal = refusal or find_account_refusal(name, check.awaiting.approvers)
     if approval.login:
         refusal = refusal or find_browser_refusal(name, check.requester, check.awaiting)
@@ -115,7 +116,7 @@ def describe_requester(awaiting: AwaitedApproval) -> str:
 
 def find_browser_refusal(name: str, requester: str, awaiting: AwaitedApproval) -> str:
     """Return why this person cannot approve in a browser, or "". A first approval there would begin the change."""
-    if name == requester:
+    if is_same_person(name, requester):
         return f"{name} has asked for this operation, so another person has to approve it"
     if not awaiting.approved_by:
         return "nobody has confirmed this plan at a terminal yet, and a browser gives only the second approval"

@@ -19,6 +19,11 @@ def claims_proof(name: str) -> bool:
     return bool(PROOF.search(name))
 
 
+def mentions_proof(name: str) -> bool:
+    """Tell whether any part of a typed name could be read as a proof in a record."""
+    return bool(re.search(r"\(console,|with\s+the\s+key", name))
+
+
 def is_unproved(name: str) -> bool:
     """Tell whether a recorded name is only what a person has typed, or the account that they have used."""
     return bool(name) and not (claims_proof(name) or AUTOMATIC_ACTOR.fullmatch(name))

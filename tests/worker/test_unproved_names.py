@@ -4,7 +4,8 @@ import pytest
 
 from quorate.admission.requests import admit_request
 from quorate.drill.authorization import build_drill_request
-from quorate.engine.operation import build_operation_request
+from quorate.engine.approval import ApprovalCheck, judge_approval
+from quorate.engine.operation import AwaitedApproval, GivenApproval, build_operation_request
 from quorate.engine.options import RestoreOptions
 from quorate.errors import BadInput, Refusal
 from quorate.text.actor_names import mark_decision
@@ -36,11 +37,12 @@ def test_root_may_ask_alone_or_as_a_listed_approver(approval, incident):
 
 
 @pytest.mark.parametrize("option", [(), ("--as", "root")])
-def test_command_asks_root_for_a_name_before_it_plans(tmp_path, capsys, monkeypatch, option):
+@pytest.mark.parametrize("command", ["restore demo", "undelete demo --prefix /a/"])
+def test_command_asks_root_for_a_name_before_it_plans(tmp_path, capsys, monkeypatch, command, option):
     cli = InProcessCli(tmp_path, capsys)
     cli.config.write_text(cli.config.read_text() + "    approval: {people: 2}\n")
     monkeypatch.setenv("LOGNAME", "root")
-    exit_code, answer = cli.json("restore", "demo", "--confirm", "demo", *option)
+    exit_code, answer = cli.json(*command.split(), "--confirm", "demo", *option)
     assert (exit_code, answer["error"]["next"].partition("--as ")[2]) == (4, "NAME")
 
 
@@ -64,6 +66,17 @@ def test_only_an_unproved_name_of_a_person_is_marked(decision):
 
 
 @pytest.mark.parametrize("name", ["kim (console, passkey)", "kim with the key SHA256:abc"])
-def test_typed_name_cannot_claim_a_proof(name):
+@pytest.mark.parametrize("ending", ["", " ", ": ok"])
+def test_typed_name_cannot_claim_a_proof(name, ending):
     with pytest.raises(BadInput, match="give only the name"):
-        get_actor(name)
+        get_actor(name + ending)
+
+
+@pytest.mark.parametrize("approved_by", [(), ("kim",)])
+def test_root_approves_neither_first_nor_second_for_another_person(approved_by):
+    awaiting = AwaitedApproval("digest", people=2, approved_by=approved_by, until=100.0)
+    approval = GivenApproval(digest="digest", actor="root", until=100.0)
+    check = ApprovalCheck(
+        cluster="demo", operation="restore-1", awaiting=awaiting, approval=approval, requester="kim"
+    )
+    assert "root is a shared account" in judge_approval(check, None, now=0.0).why_not

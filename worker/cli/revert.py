@@ -55,7 +55,7 @@ def revert(
     from worker.cli.common.confirmation import ask_for_name, check_confirmation
     from worker.cli.common.dry_run import end_dry_run
     from worker.cli.common.follow import print_result
-    from worker.cli.common.planned_command import follow_planned_operation
+    from worker.cli.common.planned_command import check_requester, follow_planned_operation
     from worker.cli.views.plan import render_plan
     from worker.cli.views.revert import render_differences
     from worker.service.json.plans import dry_run_plan_json
@@ -70,6 +70,7 @@ def revert(
         wiring = cli.build_wiring(begins_operation=True)
         request = build_revert_request(wiring.settings, cluster, shared.requester, query, store=store)
         if not shared.dry_run:
+            check_requester(cli, request)
             check_confirmation(cli, "revert", cluster, shared.confirm)
             check_daemon_runs(wiring.settings, has_daemon=asyncio.run(has_free_daemon(wiring.settings, cluster)))
         planned = prepare_revert(wiring, request, query)

@@ -94,7 +94,7 @@ def undelete(
     from worker.cli.common.follow import print_result
     from worker.cli.common.interrupts import cleanup_on_interrupt
     from worker.cli.common.local_progress import open_local_progress
-    from worker.cli.common.planned_command import follow_planned_operation, print_refusal
+    from worker.cli.common.planned_command import check_requester, follow_planned_operation, print_refusal
     from worker.cli.views.backups import REMOVING_NOTICE
     from worker.cli.views.plan import render_plan
     from worker.service.json.undelete import undelete_plan_json, undelete_source_json
@@ -128,6 +128,7 @@ def undelete(
         )
         request = build_undelete_request(wiring.settings, cluster, shared.requester, choice, store=store)
         if not shared.dry_run:
+            check_requester(cli, request)
             check_confirmation(cli, "undelete", cluster, shared.confirm)
             check_daemon_runs(wiring.settings, has_daemon=asyncio.run(has_free_daemon(wiring.settings, cluster)))
         titles, place = (EXACT_PLANNING_TITLES, "cluster") if is_exact else (PLANNING_TITLES, "sandbox")

@@ -5,7 +5,7 @@ import time
 
 from quorate.errors import BadInput
 from quorate.operation_ids import format_operation_id
-from quorate.text.actor_names import claims_proof
+from quorate.text.actor_names import mentions_proof
 from quorate.text.control_characters import show_on_one_line
 
 
@@ -13,11 +13,12 @@ def get_actor(option: str) -> str:
     """Return the name of the requester. BadInput if it could forge a line in a plan or a record."""
     import getpass
 
-    if show_on_one_line(option) != option:
-        raise BadInput(f"--as {show_on_one_line(option)}: a name has no line breaks or control characters")
-    if claims_proof(option):
-        raise BadInput(f"--as {option}: give only the name; Quorate adds how it was proved")
-    return option or getpass.getuser()
+    name = option.strip(" ") or getpass.getuser()
+    if show_on_one_line(name) != name:
+        raise BadInput(f"--as {show_on_one_line(name)}: a name has no line breaks or control characters")
+    if mentions_proof(name):
+        raise BadInput(f"--as {name}: give only the name; Quorate adds how it was proved")
+    return name
 
 
 def make_operation_id(kind: str) -> str:

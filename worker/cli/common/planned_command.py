@@ -11,6 +11,7 @@ import typer
 
 from quorate.advice import advise
 from quorate.engine.approval import check_requester_name
+from quorate.engine.operation import OperationRequest
 from quorate.engine.options import NO_OPTIONS, Options
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import RunbookResult
@@ -56,9 +57,7 @@ def run_planned_command(
         wiring.hosts.shares_connections = True  # a plan moves little data, so one login to each node is enough
         request = build_request(wiring.settings, name, cluster, shared.requester, read_options(), store=store)
         if not shared.dry_run:
-            if not request.incident:  # the daemon would refuse only after the person has read the plan
-                with_name = cli.rebuild_command("--as", "NAME", without=("actor_option",))
-                check_requester_name(request.actor, request.settings.approval, with_name)
+            check_requester(cli, request)
             check_confirmation(cli, name, cluster, shared.confirm)
         planned = asyncio.run(plan_operation(wiring, name, request))
         plan = planned.plan
@@ -74,6 +73,13 @@ def run_planned_command(
             ask_for_name(runbook.question or name.capitalize(), cluster, fields)
         result = follow_planned_operation(cli, wiring.settings, planned, shared, fields)
     return print_result(result, cli, output)
+
+
+def check_requester(cli: CliContext, request: OperationRequest[Any]) -> None:
+    """Refuse a shared account at once. The daemon would do so only after the person has read the plan."""
+    if not request.incident:
+        with_name = cli.rebuild_command("--as", "NAME", without=("actor_option",))
+        check_requester_name(request.actor, request.settings.approval, with_name)
 
 
 def follow_planned_operation(
