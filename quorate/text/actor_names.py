@@ -4,6 +4,7 @@ import re
 from collections.abc import Collection
 
 NOT_PROVED = "not proved"
+NAME_PLACEHOLDER = "NAME"  # in advised commands
 # Several people work under these: the superuser, the daemon's account, and the logins of cloud images.
 SHARED_ACCOUNTS = frozenset({"root", "quorate", "admin", "ubuntu", "debian", "centos", "ec2-user", "azureuser"})
 PROVING_LOGINS = ("passkey", "proxy")  # whoever makes a link to the console chooses its name

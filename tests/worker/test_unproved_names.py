@@ -44,6 +44,8 @@ def test_command_asks_root_for_a_name_before_it_plans(tmp_path, capsys, monkeypa
     monkeypatch.setenv("LOGNAME", "root")
     exit_code, answer = cli.json(*command.split(), "--confirm", "demo", *option)
     assert (exit_code, answer["error"]["next"].partition("--as ")[2]) == (4, "NAME")
+    exit_code, answer = cli.json(*command.split(), "--confirm", "demo", "--as", "NAME")
+    assert (exit_code, answer["error"]["message"]) == (2, "--as NAME: write your own name in place of NAME")
 
 
 @pytest.mark.parametrize(

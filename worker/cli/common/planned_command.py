@@ -16,6 +16,7 @@ from quorate.engine.options import NO_OPTIONS, Options
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import RunbookResult
 from quorate.runbooks import get_runbook
+from quorate.text.actor_names import NAME_PLACEHOLDER
 from worker.cli.common.confirmation import ask_for_name, check_confirmation
 from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.dry_run import advise_real_command, end_dry_run
@@ -78,7 +79,7 @@ def run_planned_command(
 def check_requester(cli: CliContext, request: OperationRequest[Any]) -> None:
     """Refuse a shared account at once. The daemon would do so only after the person has read the plan."""
     if not request.incident:
-        with_name = cli.rebuild_command("--as", "NAME", without=("actor_option",))
+        with_name = cli.rebuild_command("--as", NAME_PLACEHOLDER, without=("actor_option",))
         check_requester_name(request.actor, request.settings.approval, with_name)
 
 
