@@ -1,6 +1,6 @@
 """Collect from the writes before a moment what would go wrong after its restore."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from quorate.continuous.backup_triggers import ENVELOPE_HEAD_BYTES
@@ -24,6 +24,7 @@ class MomentWarnings:
     storage_keys: set[StorageKey] = field(default_factory=set)
     lease_by_key: dict[bytes, int] = field(default_factory=dict)
     granted_s: dict[int, int] = field(default_factory=dict)
+    returned_keys: set[bytes] = field(default_factory=set)  # they were deleted, and exist again
 
     def add_unfinished_deletions(self, before_backup: Iterable[Transaction]) -> None:
         earlier = BurstCollector()
@@ -34,6 +35,11 @@ class MomentWarnings:
         self.collector.terminating |= earlier.terminating
 
     def add_transaction(self, transaction: Transaction) -> None:
+        for change in transaction.changes:
+            if change.is_deletion:
+                self.returned_keys.discard(change.key)
+            elif change.key in self.collector.deleted:
+                self.returned_keys.add(change.key)
         self.collector.add_transaction(transaction)
         self.granted_s.update(transaction.leases)
         for change in transaction.changes:
@@ -46,7 +52,7 @@ class MomentWarnings:
                 self.storage_keys.add(StorageKey(envelope.provider, envelope.name))
 
     def list_warnings(self) -> Iterator[str]:
-        yield from describe_deletions(self.collector)
+        yield from describe_deletions(self.collector, self.returned_keys)
         if count := sum(self.granted_s.get(each) == SHORTEST_S for each in self.lease_by_key.values()):
             yield (
                 f"the lease of {count} key{'s' * (count > 1)} has {SHORTEST_S} s, as the change log notes for an "
@@ -54,7 +60,7 @@ class MomentWarnings:
             )
 
 
-def describe_deletions(collector: BurstCollector) -> Iterator[str]:
+def describe_deletions(collector: BurstCollector, returned_keys: Container[bytes]) -> Iterator[str]:
     """Name what is terminating with all that it contains, and the largest deletions."""
     for key, burst in collector.terminating.items():
         if (name := parse_object_key(key)) and name.resource in CONTAINER_RESOURCES:
@@ -66,7 +72,8 @@ def describe_deletions(collector: BurstCollector) -> Iterator[str]:
             )
     large = [each for each in collector.bursts if each.is_deletion and len(each.targets) >= LARGE_DELETION_KEYS]
     for burst in sorted(large, key=lambda each: -each.total)[:DELETIONS_SHOWN]:
+        count = sum(key in returned_keys for key in burst.targets)
         yield (
             f"this moment contains a large deletion of {format_utc_time(burst.began_at)} "
             f"({show_on_one_line(describe_burst(burst))}); `--revision {burst.revision_before}` is before it"
-        )
+        ) + (f", but {count} of its {len(burst.targets)} keys exist again at this moment" if count else "")

@@ -183,6 +183,14 @@ def test_time_of_a_backup_is_not_given_as_that_of_its_last_write() -> None:
     assert describe_moment(Moment("demo/backup", "", 4, "", 100.0, 100.1)).startswith("revision 4, written by ")
 
 
+def test_warning_of_a_large_deletion_counts_the_keys_that_exist_again():
+    log, keys = WrittenLog(), [f"secrets/shop/{number}" for number in range(20)]
+    log.put("configmaps/shop/web")
+    deleted, returned = max(map(log.delete, keys)), max(map(log.put, keys[1:]))
+    assert "exist again" not in "".join(plan_moment(survey_log(log.transactions, deleted)).losses)
+    assert "19 of its 20 keys exist again" in "".join(plan_moment(survey_log(log.transactions, returned)).losses)
+
+
 def test_revision_before_the_deletions_is_before_the_mark_of_the_namespace():
     log = WrittenLog()
     log.put("configmaps/shop/web")
