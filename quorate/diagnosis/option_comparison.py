@@ -41,9 +41,7 @@ def judge_other_ways(plan: Plan) -> OtherWayVerdict | None:
         return None
     comparison = compare_recovery_options(plan)
     if way := next(iter(comparison.better), None):
-        return OtherWayVerdict(
-            "Yes", f"Another way loses {'nothing' if way.is_lossless else 'less or the same'}: {way.what}"
-        )
+        return judge_better_way(plan, way)
     if comparison.newer:
         return OtherWayVerdict("Yes", f"Another way has newer data: {comparison.newer[0].what}")
     if comparison.is_best:
@@ -51,6 +49,14 @@ def judge_other_ways(plan: Plan) -> OtherWayVerdict | None:
     if plan.had_quorum:
         return OtherWayVerdict("Perhaps", "The cluster had a quorum, and loses nothing without a restore")
     return OtherWayVerdict("Unknown", "Quorate could not rank this plan among the ways to recover")
+
+
+def judge_better_way(plan: Plan, way: RecoveryOption) -> OtherWayVerdict:
+    if not (way.is_lossless or plan.chosen.source) and read_revision(way) == get_planned_revision(plan):
+        return OtherWayVerdict("Perhaps", f"Quorate recommends another way to the same revision: {way.what}")
+    return OtherWayVerdict(
+        "Yes", f"Another way loses {'nothing' if way.is_lossless else 'less or the same'}: {way.what}"
+    )
 
 
 def compare_recovery_options(plan: Plan) -> OptionComparison:
@@ -74,10 +80,14 @@ def list_newer_restores(plan: Plan) -> tuple[RecoveryOption, ...]:
     """List the restores of a higher revision than the plan's backup or moment, and those ranked before them."""
     if plan.chosen.source:
         return ()
-    revision = plan.chosen.moment.moment.revision if plan.chosen.moment else plan.chosen.snapshot.revision
+    revision = get_planned_revision(plan)
     restores = [way for way in plan.ways if way.id in RESTORE_OPTIONS]
     count = max((number for number, way in enumerate(restores, 1) if read_revision(way) > revision), default=0)
     return tuple(restores[:count])
+
+
+def get_planned_revision(plan: Plan) -> int:
+    return plan.chosen.moment.moment.revision if plan.chosen.moment else plan.chosen.snapshot.revision
 
 
 def read_revision(way: RecoveryOption) -> int:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.option_comparison import compare_recovery_options
+from quorate.diagnosis.option_comparison import compare_recovery_options, judge_other_ways
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.engine.approved_plan import MomentSource
 from quorate.engine.recovery_option import NO_LOSS, RecoveryOption
@@ -68,3 +68,11 @@ def test_newer_data_is_named_beside_an_older_backup_or_moment(revision, newer):
     backup = replace(PLAN.chosen, source=None, snapshot=replace(PLAN.snapshot, id="demo/older", revision=revision))
     for chosen in (backup, replace(backup, moment=replace(LATEST, moment=replace(MOMENT, revision=revision)))):
         assert [way.id for way in compare_recovery_options(replace(PLAN, chosen=chosen, ways=WAYS)).newer] == newer
+
+
+@pytest.mark.parametrize(("ahead", "word"), [(0, "Perhaps"), (1, "Yes")])
+def test_way_to_the_same_revision_is_not_said_to_lose_less(ahead, word):
+    moment, member = WAYS[:2]
+    member = replace(member, what=f"restore from a, which answers at revision {MOMENT.revision + ahead}")
+    plan = replace(PLAN, chosen=replace(PLAN.chosen, source=None, moment=LATEST), ways=(member, moment))
+    assert judge_other_ways(plan).word == word
