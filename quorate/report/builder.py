@@ -218,7 +218,8 @@ def list_time_notes(told: ReportInput, clock: RecoveryTimes) -> Iterator[str]:
     if told.stepped and told.kind == "restore" and told.stepped.outage_s is None and told.word == "restored":
         yield "the outage of etcd is unknown: the quorum was lost before anything was stopped"
     if told.stepped and told.stepped.api_outage_s is not None:
-        yield f"the API was unavailable for {told.stepped.api_outage_s:g} s"
+        bound = "at least " if told.stepped.outage_s is None else ""
+        yield f"the API was unavailable for {bound}{told.stepped.api_outage_s:g} s"
 
 
 def get_duration_s(told: ReportInput) -> float | None:

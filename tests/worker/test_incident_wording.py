@@ -32,6 +32,7 @@ from worker.cli.views.status import render_overview
 from worker.service.health.cluster_health import ClusterHealth, mark_running_claim, summarize_health
 from worker.service.health.overview import Overview, ServerState
 from worker.service.page_index import BACKUP_OUTCOMES
+from worker.service.text.results import list_result_facts
 
 HERE = CliContext()
 RESTORED = OperationResult("restore-1", Outcome.RESTORED, "demo/x-41", 41, cluster_id="c2", previous_cluster_id="c1")
@@ -124,3 +125,9 @@ def test_hashes_name_their_compaction_in_words() -> None:
 def test_every_outcome_of_a_backup_leads_to_a_page(capsys: pytest.CaptureFixture[str], outcome: str) -> None:
     assert run_command_line(["page", outcome]) == 0
     assert outcome in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("outage_s", "ending"), [(2.0, ""), (None, ", and the time without a quorum before that")])
+def test_api_outage_after_a_lost_quorum_is_not_given_as_the_whole(outage_s, ending):
+    result = OperationResult("restore-1", "restored", "demo/1", 41, outage_s=outage_s, api_outage_s=38.0)
+    assert dict(list_result_facts(result))["API outage"] == f"38 s{ending}"

@@ -65,7 +65,10 @@ def list_operation_figures(result: "OperationResult") -> Iterator[Fact]:
         "API outage": result.api_outage_s,
         "took": result.duration_s,
     }
-    yield from ((label, format_seconds(value)) for label, value in times.items() if value is not None)
+    texts = {label: format_seconds(value) for label, value in times.items() if value is not None}
+    if result.outage_s is None and "API outage" in texts:
+        texts["API outage"] += ", and the time without a quorum before that"
+    yield from texts.items()
     if result.cluster_id:
         yield "cluster id", f"{result.cluster_id} ({describe_previous_id(result)})"
 
