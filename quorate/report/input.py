@@ -180,10 +180,13 @@ def get_recovery_times(told: ReportInput) -> RecoveryTimes:
     if told.drill:
         return told.drill.clock
     approved = [act.until for act in told.acts if act.step == "approval" and act.done]
+    started = find_start_time(told)
+    # The trail also has the first of two approvals, after which the operation may have been refused.
+    is_approved = (told.stepped.approved_at or told.stepped.steps) if told.stepped else started
     return RecoveryTimes(
         declared=told.asked or None,
-        approved=max((at for at in approved if at), default=None),
-        started=find_start_time(told),
+        approved=max((at for at in approved if at), default=None) if is_approved else None,
+        started=started,
         first_write=find_first_write(told.acts) if told.kind == "restore" else None,
         api_write=find_first_api_write(told.acts) if told.kind == "restore" else None,
         handed_back=find_release_time(told),

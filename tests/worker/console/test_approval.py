@@ -20,6 +20,7 @@ from tests.support.sample_fleet import HOSTILE_TEXT
 from tests.support.steered_restore import LOSS, steer_restore
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.recorded_outcome import render_record
+from worker.service.backups.timeline_events import list_operation_events
 from worker.service.console.access import INVITATION, store_link
 from worker.service.console.passkey_login import LOGIN_NAMESPACE
 from worker.service.records.record_lookup import find_record
@@ -216,6 +217,9 @@ async def test_reasons_of_request_and_refusal_reach_the_requester_the_trail_and_
     for text in texts:
         assert [each for each in (reason, "INC-7", "not proved") if each not in text.replace("\\", "")] == [], text
     assert ("ann is not a listed approver" in texts[-1], "was held" in texts[-1]) == (True, False)
+    assert "when the plan was made | not reached |" in texts[3]  # the time of the approval
+    events = list(list_operation_events(find_record(console.backend.wiring, restore.operation), None))
+    assert (events[0].kind, events[-1].title) == ("operation", "Restore: lee (console, passkey) asked to cancel it")
     await page.goto(f"{restore.path}/report")
     await page.get_by_role("link", name="Back to the operation").click()
     await page.locator(".verdict", has_text=reason).wait_for()

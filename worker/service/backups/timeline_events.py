@@ -99,7 +99,7 @@ def list_operation_events(record: OperationRecord, status: OperationStatus | Non
     title, began_at = get_operation_title(kind), parse_start_time(operation)
     last_at = max((each.until or each.at for each in acts), default=began_at)
     state = "open" if status else (record.outcome or {}).get("outcome", "without an outcome")
-    sign: EventKind = "restore" if kind == "restore" else "operation"
+    sign: EventKind = "restore" if kind == "restore" and state != "refused" else "operation"
     yield TimelineEvent(sign, began_at, None if status else last_at, f"{title}: requested, now {state}", operation)
     yield from list_answer_events(operation, title, acts)
     if status and status.awaiting:
@@ -109,7 +109,7 @@ def list_operation_events(record: OperationRecord, status: OperationStatus | Non
 
 
 def list_answer_events(operation: str, title: str, acts: Sequence[RecordedAct]) -> Iterator[TimelineEvent]:
-    """List the approvals and the resolved holds. The trail has only the end of a hold: it began with the silence."""
+    """List approvals, cancels and resolved holds. The trail has only the end of a hold; it began with the silence."""
     silent_since = 0.0
     for act in acts:
         person = mark_unproved(format_actor(act.actor, act.login))
@@ -118,6 +118,8 @@ def list_answer_events(operation: str, title: str, acts: Sequence[RecordedAct]) 
             is_signed = verb == "approved" and claims_proof(act.tail)  # the key then names the approver
             answer = act.tail.partition(" with the key ")[0] if is_signed else f"{verb} by {person}"
             yield TimelineEvent("approval", act.at, act.at, f"{title}: {answer}", operation)
+        elif act.step == DECISION_STEP and "cancel" in act.argv[:1]:
+            yield TimelineEvent("approval", act.at, act.at, f"{title}: {person} asked to cancel it", operation)
         elif act.step == DECISION_STEP and "--step" in act.argv[:-1]:
             step = act.argv[act.argv.index("--step") + 1]
             text = f"{title}: held at step {step}, until {person} chose {act.argv[0]}"
