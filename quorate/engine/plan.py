@@ -215,10 +215,10 @@ class Plan:
         return {"source": self.chosen.source, "rehearsal": self.chosen.rehearsal}.get(step.place)
 
     def _get_joining(self, step: Step) -> MemberReplacement | None:
-        """Return the member that joins in a step: a new one, or one that is replaced."""
+        """Return the member that joins in a step: a new one, or one that is replaced or unblocked for that."""
         if step.detail and step.detail.joiner:
             return MemberReplacement(step.member, "", step.detail.joiner)
-        return self.chosen.replaced if step.place == "member" else None
+        return self.chosen.replaced if step.place == "member" or step.key == "shut-out" else None
 
     def _build_node_input(self, step: Step, turn: int, actor: str, share: NodePlan) -> NodeStepInput:
         return NodeStepInput(

@@ -17,10 +17,12 @@ from quorate.engine.plan import Plan
 from quorate.errors import NoAnswer, Refusal
 from quorate.node.facts.probe import NodeState, PathState
 from quorate.node.firewall.block_removed import BLOCK_RULES_FILE, BlockedAddresses
+from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.runbooks import restore, thaw
 from quorate.runbooks.replace_member import plan_replace_member
 from tests.support.demo_cluster import etcd_status
 from tests.support.operations_on_fakes import OperationsOnFakes
+from tests.support.runbook_commands import StepRunner
 
 RESTORE = "restore-01M8MTFAYM5RFTMDZ3GRPBQR92"
 AWAY = NoAnswer("no route")
@@ -96,7 +98,7 @@ def replaced(offline: OperationsOnFakes, there: ClusterState) -> Plan:
     return plan_replace_member(offline.request("replace-member", member="b"), there, {})
 
 
-def test_replacement_brings_back_one_left_out_node(offline: OperationsOnFakes) -> None:
+def test_replacement_brings_back_one_left_out_node(offline: OperationsOnFakes, tmp_path) -> None:
     there = seen(offline, "b", away="c")
     rule = " ".join(f"ip saddr {each} tcp dport {{ 11, 1 }} reject" for each in ("127.0.0.2", "127.0.0.3"))
     a = there.nodes["a"]
@@ -110,6 +112,11 @@ def test_replacement_brings_back_one_left_out_node(offline: OperationsOnFakes) -
     keys = [step.key for step in whole.chosen.steps]
     assert keys[keys.index("weigh") + 1 : keys.index("weigh") + 3] == ["shut-out", "remove"]
     assert keys[-4:] == ["verify", "start-api", "unbar", "release"]
+    runner = StepRunner(tmp_path, plan=whole)
+    runner.machine.files[NFT_PATH] = ""
+    steps = map(whole.get_step, ("claim", "shut-out"))
+    commands = "".join(line for step in steps for line in runner.run(step, step.verb))
+    assert ("saddr 127.0.0.2" in commands, "saddr 127.0.0.3" in commands) == (False, True)
 
 
 class TestRevisions:

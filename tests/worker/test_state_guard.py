@@ -1,9 +1,11 @@
-"""A real daemon stops when its state directory is no longer the one that it started with."""
+"""A real daemon watches its state directory: it stops if that was replaced, and limits the log of the database."""
 
+import os
 import shutil
+import sqlite3
 import subprocess
 import sys
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import pytest
 
@@ -11,7 +13,7 @@ from tests.support.waiting import wait_until
 from tests.support.watched_fleet import open_port, write_fleet_inventory
 from tests.support.webhook_server import run_webhook_server
 from worker.runtime.daemon_status import is_daemon_ready
-from worker.runtime.temporal_server import read_last_server
+from worker.runtime.temporal_server import WAL_BYTES_MAX, is_server_ready, read_last_server
 
 pytestmark = [pytest.mark.server, pytest.mark.slow]
 
@@ -65,3 +67,19 @@ def test_daemon_without_its_state_stops_says_why_and_cleans_up_no_file(tmp_path,
     assert [each["outcome"] for each in hook.bodies] == ["blocked"]
     for text in (str(hook.bodies), (tmp_path / "log").read_text()):
         assert "was removed or replaced while it ran" in text
+
+
+def test_oversized_write_ahead_log_is_emptied_by_a_restart_that_keeps_the_data(tmp_path):
+    def read_namespace_ids():
+        with closing(sqlite3.connect(wal.with_suffix(".db"))) as database:
+            return set(database.execute("SELECT id FROM namespaces"))
+
+    with open_port(hangs=False) as port:
+        settings = write_fleet_inventory(tmp_path, {"demo": port})
+        with run_daemon(settings, tmp_path / "log") as daemon:
+            server, (wal,) = read_last_server(settings.state), settings.state.glob("temporal-*.db-wal")
+            namespace_ids = read_namespace_ids()
+            os.truncate(wal, WAL_BYTES_MAX + 1)
+            wait_until(lambda: read_last_server(settings.state) != server and is_server_ready(settings.state), 120)
+            assert wal.stat().st_size < WAL_BYTES_MAX
+            assert (daemon.poll(), server.is_alive, read_namespace_ids()) == (None, False, namespace_ids)

@@ -13,6 +13,7 @@ import sys
 import sysconfig
 import time
 from collections.abc import Callable
+from contextlib import closing, suppress
 from dataclasses import asdict, dataclass
 from functools import cache
 from importlib.util import find_spec
@@ -36,6 +37,8 @@ SEARCH_ATTRIBUTES = ("QuorateCluster", "QuorateKind", "QuorateOperation")  # all
 # The server keeps closed workflows in memory until newer ones displace them, 8,096 by default. It reads a displaced
 # one from its database again. GOMEMLIMIT would free none of them, and would cost a large fleet processor time.
 CACHED_WORKFLOWS = 2048
+# SQLite reuses its write-ahead log after 4 MiB. But while a read stays open, the log grows with every write.
+WAL_BYTES_MAX = 256 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +125,8 @@ def start_server(settings: Settings, previous: TemporalServer | None, try_server
     binary, state, namespace = find_binary(settings), settings.state, settings.inventory.temporal.namespace
     version = read_server_version(binary)
     database = find_database(state, version)
+    if has_oversized_wal(database):
+        empty_wal(database)
     database_version = previous.version if previous else database.stem.removeprefix("temporal-")
     if database_version != version and database.exists():
         try_server(binary, version, database, database_version)
@@ -133,6 +138,21 @@ def start_server(settings: Settings, previous: TemporalServer | None, try_server
     replace_file(state / "temporal.json", json.dumps(record))
     wait_for_server(process, state, server, state / "temporal.log")
     return server
+
+
+def has_oversized_wal(database: Path) -> bool:
+    try:
+        return Path(f"{database}-wal").stat().st_size > WAL_BYTES_MAX
+    except OSError:
+        return False
+
+
+def empty_wal(database: Path) -> None:
+    """Move the write-ahead log into the database of a stopped server. After a failure, the server reads the log."""
+    import sqlite3  # commands load this module too
+
+    with suppress(sqlite3.Error), closing(sqlite3.connect(database)) as connection:
+        connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
 
 
 def launch_server(

@@ -1,7 +1,9 @@
 """Connect the daemon to its Temporal server: an external one, or an embedded one that is kept alive."""
 
 import asyncio
+import time
 from contextlib import AsyncExitStack
+from pathlib import Path
 
 import structlog
 from temporalio.api.workflowservice.v1 import UpdateNamespaceRequest
@@ -15,6 +17,8 @@ from worker.runtime import temporal_connection, temporal_server
 
 CONNECT_TIMEOUT_S = 5.0  # for a server that is just starting; after that the supervisor restarts the daemon
 RETENTION_S = 90 * 86400
+FIRST_WAL_CHECK_S = 10.0  # the daemon connects first
+WAL_RESTART_PAUSE_S = 600.0  # a restart does not help if another program reads the database
 log = structlog.get_logger("quorate.daemon")
 
 
@@ -27,17 +31,24 @@ async def connect_to_server(settings: Settings, stack: AsyncExitStack, guard: St
     server = await asyncio.to_thread(temporal_server.ensure_server, settings, try_server)
     guard.watch_server(server)
     log.info("temporal", pid=server.pid, address=server.address, version=server.version)
-    keep_alive_task = asyncio.create_task(keep_server_alive(settings, guard))
+    database = temporal_server.find_database(settings.state, server.version)
+    keep_alive_task = asyncio.create_task(keep_server_alive(settings, guard, database))
     stack.callback(stop_own_server, settings, keep_alive_task)
     client = await wait_for_connection(settings, server.address)
     await set_retention(client, settings.inventory.temporal.keep_history or RETENTION_S)
     return client
 
 
-async def keep_server_alive(settings: Settings, guard: StateGuard) -> None:
-    """Restart a server that has died, with the same database and port."""
+async def keep_server_alive(settings: Settings, guard: StateGuard, database: Path) -> None:
+    """Restart a server that has died or whose write-ahead log keeps growing, with the same database and port."""
+    check_wal_at = time.monotonic() + FIRST_WAL_CHECK_S
     while True:
         await asyncio.sleep(0.5)
+        if time.monotonic() > check_wal_at and guard.server and temporal_server.has_oversized_wal(database):
+            guard.stop_if_replaced()
+            log.warning("temporal is stopped, because its write-ahead log keeps growing")
+            await asyncio.to_thread(temporal_server.stop_server, guard.server)
+            check_wal_at = time.monotonic() + WAL_RESTART_PAUSE_S
         server = temporal_server.read_last_server(settings.state)
         if server:
             temporal_server.reap_child(server.pid)
