@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from deploy.lab.lab import Lab
     from deploy.lab.process import Say
 
-MOMENT_RATIO, MEMORY_MIB = 2.0, 400.0
+MOMENT_RATIO, MEMORY_MIB = 1.5, 400.0
 KEYS, VALUE_BYTES = 10_000, 1000  # the log writes these keys in turn
 SEGMENT_WRITES = 350  # as the follower closes them at 500 writes a second
 THREE_MEMBERS_MIB_MAX = 2048

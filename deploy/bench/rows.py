@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 HEAD = ("what", "to reach", "quorate", "script", "seen", "reached")
 JUDGED_MIB = 700  # the comparison with the script is one at this size
 JUDGED_BACKUP_MIB = (100, JUDGED_MIB)  # a backup is also judged at the usual size
-OUTAGE_RATIO, WHOLE_RATIO, BACKUP_RATIO, LOST_RATIO = 0.25, 1.0, 0.9, 0.6
+OUTAGE_RATIO, WHOLE_RATIO, BACKUP_RATIO, LOST_RATIO = 0.25, 1.0, 0.8, 0.6
 REST_S, REST_API_S = 1.5, 4.5
 WRITTEN_MIB = 1.0  # no temporary file; what it does is on record
 MEMORY_MIB = 64.0 * 1000**2 / 1024**2  # 64 MB

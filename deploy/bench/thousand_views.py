@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     View = Callable[[Say, SimulatedFleet, int], Iterator[Row]]
 
-COMMAND_S, PAGE_MS, LOST_QUORUM_S = 2.0, 50.0, 15.0
+COMMAND_S, PAGE_MS, LOST_QUORUM_S = 1.0, 50.0, 15.0
 KNOWN_S, SHOWN_S = 900, 120
 PAGES_PER_ROUND, PAGE_EVERY_S = 6, 1.1
 POLL_PERIOD_S = 10  # of the daemon; the rounds are spread over it
