@@ -229,8 +229,11 @@ async def test_reasons_of_request_and_refusal_reach_the_requester_the_trail_and_
 async def test_requester_is_no_second_person_as_root_or_in_capitals(restore):
     restore.list_approvers()
     form = await restore.ask_for_approval() | {"confirm": "demo"}
-    for name, reason in (("root", "root is a shared account"), ("Ann", "Ann has already approved")):
-        await restore.expect_refusal(409, reason, "approve", form, name=name)
+    for name, console_reason, workflow_reason in (
+        ("root", "root is a shared account", "root is a shared account"),
+        ("Ann", "Ann has asked for this operation", "Ann has already approved"),
+    ):
+        await restore.expect_refusal(409, console_reason, "approve", form, name=name)
         with pytest.raises(WorkflowUpdateFailedError) as refusal:
             await approve(restore.handle, GivenApproval(form["digest"], name))
-        assert reason in str(refusal.value.cause)
+        assert workflow_reason in str(refusal.value.cause)
