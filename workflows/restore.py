@@ -41,10 +41,13 @@ class Restore(PlannedOperation):
         return await super().plan_again(approved_plan)
 
     def update_plan(self, plan: Plan, step: Step) -> Plan:
-        """Once a member's data was taken, or a moment was folded, continue with that snapshot."""
+        """Pass on what later steps need: the snapshot that was taken or folded, and the revision of the key list."""
         if step.key in {"take", FOLD_STEP.key}:
             (receipt,) = self.list_receipts(step.key)
             plan = self.plan = replace(plan, taken=decode_snapshot_ref(receipt.facts))
+        elif step.key == "list":
+            revisions = (int(each.facts.get("listed_at", 0)) for each in self.list_receipts(step.key))
+            plan = self.plan = replace(plan, listed_revision=max(revisions, default=0))
         return plan
 
     def build_result(self, plan: Plan, outcome: str, started_at: float) -> OperationResult:

@@ -91,9 +91,9 @@ class KeyListActivities:
 
     def _differ(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
         saved = try_asking(self._read_saved_keys, task, ticket)
-        lost = self._read_lost_writes(
-            task, ticket, 0 if isinstance(saved, NoAnswer) else max(saved.values(), default=0)
-        )
+        # The newest key is only a lower bound: deletions and restores raise the revision and leave no key.
+        listed_revision = 0 if isinstance(saved, NoAnswer) else task.listed_revision or max(saved.values(), default=0)
+        lost = self._read_lost_writes(task, ticket, listed_revision)
         facts = {"loss": json.dumps(asdict(self._account_by_clock(task).narrow(lost.account)))}
         if isinstance(saved, NoAnswer):
             return facts | {"unlisted": saved.reason}

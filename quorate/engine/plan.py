@@ -73,6 +73,7 @@ class Plan:
     untouched: Untouched | None = None  # the objects that an undelete does not create
     loss: LossAccount | None = None  # of a restore; `losses` describe it as of `surveyed_at`
     surveyed_at: float = 0.0
+    listed_revision: int = 0  # at which the step `list` has saved the key names; 0 if unknown
 
     def age_losses(self, now: float) -> "Plan":
         """Return the plan as an approver has to read it later: a cluster that takes writes loses more by then."""
@@ -268,5 +269,6 @@ class Plan:
             added_members=self.added_members,
             former_hosts=self.former_hosts,
             moment=self.chosen.moment,
+            listed_revision=self.listed_revision,
             bundle=self.chosen.bundle,
         )

@@ -176,6 +176,7 @@ class ClusterStepInput:
     former_hosts: tuple[str, ...] = ()  # names and addresses of the snapshot's members that are none any more
     moment: MomentSource | None = None
     bundle: BundleRef | None = None
+    listed_revision: int = 0  # at which the step `list` has saved the key names; 0 if unknown
 
     def get_share(self, name: str = "") -> NodePlan:
         """Return the plan of a node; by default of the one that the step is about."""

@@ -14,6 +14,7 @@ from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import Unreachable
 from tests.fakes.etcd import FakeCluster
 from tests.fakes.store import MemoryStore, MemoryStores
+from tests.support.change_log import append_log, build_change_log, make_transactions
 from tests.support.clock import ManualClock
 from tests.support.demo_plans import plan
 from tests.support.journal import MemoryJournal
@@ -149,3 +150,16 @@ def test_restore_continues_when_key_list_cannot_be_stored(monkeypatch: pytest.Mo
 def test_key_list_is_skipped_for_too_many_keys(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(activities.restore.key_lists, "KEYS_MAX", 10)
     assert KeyListRun().keep() == {"unlisted": "more than 10 keys are not listed"}
+
+
+@pytest.mark.parametrize(("listed_revision", "gone"), [(0, 3), (41, 3), (10**9 + 41, 0)])
+def test_logged_keys_are_gone_only_if_the_cluster_had_not_passed_them(listed_revision: int, gone: int) -> None:
+    """In the last case, an earlier restore has taken these writes back, and no follower has begun a new chain."""
+    key_list_run = KeyListRun(before())
+    log = build_change_log(key_list_run.store)
+    position = log.begin_chain(cluster_id="c1", revision=41, now=1e9)
+    append_log(log, position, make_transactions(41, 3, start=1e9))
+    key_list_run.keep()
+    task = replace(key_list_run.task("differ"), listed_revision=listed_revision)
+    facts = ActivityEnvironment().run(key_list_run.listings.differ, task).facts
+    assert sum(each["gone"] for each in json.loads(facts["differs"])) == gone

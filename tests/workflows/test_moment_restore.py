@@ -95,3 +95,13 @@ async def test_damage_that_the_fold_finds_changes_nothing_and_offers_the_moment_
     assert (result.outcome, fakes.state) == (Outcome.UNDONE, before)
     assert result.error
     assert (result.error.kind, result.error.next) == ("corrupt", str(advice))
+
+
+async def test_comparison_learns_the_revision_of_the_key_list(fakes: RestoreOnFakes) -> None:
+    fakes.cluster.facts["members.list"] = {"listed_at": "77"}
+    async with fakes.worker():
+        handle = await fakes.begin(shown=fakes.plan.chosen)
+        await handle.result()
+    tasks = (event.activity_task_scheduled_event_attributes for event in (await handle.fetch_history()).events)
+    (comparison,) = (each for each in tasks if each.activity_type.name == "members.differ")
+    assert json.loads(comparison.input.payloads[0].data)["listed_revision"] == 77
