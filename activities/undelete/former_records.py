@@ -137,7 +137,8 @@ def open_state_fold(
     check_fold_room(directory, manifest.size_bytes)
     chunks = read_snapshot(log.store, log.cipher, manifest, log.identities)
     reader = log.build_reader(moment, manifest.revision) if moment else lambda: iter(())
-    with open_fold(chunks, reader, (moment or manifest).revision, directory=directory, tick=tick) as fold:
+    revision = (moment or manifest).revision
+    with open_fold(chunks, reader, revision, directory=directory, tick=tick, is_checked=True) as fold:
         yield fold
 
 
