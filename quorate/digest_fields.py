@@ -14,7 +14,7 @@ T = TypeVar("T")
 
 
 class Coverage(Enum):
-    """When the digest covers a field."""
+    """The condition under which the digest covers a field."""
 
     ALWAYS = auto()
     UNLESS_DEFAULT = auto()
@@ -36,7 +36,7 @@ class InnerFields:
 
 @dataclass(frozen=True, slots=True)
 class DigestField:
-    """What the declaration of one field says."""
+    """The declaration of one field."""
 
     default: object
     coverage: Coverage

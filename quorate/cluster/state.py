@@ -64,7 +64,7 @@ class BackupListing:
 
 @dataclass(frozen=True, slots=True)
 class OutageDetails:
-    """What a survey asks of the nodes if a member is silent or the quorum is lost."""
+    """The extra answers of the nodes. A survey asks for them if a member is silent or the quorum is lost."""
 
     disks: dict[str, LogPosition | NoAnswer] | NotAsked = NOT_ASKED  # where the log of each member ends
     dials: dict[str, dict[str, str] | NoAnswer] | NotAsked = NOT_ASKED  # by node and `host:port`
@@ -72,7 +72,7 @@ class OutageDetails:
 
 @dataclass(frozen=True, slots=True)
 class LastWrites:
-    """What a survey asks if a restore may be needed, to tell what each source would lose."""
+    """The last writes, which show what each source would lose. A survey asks if a restore may be needed."""
 
     latest_moment: Answer[Moment | None] = NOT_ASKED  # None: the change log has no moment
     suspect_moment: Answer[MomentSurvey | None] = NOT_ASKED  # that moment; None unless too many of its keys are gone
@@ -82,7 +82,7 @@ class LastWrites:
 
 @dataclass(frozen=True, slots=True)
 class RestoreChecks:
-    """What the plan of a restore asks. `quorate doctor` asks for the first two as well."""
+    """The checks that the plan of a restore asks for. `quorate doctor` asks for the first two as well."""
 
     refused_forwarding: dict[str, str] | NotAsked = NOT_ASKED  # by node, why its sshd forwards no port to etcd
     unreachable_members: dict[str, str] | NotAsked = NOT_ASKED  # those that cannot be reached directly either

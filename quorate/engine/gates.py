@@ -12,7 +12,7 @@ Case = TypeVar("Case")
 
 
 class Override(Enum):
-    """Whether a person may pass a gate with `--override-gate`."""
+    """The rule for passing a gate with `--override-gate`."""
 
     ALLOWED = auto()
     NEVER = auto()

@@ -169,7 +169,7 @@ class Store(StrictModel):
 
     @property
     def keys_title(self) -> str:
-        """How messages name the store's credentials."""
+        """The name of the store's credentials in messages."""
         return "the secret of the store" if self.azure else "the S3 keys"
 
     def name_key_file(self, field: str) -> str:

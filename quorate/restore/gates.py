@@ -35,7 +35,7 @@ from quorate.restore.login_rehearsal import list_login_doubts
 
 @dataclass(frozen=True, slots=True)
 class RestoreCase:
-    """What the gates of a restore judge: the cluster's entry in the inventory, its state, and the data to restore."""
+    """The input of the restore gates: the cluster's entry in the inventory, its state, and the data to restore."""
 
     settings: Cluster
     seen: ClusterState

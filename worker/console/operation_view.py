@@ -73,7 +73,7 @@ class OperationPageView:
 
     @property
     def failure_effect(self) -> str:
-        """What follows if the running step fails."""
+        """The consequence of a failure of the running step."""
         progress = self.detail.status.progress if self.detail.status else None
         is_past_limit = any(row.undo_limit and row.state != "pending" for row in self.steps)
         if is_past_limit or (progress and progress.phase == "undoing"):

@@ -1,4 +1,4 @@
-"""What differs between the kinds of stores: which adapter opens one, and what a directory needs besides."""
+"""Choose the adapter for each kind of store, and add the extra care that a directory needs."""
 
 import os
 from collections.abc import Callable, Iterator

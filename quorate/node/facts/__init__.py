@@ -1,1 +1,1 @@
-"""What Quorate reads from a node: its processes, their flags, and their files. `probe.py` joins them."""
+"""The facts about a node: its processes, their flags, and their files. `probe.py` joins them."""

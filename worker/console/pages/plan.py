@@ -37,7 +37,7 @@ class PlanPageView:
 
 @dataclass(frozen=True, slots=True)
 class PlanFailure:
-    """Why there is no plan. An exception would keep the planner's variables in memory, and with them values."""
+    """The reason why there is no plan. An exception would keep the planner's variables, and so etcd's values."""
 
     status: int
     message: str

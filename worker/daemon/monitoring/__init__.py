@@ -1,1 +1,1 @@
-"""What the daemon watches in the background, and whom it tells. `pacing.py` has the intervals."""
+"""Background monitoring of the daemon, and its notifications. `pacing.py` has the intervals."""

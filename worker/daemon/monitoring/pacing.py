@@ -1,4 +1,4 @@
-"""How often the daemon looks at everything, and all that it does differently as the fleet grows.
+"""The intervals of the monitoring, and all other settings that depend on the size of the fleet.
 
 Other files of the daemon read a field of `Pacing`, and do not ask for the size of the fleet.
 """

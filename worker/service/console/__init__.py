@@ -1,1 +1,1 @@
-"""What a browser may do, and what only the console reads."""
+"""The actions and queries that only the console uses."""

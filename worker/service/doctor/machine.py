@@ -147,7 +147,7 @@ def list_other_accounts() -> tuple[str, ...]:
 
 
 def is_server_private(settings: Settings) -> bool:
-    """Whether other accounts cannot reach the server that runs, or the next one."""
+    """Tell whether the running server, or else the next one, is closed to other accounts."""
     server = temporal_server.read_last_server(settings.state)
     if server and server.is_alive:
         return bool(server.private)

@@ -74,7 +74,7 @@ def attempts_json(status: "OperationStatus") -> list[dict[str, Any]]:
 
 
 def steering_json(operation: str, effect: str, format_advice: AdviceFormat) -> dict[str, Any]:
-    """What an approval, a resolved hold or a cancel has done, and the command that follows the operation."""
+    """The result of an approval, a resolved hold or a cancel, and the command that follows the operation."""
     return {"operation": operation, "done": effect, "next": format_advice(advise("watch", operation))}
 
 

@@ -1,1 +1,1 @@
-"""What has happened: the records of operations, their results, audit trails and reports."""
+"""The records of operations: their results, audit trails and reports."""
