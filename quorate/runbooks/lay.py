@@ -179,13 +179,14 @@ def advise_new_address(cluster: str, seen: ClusterState, name: str) -> Advice:
 
 
 def build_lay_probe(request: OperationRequest[LayOptions], manifest: Manifest) -> Probe:
-    """Probe each path where a file of the node would be laid, and the folders above it."""
+    """Probe each path where a file of the node would be laid, the folders above it, and the authorities' keys."""
     held = list_bundle_files(manifest, request.options.member)
     return Probe(
         paths=(
             *held,
             *(get_lay_path(path, list_pod_manifests(request.settings)) for path in held),
             *list_parent_directories(held),
+            *(key for path in held for key in list_ca_key_paths(path)),
         )
     )
 
@@ -234,18 +235,19 @@ def plan_lay(request: OperationRequest[LayOptions], seen: ClusterState, manifest
         whole,
         chosen=chosen,
         losses=("nothing: existing files are neither overwritten nor removed",),
-        changes=tuple(list_manual_work(request, manifest, lays)),
+        changes=tuple(list_manual_work(request, manifest, lays, there)),
         afterwards=tuple(list_lay_followups(request, seen, node)),
     )
 
 
 def list_manual_work(
-    request: OperationRequest[LayOptions], manifest: Manifest, lays: tuple[tuple[str, str], ...]
+    request: OperationRequest[LayOptions], manifest: Manifest, lays: tuple[tuple[str, str], ...], there: NodeState
 ) -> Iterator[str]:
-    """Name the keys that no backup has, and the static pods that Quorate does not start."""
-    bundled, own = list_bundle_files(manifest, request.options.member), list_pod_manifests(request.settings)
+    """Name the keys that neither the node nor the backup has, and the static pods that Quorate does not start."""
+    available = {*there.paths, *list_bundle_files(manifest, request.options.member)}
+    own = list_pod_manifests(request.settings)
     authorities = (list_ca_key_paths(path) for _, path in lays if path.startswith(KUBEADM_PKI))
-    if own and (keys := [paths[0] for paths in authorities if paths and set(paths).isdisjoint(bundled)]):
+    if own and (keys := [paths[0] for paths in authorities if paths and available.isdisjoint(paths)]):
         yield (
             f"copy {', '.join(keys)} from another control-plane node first, if that has them: the backup does not, "
             "and kubeadm's controller manager does not run without the key of its authority"
