@@ -237,7 +237,13 @@ class BurstCollector:
             cause = local if local and self._has_recent_target(local, SLOW_DELETION_S) else None
         else:
             cause = last if last and self._may_follow(last, raw_key, key) else None
-        return None if cause is None or self._is_newer_than(raw_key, cause) else cause
+        return None if cause is None or self._is_newer_than(raw_key, cause) or self._is_undone(cause) else cause
+
+    def _is_undone(self, deletion: Burst) -> bool:
+        """Tell whether all its objects were brought back. An operator's quick replacement does not count."""
+        return bool(deletion.recreated) and all(
+            key in deletion.recreated and self._is_newer_than(key, deletion) for key in deletion.targets
+        )
 
     def _may_follow(self, burst: Burst, raw_key: bytes, key: ObjectKey) -> bool:
         """Tell whether a deletion may have reached an object in another namespace, or one that has none."""

@@ -141,6 +141,16 @@ def test_edit_after_a_quick_undelete_is_listed_after_the_deletion(key):
     assert [each.first_revision for each in list_bursts(log.transactions) if each.targets] == [deleted, edited]
 
 
+@pytest.mark.parametrize(("returns_after_s", "count"), [(0, 1), (4, 2)])
+def test_undelete_ends_a_deletion_and_a_quick_replacement_does_not(returns_after_s, count):
+    log = WrittenLog()
+    first = log.delete("configmaps/shop/a")
+    log.now += returns_after_s
+    log.put("configmaps/shop/a", version=1)
+    second = log.delete("configmaps/shop/b")
+    assert [each.first_revision for each in list_deletions(log)] == [first, second][:count]
+
+
 def test_undo_of_an_undelete_is_no_deletion():
     log = WrittenLog()
     deleted = log.delete("/app/a")
