@@ -63,7 +63,7 @@ tools: setup  ## install the programs that the tests need
 # The servers that tests start are Go programs with small heaps: they may use more memory, and collect less often.
 test test-long test-turn: export GOGC := 400
 
-test: setup tools  ## the promises of the README, also on real clusters (docs/tests.md has the times)
+test: setup tools  ## the promises of the README, also on real clusters (docs/contributing/tests.md has the times)
 	@$(BIN)/python -m tests.support.suite test
 
 test-long: setup tools  ## the further examples: PART=2/8 runs an eighth, FILES= only these files, RECORD=1 records their durations
@@ -92,7 +92,7 @@ lab-down: setup  ## remove it: LAB=demo
 demo: setup  ## a real cluster is backed up, wrecked, restored and proven; CONSOLE=1 leaves its console open
 	@$(BIN)/python -m deploy.demo
 
-bench: setup  ## the figures of docs/performance.md, beside a shell script
+bench: setup  ## the figures of docs/reference/performance.md, beside a shell script
 	@$(BIN)/python -m deploy.bench
 
 screens: setup  ## type commands on a lab, and rewrite the screens in README.md and docs/

@@ -28,7 +28,7 @@
     - CommandFailed          10
     - Superseded             10   a later attempt has taken over; this one does nothing
 
-A code never changes its meaning (docs/exit-codes.md); an unknown code is a failure.
+A code never changes its meaning (docs/reference/exit-codes.md); an unknown code is a failure.
 """
 
 from dataclasses import dataclass, field

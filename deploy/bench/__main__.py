@@ -1,4 +1,4 @@
-"""`python -m deploy.bench`: every figure of docs/performance.md, measured here and now."""
+"""`python -m deploy.bench`: every figure of docs/reference/performance.md, measured here and now."""
 
 from __future__ import annotations
 
@@ -143,10 +143,10 @@ def list_fleet_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, M
 
 def build_parser() -> argparse.ArgumentParser:
     top = argparse.ArgumentParser(prog="python -m deploy.bench", description="Figures, beside a shell script.")
-    top.add_argument("--mib", type=int, nargs="+", help="sizes; default: all sizes of docs/performance.md")
+    top.add_argument("--mib", type=int, nargs="+", help="sizes; default: all sizes of docs/reference/performance.md")
     top.add_argument("--control-plane", nargs="?", const="systemd", choices=KINDS, help="units if not said which")
     top.add_argument(
-        "--times", type=int, help="rounds, of which the median is shown; default: see docs/performance.md"
+        "--times", type=int, help="rounds, of which the median is shown; default: see docs/reference/performance.md"
     )
     top.add_argument("--log-mib", type=int, help="moment: the size of the log; default: that of the database")
     top.add_argument("--seconds", type=float, default=60, help="follower, heartbeats: the length of a round")

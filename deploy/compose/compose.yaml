@@ -1,4 +1,4 @@
-# Quorate with a standby, and Temporal on PostgreSQL. docs/compose.md has the steps; in short, in this directory:
+# Quorate with a standby, and Temporal on PostgreSQL. docs/reference/compose.md has the steps; in short, in this directory:
 #
 #   (umask 077; echo "POSTGRES_PASSWORD=$(openssl rand -hex 24)" > .env)
 #   docker compose build daemon
@@ -37,7 +37,7 @@ x-temporal-tools: &temporal-tools
   entrypoint: [/bin/sh]
   networks: [temporal]
 
-x-password: &password ${POSTGRES_PASSWORD:?there is no default password. Write one into the file .env, see docs/compose.md}
+x-password: &password ${POSTGRES_PASSWORD:?there is no default password. Write one into the file .env, see docs/reference/compose.md}
 
 x-inventory: &inventory ${QUORATE_CONFIG_DIR:-/etc/quorate}:/etc/quorate
 

@@ -1,4 +1,4 @@
-# The image of Quorate; docs/container.md explains its use. Build it at the top of a clone:
+# The image of Quorate; docs/reference/container.md explains its use. Build it at the top of a clone:
 #
 #   docker build -f deploy/container/Dockerfile -t quorate .
 #

@@ -14,7 +14,10 @@ SCREEN_BLOCK = re.compile(r"^(<!-- screen: (\S+) -->\n```\w*\n).*?^```$", re.MUL
 
 
 def list_pages() -> list[Path]:
-    return [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+    return [
+        ROOT / "README.md",
+        *sorted(page for folder in ("docs", "runbooks") for page in (ROOT / folder).rglob("*.md")),
+    ]
 
 
 def insert_screens(page: str, screens: Mapping[str, str]) -> str:

@@ -1,6 +1,6 @@
 """The format of a segment of the change log: its name, its header, its records and the hash of its chain.
 
-`docs/formats.md` describes the same bytes. Compression, encryption and signature are added by the caller.
+`docs/reference/formats.md` describes the same bytes. Compression, encryption and signature are added by the caller.
 """
 
 import hashlib

@@ -259,7 +259,7 @@ class OperationProgress:
 
 @dataclass(frozen=True, slots=True)
 class OperationResult:
-    """The result fields of the JSON output (docs/json.md, "quorate restore")."""
+    """The result fields of the JSON output (docs/reference/json.md, "quorate restore")."""
 
     operation: str
     outcome: str

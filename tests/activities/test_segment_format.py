@@ -1,4 +1,4 @@
-"""A reader that follows docs/formats.md, and uses no code of Quorate, reads the change log."""
+"""A reader that follows docs/reference/formats.md, and uses no code of Quorate, reads the change log."""
 
 import hashlib
 import io

@@ -181,7 +181,10 @@ def test_summary_has_the_phases_and_the_ten_slowest_files():
 
 @pytest.mark.slow
 def test_every_test_that_holds_a_promise_is_in_make_test():
-    named = {f"tests/{test}" for test in re.findall(r"`([\w/]+\.py::[\w:]+)`", (ROOT / "docs/tests.md").read_text())}
+    named = {
+        f"tests/{test}"
+        for test in re.findall(r"`([\w/]+\.py::[\w:]+)`", (ROOT / "docs/contributing/tests.md").read_text())
+    }
     argv = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-m", "not long", *named]
     listing = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=False)
     assert named

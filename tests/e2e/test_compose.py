@@ -1,4 +1,4 @@
-"""deploy/compose, used as docs/compose.md says, with stand-ins for the images of PostgreSQL and Temporal."""
+"""deploy/compose, used as docs/reference/compose.md says, with stand-ins for PostgreSQL and Temporal."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""The image of deploy/container, used as docs/container.md says: it sets itself up, backs up and restores a lab."""
+"""The container image, used as docs/reference/container.md says: it sets itself up, backs up and restores."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""The lines of docs/install.md for pipx and uv, typed in a clone: install, take a backup, upgrade and remove."""
+"""The lines of docs/start/install.md for pipx and uv, typed in a clone: install, back up, upgrade and remove."""
 
 import os
 import re
@@ -13,7 +13,7 @@ from tests.support.etcd_processes import EtcdCluster
 from tests.support.repository import ROOT
 
 pytestmark = [pytest.mark.server, pytest.mark.long]
-PAGE = (ROOT / "docs/install.md").read_text()
+PAGE = (ROOT / "docs/start/install.md").read_text()
 
 
 def find_line(beginning: str) -> str:

@@ -1,4 +1,4 @@
-"""The tables of docs/configuration.md, as the schema of the inventory has them."""
+"""The tables of docs/reference/configuration.md, as the schema of the inventory has them."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any

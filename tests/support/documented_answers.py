@@ -1,4 +1,4 @@
-"""The fields of docs/json.md and the exit codes of docs/cli.md, to compare them with real answers."""
+"""The fields of docs/reference/json.md and the exit codes of cli.md, to compare them with real answers."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -33,7 +33,7 @@ class FieldRow:
 @cache
 def read_sections(page: str) -> dict[str, str]:
     """Return the text below each heading of the third level."""
-    parts = [each.partition("\n") for each in (ROOT / "docs" / page).read_text().split("\n### ")[1:]]
+    parts = [each.partition("\n") for each in (ROOT / "docs/reference" / page).read_text().split("\n### ")[1:]]
     return {heading: text.partition("\n## ")[0] for heading, _, text in parts}
 
 

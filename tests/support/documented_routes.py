@@ -1,11 +1,11 @@
-"""The routes that docs/console-routes.md promises."""
+"""The routes that docs/reference/console-routes.md promises."""
 
 import re
 from dataclasses import dataclass
 
 from tests.support.repository import ROOT
 
-ROUTES_PAGE = (ROOT / "docs/console-routes.md").read_text()
+ROUTES_PAGE = (ROOT / "docs/reference/console-routes.md").read_text()
 ROUTE_ROW = re.compile(r"^\| `(/\S*)` \|(.*?)\| (\w+) \| (?:\[`quorate (.*?)`\])?", re.MULTILINE)
 
 

@@ -65,7 +65,7 @@ class TestPages:
     def test_monitoring_page_lists_every_alert_with_severity_and_delay(self) -> None:
         rows = re.findall(
             r"^\| \[(\w+)\]\(\.\./runbooks/alerts/\1\.md\) \| (\w+) \| (.+?) \|",
-            (ROOT / "docs" / "monitoring.md").read_text(),
+            (ROOT / "docs/operate/monitoring.md").read_text(),
             re.MULTILINE,
         )
         assert sorted(rows) == sorted(

@@ -9,8 +9,12 @@ import pytest
 from tests.support.repository import ROOT
 
 PAGES = (
-    ROOT / "docs" / "architecture.md",
-    *(path for path in (ROOT / "docs" / "development.md", *ROOT.glob("docs/internals/*.md")) if path.exists()),
+    ROOT / "docs/contributing/architecture.md",
+    *(
+        path
+        for path in (ROOT / "docs/contributing/development.md", *ROOT.glob("docs/contributing/internals/*.md"))
+        if path.exists()
+    ),
 )
 PACKAGES = ("quorate", "activities", "workflows", "worker")
 FILE = re.compile(r"`((?!\.lab)(?:[a-z0-9_.-]+/)*(?:[a-z0-9_-]+\.(?:py|yaml|toml|proto|service)|[a-z0-9_-]+/))`")

@@ -27,8 +27,7 @@ from worker.service.page_index import read_page_index
 
 DOCS = sorted((ROOT / "docs").rglob("*.md"))
 RUNBOOKS = sorted((ROOT / "runbooks").rglob("*.md"))
-FOR_DEVELOPERS = {"architecture", "development", "performance", "robustness", "tests", "year"}
-FOR_USERS = [page for page in DOCS if page.parent.name == "docs" and page.stem not in FOR_DEVELOPERS]
+FOR_USERS = [page for page in DOCS if "contributing" not in page.parts and page.stem != "performance"]
 PAGES = [ROOT / "README.md", *DOCS, *RUNBOOKS]
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 LISTED_FOLDERS = {"guides", "variants", "steps", "gates", "findings", "checks"}
@@ -131,7 +130,7 @@ class TestUnknownWords:
 
 
 class TestConfiguration:
-    text = (ROOT / "docs/configuration.md").read_text()
+    text = (ROOT / "docs/reference/configuration.md").read_text()
 
     def test_configuration_page_lists_every_field_with_type_and_default(self) -> None:
         listed = {
@@ -149,7 +148,7 @@ class TestConfiguration:
 
 
 class TestCommands:
-    text = (ROOT / "docs/cli.md").read_text()
+    text = (ROOT / "docs/reference/cli.md").read_text()
 
     def test_every_command_has_a_heading_in_cli_page(self) -> None:
         groups = {command.rpartition(" ")[0] for command in every_command()}
@@ -161,7 +160,7 @@ class TestCommands:
         assert [heading for heading, _, text in sections if not list(commands(text))] == []
 
     def test_exit_code_page_lists_every_code_once(self) -> None:
-        table = (ROOT / "docs/exit-codes.md").read_text()
+        table = (ROOT / "docs/reference/exit-codes.md").read_text()
         codes = [int(code) for code in re.findall(r"^\| (\d+) \|", table, re.MULTILINE)]
         assert codes == sorted({0, FINDINGS, *(kind.exit_code for kind in list_error_kinds())})
 

@@ -22,7 +22,8 @@ def list_arrows(diagram: str) -> set[tuple[str, str]]:
 
 def test_inventory_page_has_a_valid_example_for_systemd_and_for_kubeadm() -> None:
     small, kubeadm = (
-        parse_inventory(example, "inventory.md").clusters["prod"] for example in read_blocks("inventory.md", "yaml")
+        parse_inventory(example, "inventory.md").clusters["prod"]
+        for example in read_blocks("start/inventory.md", "yaml")
     )
     assert (small.etcd.process, len(small.control_plane)) == ("etcd.service", 0)
     assert (kubeadm.etcd.process, len(kubeadm.control_plane)) == ("/etc/kubernetes/manifests/etcd.yaml", 3)

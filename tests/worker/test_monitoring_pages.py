@@ -1,4 +1,4 @@
-"""docs/metrics.md and docs/notifications.md list what the daemon exports and sends."""
+"""docs/reference/metrics.md and docs/reference/notifications.md list what the daemon exports and sends."""
 
 import re
 from pathlib import Path
@@ -18,8 +18,8 @@ from quorate.monitoring.notifications import (
 from tests.support.daemon_metrics import OBJECTIVES_AND_WEBHOOK, MonitoredCluster, backup_manifest
 from tests.support.repository import ROOT
 
-METRICS_PAGE = (ROOT / "docs" / "metrics.md").read_text()
-NOTIFICATIONS_PAGE = (ROOT / "docs" / "notifications.md").read_text()
+METRICS_PAGE = (ROOT / "docs/reference/metrics.md").read_text()
+NOTIFICATIONS_PAGE = (ROOT / "docs/reference/notifications.md").read_text()
 
 
 def list_rows(page: str, heading: str) -> list[tuple[str, str]]:

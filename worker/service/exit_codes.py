@@ -1,4 +1,4 @@
-"""Exit codes of results. An error carries its own code (quorate/errors.py); docs/exit-codes.md lists all of them."""
+"""Exit codes of results. An error carries its own code (quorate/errors.py); docs/reference/exit-codes.md has all."""
 
 from quorate.errors import Refusal, Unreachable
 

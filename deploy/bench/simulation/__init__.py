@@ -1,1 +1,1 @@
-"""A fleet of simulated clusters on loopback, for a real daemon. docs/performance.md says what it leaves out."""
+"""A fleet of simulated clusters on loopback, for a real daemon. docs/reference/performance.md has its limits."""

@@ -50,7 +50,7 @@ class ProcessKind(ABC):
 
     inventory_key: ClassVar[str]  # the key under which an inventory names such a process
     stop_words: ClassVar[str]  # they mark the command that stops it, from which an outage is measured
-    restart_gap_s: ClassVar[int]  # how long it is away in one restart, rounded up from docs/performance.md
+    restart_gap_s: ClassVar[int]  # how long it is away in one restart, rounded up from docs/reference/performance.md
     is_run_by_kubelet: ClassVar[bool]  # then the kubelet starts it again, and no unit says who it runs as
     runs_from_image: ClassVar[bool]  # then its program is no file of the node, and an upgrade changes the image
     may_be_from_kubeadm: ClassVar[bool]  # then kubeadm may have made its settings, certificates and records

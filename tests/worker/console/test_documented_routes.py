@@ -1,4 +1,4 @@
-"""docs/console-routes.md says what the console serves."""
+"""docs/reference/console-routes.md says what the console serves."""
 
 import inspect
 import re
