@@ -41,6 +41,7 @@ STEPS = {each.name: each.steps for each in list_runbooks()}
 OTHER_PAGES = {"restore-kubeadm", "errors"}
 MAIN_HEADINGS = ["With Quorate", "By hand", "When it stops"]
 RESTORE_STEPS_PAGE = "steps/restore.md"
+RECORDED_SCREEN = re.compile(r"^<!-- screen: [\w-]+ -->\n```console$", re.MULTILINE)
 
 
 def read_page(name: str) -> str:
@@ -104,7 +105,7 @@ class TestPage:
 
     def test_runbook_leaves_guarded_commands_to_its_page_of_steps(self, name: str) -> None:
         page = read_page(f"{name}.md")
-        assert "```console" not in page
+        assert "```console" not in RECORDED_SCREEN.sub("", page)
         assert f"](steps/{name}.md" in page
 
     def test_headings_of_steps_are_the_printed_titles(self, name: str) -> None:
