@@ -533,10 +533,11 @@ class TestConfig:
         assert (code, "hunter2" in out, "***@127.0.0.1:11" in out) == (0, False, True)
 
 
-def test_help_imports_no_heavy_library() -> None:
+@pytest.mark.parametrize("option", ["--help", "--help-all"])
+def test_help_imports_no_heavy_library(option: str) -> None:
     heavy = ("temporalio", "botocore", "grpc", "paramiko", "rich", "pydantic", "yaml", "cryptography")
     program = (
-        "import sys; from worker.__main__ import run_command_line; code = run_command_line(['--help']);"
+        f"import sys; from worker.__main__ import run_command_line; code = run_command_line([{option!r}]);"
         f" found = [name for name in {heavy} if name in sys.modules];"
         " sys.exit(f'imported {found}' if found else code)"
     )

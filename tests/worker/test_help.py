@@ -4,13 +4,14 @@ import json
 import re
 import shlex
 from collections.abc import Iterator
+from itertools import permutations
 from pathlib import Path
 from typing import Any
 
 import pytest
 import typer
 
-from tests.support.documented_commands import root
+from tests.support.documented_commands import commands, flags_of, root, unknown_words
 from tests.support.in_process_cli import Capture, InProcessCli
 from worker.__main__ import run_command_line
 from worker.cli.views.help_examples import EXAMPLES, GROUPS
@@ -24,6 +25,32 @@ def walk_commands(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
 
 
 COMMANDS = dict(walk_commands(root()))
+DESCRIPTIONS = {path: " ".join(each.help.split()) for path, each in COMMANDS.items()}
+NEAR_TWINS = (
+    ("cancel", "abort", "rollback"),
+    ("retry", "skip"),
+    ("approve", "accept", "adopt"),
+    ("maintain", "defrag"),
+    ("plan restore", "restore"),
+    ("undelete", "revert", "snapshots extract"),
+    ("undelete", "revert", "restore"),
+    ("revert", "rollback"),
+    ("snapshots extract", "snapshots browse", "snapshots pull"),
+    ("status", "inspect", "doctor"),
+    ("doctor", "preflight"),
+    ("tidy", "snapshots prune"),
+    ("replace-member", "restore"),
+    ("replace-member", "start-member"),
+    ("replace-member", "update-member"),
+    ("replace-member", "lay"),
+    ("start-member", "thaw"),
+    ("scale", "migrate"),
+    ("migrate", "update-member"),
+    ("rotate-certificates", "rotate-authority"),
+    ("keys new", "keys rotate"),
+    ("backup", "schedule run-now"),
+    ("down", "freeze"),
+)
 SENTENCES = re.compile(r"[A-Z][^;]* [^;]* [^;]*\.", re.DOTALL)
 
 
@@ -43,11 +70,53 @@ def render_screen(path: str) -> str:
     return context.get_help()
 
 
-def test_main_help_lists_commands_in_five_groups(capsys: Capture) -> None:
+def list_terms_by_heading(screen: str) -> dict[str, list[str]]:
+    """Return the commands or the long options that stand below each heading."""
+    sections = re.findall(r"^(\w[\w ]*):\n((?: .*\n?)+)", screen, re.MULTILINE)
+    return {heading: re.findall(r"^  (?:-\w, )?([\w-]+)", body, re.MULTILINE) for heading, body in sections}
+
+
+def test_main_help_shows_twelve_commands_on_one_screen(capsys: Capture, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
     assert run_command_line(["--help"]) == 0
-    headings = re.findall(r"^(\w[\w ]*):$", capsys.readouterr().out, re.MULTILINE)
-    groups = ["Every day", "In an incident", "Steer an operation", "Change a cluster", "Set up"]
-    assert headings == [*groups, "Examples", "Options"]
+    screen = capsys.readouterr().out
+    names = [name for each in list_terms_by_heading(screen).values() for name in each]
+    assert (names[:2], len(names)) == (["init", "up"], 12)
+    assert len(screen.splitlines()) <= 24
+    assert "`quorate --help-all`" in screen
+
+
+@pytest.mark.parametrize("line", ["--help-all", "-c nowhere.yaml --help-all", "--help-all restore"])
+def test_help_all_lists_every_command_and_global_option(capsys: Capture, line: str) -> None:
+    assert run_command_line(line.split()) == 0
+    screen = capsys.readouterr().out
+    terms = list_terms_by_heading(screen)
+    groups = ["Set up", "Every day", "In an incident", "Steer an operation", "Change a cluster"]
+    assert list(terms) == [*groups, "Examples", "Options without a command", "Other options"]
+    assert sorted(name for group in groups for name in terms[group]) == sorted(root().commands)
+    assert flags_of(root()) <= set(re.findall(r"[\w-]+", screen))
+    assert max(map(len, screen.splitlines())) <= 80
+
+
+def test_typo_leads_to_command_that_main_help_leaves_out(capsys: Capture) -> None:
+    assert run_command_line(["rolback"]) == 2
+    assert "rollback" in capsys.readouterr().err
+
+
+def test_every_own_option_of_init_is_in_a_group() -> None:
+    terms = list_terms_by_heading(render_screen("init"))
+    assert terms["Other options"] == ["--as", "--output", "--help"]
+    assert {"--identity", "--certificate"} <= set(terms["SSH"])
+    assert {"--ca", "--cert", "--key"} <= set(terms["etcd and Kubernetes"])
+
+
+def test_near_twins_name_each_other() -> None:
+    pairs = [pair for twins in NEAR_TWINS for pair in permutations(twins, 2)]
+    assert [(one, other) for one, other in pairs if f"`quorate {other}" not in DESCRIPTIONS[one]] == []
+
+
+def test_descriptions_name_only_commands_that_exist() -> None:
+    assert [line for text in DESCRIPTIONS.values() for line in commands(text) if unknown_words(line)] == []
 
 
 @pytest.mark.parametrize("path", GROUPS)
@@ -102,7 +171,7 @@ def test_help_command_prints_the_same_as_help_option(capsys: Capture, words: tup
     assert run_command_line(["help", *words]) == 0
     printed = capsys.readouterr().out
     assert run_command_line([*words, "--help"]) == 0
-    assert (printed, "Examples:\n" in printed) == (capsys.readouterr().out, True)
+    assert (printed, "Examples:\n" in printed) == (capsys.readouterr().out, bool(words))
 
 
 @pytest.mark.parametrize(

@@ -21,6 +21,9 @@ def abort(
 
     Nothing more is changed. Processes that the operation has barred stay barred, and its claims stay on the nodes.
     The exit code is 10.
+
+    To undo the held operation, use `quorate rollback`. If the operation still runs or waits for approval, use
+    `quorate cancel`.
     """
     cli = get_cli_context(ctx)
     with json_errors(cli, output, {"operation": operation}, runbook="restore"):

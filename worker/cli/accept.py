@@ -12,6 +12,9 @@ def accept(ctx: typer.Context, operation: OperationId, output: OutputOption = Ou
     """Accept what an operation has made worse.
 
     Quorate then stops reporting it as a finding. The record of the operation stays as it is.
+
+    To let a plan run that waits for a second person, use `quorate approve`. To take over an operation whose daemon is
+    lost, use `quorate adopt`.
     """
     from worker.service.operations.steering import accept_regressions
 

@@ -23,6 +23,9 @@ def adopt(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions) ->
 
     Quorate reads the operation from the nodes that it has claimed, and holds it where it stopped. Then run `quorate
     retry`, `quorate rollback` or `quorate abort`.
+
+    If the operation only waits for a second person, use `quorate approve`. To end the findings about an operation
+    that has ended, use `quorate accept`.
     """
     from worker.cli.views.plan import format_stopped_step
     from worker.service.operations import plan_and_run

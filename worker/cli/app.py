@@ -13,8 +13,8 @@ from quorate.errors import BadInput
 from worker.cli import status, version
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OutputOption
-from worker.cli.common.output import OutputForm
-from worker.cli.views.help_screen import install_help_screens
+from worker.cli.common.output import OutputForm, print_text
+from worker.cli.views.help_screen import install_help_screens, render_help
 from worker.service.inputs import parse_duration_option
 
 # The file of each name has a function of that name, or the group `app`.
@@ -34,7 +34,7 @@ def build_app(words: Sequence[str] = ("help",)) -> typer.Typer:
     """Build the tree with the commands that a command line needs; without one, with all commands."""
     app = typer.Typer(
         name="quorate",
-        help="Quorate backs up, restores and repairs etcd and the Kubernetes control plane that runs on it.\n\n"
+        help="Quorate backs up, restores and repairs etcd and the Kubernetes control plane.\n\n"
         "Without a command, it shows the state of every cluster and what to do next.",
         epilog="Run `quorate help COMMAND` to see the options and examples of a command.",
         subcommand_metavar="[COMMAND]",
@@ -79,6 +79,12 @@ def add_command(app: typer.Typer, name: str) -> None:
         app.command(name)(getattr(module, "show_help" if name == "help" else python_name))
 
 
+def print_full_help_and_exit(ctx: typer.Context, is_requested: bool) -> None:
+    if is_requested and not ctx.resilient_parsing:  # the shell's completion parses the words too
+        print_text(render_help(ctx))
+        raise typer.Exit
+
+
 def quorate(
     ctx: typer.Context,
     config: Annotated[
@@ -113,6 +119,15 @@ def quorate(
     name: status.NameOption = "",
     show_all: status.AllOption = False,
     fresh: status.FreshOption = False,
+    help_all: Annotated[  # noqa: ARG001 - its callback has printed it
+        bool,
+        typer.Option(
+            "--help-all",
+            callback=print_full_help_and_exit,
+            is_eager=True,
+            help="Show all commands and the global options.",
+        ),
+    ] = False,
 ) -> int:
     get_cli_context(ctx).config = config
     get_cli_context(ctx).timeout_s = parse_timeout_option(timeout)

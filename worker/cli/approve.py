@@ -59,6 +59,9 @@ def approve(
 
     Without --digest, the command shows the plan and the full command that approves it, and approves nothing. If the
     inventory lists the keys of approvers, your SSH key signs the approval.
+
+    To end the findings about an operation that has ended, use `quorate accept`. To take over an operation whose
+    daemon is lost, use `quorate adopt`.
     """
     from worker.cli.common.approval_signature import sign_approval
     from worker.service.operations.approval import read_pending_approval, send_approval

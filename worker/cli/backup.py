@@ -24,7 +24,7 @@ MemberOption = Annotated[
     typer.Option(
         "--from",
         metavar="MEMBER",
-        help="Take the snapshot from this member. The backup fails if the member is unavailable.",
+        help="Take the snapshot from this member of the cluster. The backup fails if the member is unavailable.",
     ),
 ]
 
@@ -43,6 +43,8 @@ def backup(
 
     The daemon takes a snapshot, stores it, reads it back and publishes it. The exit code is 0 if the backup is
     verified, 3 if there are findings, and 10 if it failed.
+
+    To try the scheduled backup now, use `quorate schedule run-now`.
     """
     from worker.service.backups.requests import build_backup_failure, prepare_backup
 

@@ -28,8 +28,11 @@ def cancel(
 ) -> int:
     """Stop a running operation and undo it.
 
-    The running step ends first. The operation is undone only if etcd was not started again. A proof by a restore
-    stops at once, and its files in the sandbox are removed.
+    The running step ends first. From the point of no return on, Quorate refuses this command. In a restore, that
+    point is the start of etcd. A proof by a restore stops at once, and its files in the sandbox are removed.
+
+    If the operation is held after a failed step, use `quorate rollback` to undo it, or `quorate abort` to end it
+    without an undo.
     """
     return run_steering_command(
         get_cli_context(ctx),

@@ -31,6 +31,9 @@ def doctor(ctx: typer.Context, cluster: OptionalCluster = "", output: DoctorOutp
 
     The command leaves nothing behind. The exit code is 3 if a check fails, and 6 if something does not answer.
     Warnings do not change the exit code.
+
+    To learn what is wrong with a cluster, use `quorate status` or `quorate inspect`. To measure the speed of disks
+    and network, use `quorate preflight`.
     """
     import asyncio
 

@@ -11,6 +11,8 @@ def down(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
     """Stop the daemon.
 
     Running operations stay where they are, and continue when the daemon runs again.
+
+    The clusters keep running. To stop a cluster, use `quorate freeze`.
     """
     import asyncio
 

@@ -11,6 +11,8 @@ def freeze(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions) -
     """Stop etcd and the control plane on every node.
 
     They cannot start again until you run `quorate thaw`. This limits the damage while you investigate.
+
+    To stop only Quorate's daemon, use `quorate down`.
     """
     from worker.cli.common.planned_command import run_planned_command
 

@@ -13,7 +13,7 @@ CommandWords = Annotated[
     list[str] | None,
     typer.Argument(
         metavar="[COMMAND]...",
-        help="Name the command, such as `restore` or `snapshots ls`. Without it, all commands are listed.",
+        help="Name the command, such as `restore` or `snapshots ls`. Without it, the usual commands are listed.",
         autocompletion=completion.complete_commands,
     ),
 ]

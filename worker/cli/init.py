@@ -71,8 +71,8 @@ LostClusterOption = Annotated[
     typer.Option(
         "--from",
         metavar="CLUSTER",
-        help="Describe blank machines that take the place of this lost cluster. The settings come from its newest"
-        " backup.",
+        help="Describe blank machines that take the place of this lost cluster. Name a cluster, not a member. The"
+        " settings come from its newest backup.",
     ),
 ]
 AgeKeyOption = Annotated[
@@ -80,8 +80,8 @@ AgeKeyOption = Annotated[
     typer.Option(
         "--age-key",
         metavar="FILE",
-        help="Use your copy of the key of earlier backups, or write `new` to make a new key. Repeat the option"
-        " for each key.",
+        help="Use your copy of the age key that decrypts earlier backups, or write `new` to make a new key. Repeat"
+        " the option for each key.",
     ),
 ]
 TrustOption = Annotated[
@@ -125,13 +125,15 @@ IdentityOption = Annotated[
         "--identity",
         metavar="FILE",
         help="Log in with this SSH key file, or write `agent` to use your SSH agent. The default is the key "
-        "that ssh uses.",
+        "that ssh uses. For the key that decrypts backups, use --age-key.",
     ),
 ]
 CertificateOption = Annotated[
     Path | None,
     typer.Option(
-        "--certificate", metavar="FILE", help="Log in with this SSH certificate, which belongs to that key."
+        "--certificate",
+        metavar="FILE",
+        help="Log in with this SSH certificate, which belongs to the SSH key. For etcd, use --cert.",
     ),
 ]
 JumpOption = Annotated[
@@ -205,10 +207,16 @@ CaOption = Annotated[
     ),
 ]
 CertOption = Annotated[
-    Path | None, typer.Option("--cert", metavar="FILE", help="Use this client certificate of your own for etcd.")
+    Path | None,
+    typer.Option(
+        "--cert",
+        metavar="FILE",
+        help="Use this TLS client certificate of your own for etcd. For SSH, use --certificate.",
+    ),
 ]
 KeyOption = Annotated[
-    Path | None, typer.Option("--key", metavar="FILE", help="Use this key for that client certificate.")
+    Path | None,
+    typer.Option("--key", metavar="FILE", help="Use this TLS key, which belongs to --cert. For SSH, use --identity."),
 ]
 KubeconfigOption = Annotated[
     Path | None,

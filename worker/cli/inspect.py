@@ -42,6 +42,8 @@ def inspect(
 
     The result shows which nodes and members answer, what is wrong, and what to run next. The command needs no daemon
     and changes nothing. The exit code is 3 if there are findings.
+
+    To see all clusters, use `quorate status`. To check that a backup and a restore would work, use `quorate doctor`.
     """
     if seconds and not watch:
         raise BadInput(f"{seconds:g} is for --watch: quorate inspect {cluster} --watch {seconds:g}")

@@ -20,7 +20,8 @@ IdentityFileOption = Annotated[
     typer.Option(
         "--identity",
         metavar="FILE",
-        help="Test the key in this file, such as the copy that you keep in a safe place.",
+        help="Test the age key in this file, such as the copy that you keep in a safe place. This is the key that"
+        " decrypts backups, not the one that logs in to the nodes.",
     ),
 ]
 NewFileOption = Annotated[
@@ -78,6 +79,8 @@ def new(ctx: typer.Context, cluster: ClusterName, to: NewFileOption, output: Out
     """Create a first or an additional key.
 
     The key is written into a new file. The command prints what you have to add to the inventory.
+
+    To replace the present key, use `quorate keys rotate`.
     """
     return make_key(get_cli_context(ctx), cluster, to, output, is_replacement=False)
 
@@ -90,6 +93,8 @@ def rotate(
 
     The key is written into a new file. The command prints what you have to change in the inventory, and how long you
     have to keep the old keys.
+
+    To add a key and continue to encrypt for the present one too, use `quorate keys new`.
     """
     return make_key(get_cli_context(ctx), cluster, to, output, is_replacement=True)
 

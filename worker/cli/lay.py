@@ -31,6 +31,8 @@ def lay(
     """Put back the files that a node has lost.
 
     The files, such as certificates and keys, come from the bundle of a backup. Files that exist are not touched.
+
+    This command brings back none of etcd's data. If a member has lost its data, use `quorate replace-member`.
     """
     from quorate.engine.options import LayOptions
     from worker.cli.common.planned_command import run_planned_command

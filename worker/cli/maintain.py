@@ -14,6 +14,8 @@ def maintain(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions)
     member after another, while the others keep serving.
 
     The exit code is 3 if the data itself fills the quota.
+
+    If the daemon does not run, use `quorate defrag`, which takes no backup.
     """
     from worker.cli.common.planned_command import run_planned_command
 

@@ -12,6 +12,9 @@ def migrate(ctx: typer.Context, cluster: ClusterName, *, remove: RemoveOption = 
 
     Write the new nodes into the inventory first. Quorate exchanges one old member for one new member at a time, and
     the API servers follow. Every present member leaves, unless you name some with --remove.
+
+    To change only the number of members, use `quorate scale`. If a member stays on its node and gets other addresses,
+    use `quorate update-member`.
     """
     from quorate.engine.options import MembershipOptions
     from worker.cli.common.planned_command import run_planned_command

@@ -73,6 +73,9 @@ def restore(
 
     The plan has the steps on each host and the gates that refuse. Nothing is changed. The exit code is 4 if a gate
     refuses.
+
+    `quorate restore CLUSTER --dry-run` shows the same plan. Use that form to try the very command that you will run,
+    with options such as --confirm.
     """
     from quorate.engine.options import RestoreOptions
     from worker.service.json.plans import RESTORE_FIELDS, plan_json
@@ -126,6 +129,9 @@ def replace_member(
 
     The plan has the steps, the quorum during each of them, and the gates that refuse. Nothing is changed. The exit
     code is 4 if a gate refuses.
+
+    `quorate replace-member CLUSTER MEMBER --dry-run` shows the same plan. Use that form to try the very command that
+    you will run, with options such as --confirm.
     """
     from quorate.engine.options import ReplacementOptions
     from worker.service.json.plans import REPLACEMENT_FIELDS, replacement_plan_json

@@ -58,6 +58,8 @@ def preflight(
 
     Run it before you add a node, and when etcd is slow. The command needs no daemon and leaves nothing behind. The
     exit code is 3 if a figure is not good or is unknown.
+
+    To check that a backup and a restore would work, use `quorate doctor`.
     """
     from worker.cli.views.preflight import render_figures, render_preflight_plan
     from worker.service.preflight import check_overrides, plan_preflight, run_preflight

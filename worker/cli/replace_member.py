@@ -24,6 +24,10 @@ def replace_member(
     """Replace one member while the others keep serving.
 
     The member is removed, joins again as a learner, copies the data from the others, and gets its vote back.
+
+    If the data of the member is intact and only its etcd has failed, use `quorate start-member`. If only its
+    addresses change, use `quorate update-member`. If the node has lost certificates or other files, use `quorate
+    lay`. If the cluster has lost its quorum for good, use `quorate restore`.
     """
     from quorate.engine.options import ReplacementOptions
     from worker.cli.common.planned_command import run_planned_command

@@ -68,7 +68,11 @@ ReportFormOption = Annotated[
 ReportOutputOption = Annotated[
     Path | None,
     typer.Option(
-        "--output", "-o", metavar="FILE", help="Write the report into this new file. The default is standard output."
+        "--output",
+        "-o",
+        metavar="FILE",
+        help="Write the report into this new file. The default is standard output. In this command, the option"
+        " names a file, and --format chooses the format.",
     ),
 ]
 ReportFile = Annotated[Path, typer.Argument(metavar="FILE", help="This is the file of a report, in any format.")]

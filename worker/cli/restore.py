@@ -42,6 +42,11 @@ def restore(
     before etcd starts, everything is undone.
 
     After the loss of a site, `--snapshot OLD/latest` puts a backup of the cluster OLD onto blank machines.
+
+    A restore replaces the data of the whole cluster. If only some objects were deleted or changed, use `quorate
+    undelete` or `quorate revert`. If one member is broken and the others have a quorum, use `quorate replace-member`.
+
+    To see only the plan, add --dry-run. `quorate plan restore` shows the same plan, and can never start a restore.
     """
     from quorate.engine.options import RestoreOptions
     from worker.cli.common.planned_command import run_planned_command

@@ -16,7 +16,11 @@ def retry(
     actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
-    """Run the failed step of a held operation again."""
+    """Run the failed step of a held operation again.
+
+    Remove the cause of the failure first. If you cannot remove it, and the operation can do without the step, use
+    `quorate skip`.
+    """
     return run_steering_command(
         get_cli_context(ctx),
         operation,

@@ -48,6 +48,10 @@ def revert(
 
     By default, that is the version before the last change. Quorate shows the difference first, and writes objects
     through the API, so that controllers roll them out.
+
+    If the objects were deleted, use `quorate undelete`. To get former versions as files, use `quorate snapshots
+    extract`. To take the whole cluster back, use `quorate restore`. To undo a held operation of Quorate, use `quorate
+    rollback`.
     """
     import asyncio
 

@@ -21,8 +21,12 @@ def rollback(
 ) -> int:
     """Undo a held operation.
 
-    The cluster returns to its state before the operation. This is possible as long as no client was admitted. The
-    restored data is kept on the nodes. After a successful rollback, the exit code is 9.
+    The cluster returns to its state before the operation. The plan marks the step from which no rollback is possible.
+    A restore can be rolled back as long as no client was admitted, and the restored data is kept on the nodes. After
+    a successful rollback, the exit code is 9.
+
+    If the operation still runs, use `quorate cancel`. To end a held operation and leave the nodes as they are, use
+    `quorate abort`. To take back a wrong change of objects or keys, use `quorate revert`.
     """
     cli = get_cli_context(ctx)
     fields = unknown_result_json(operation)

@@ -23,6 +23,8 @@ def rotate_authority(
     """Replace the certificate authority of etcd.
 
     Every certificate that it has signed is replaced too. Each member and each API server restarts twice.
+
+    If the authority can stay, and only the certificates that it has signed expire, use `quorate rotate-certificates`.
     """
     from quorate.engine.options import CertificateOptions
     from worker.cli.common.planned_command import run_planned_command

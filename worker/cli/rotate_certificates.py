@@ -23,6 +23,8 @@ def rotate_certificates(
     """Renew the certificates of etcd and its clients.
 
     Each gets a new certificate and a new key, also if the old one has expired. Nothing is restarted.
+
+    If the certificate authority itself expires, or if a key was stolen, use `quorate rotate-authority`.
     """
     from quorate.engine.options import CertificateOptions
     from worker.cli.common.planned_command import run_planned_command

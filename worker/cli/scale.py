@@ -12,6 +12,8 @@ def scale(ctx: typer.Context, cluster: ClusterName, *, remove: RemoveOption = No
 
     Quorate adds the members of the inventory that the cluster does not have yet, and removes those that you name with
     --remove. A new node needs etcd's unit and certificates, or only kubeadm. `quorate page scale` has the details.
+
+    To exchange members for members on new nodes, use `quorate migrate`.
     """
     from quorate.engine.options import MembershipOptions
     from worker.cli.common.planned_command import run_planned_command

@@ -19,6 +19,8 @@ def skip(
     """Skip the failed step of a held operation.
 
     Quorate refuses this if a later step depends on that step.
+
+    If you can remove the cause of the failure, do that and use `quorate retry`.
     """
     return run_steering_command(
         get_cli_context(ctx), operation, lambda control: control.resolve_hold("skip", get_actor(actor_option)), output

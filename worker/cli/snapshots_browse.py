@@ -54,6 +54,9 @@ def browse(
     daemon, and its exit code is that of your command.
 
     With --at or --revision, name a cluster in place of the snapshot, and read that moment of its change log.
+
+    To get a namespace as files for `kubectl apply`, use `quorate snapshots extract`. To get etcd's snapshot file, use
+    `quorate snapshots pull`.
     """
     from worker.service.backups.browse import browse_backup
     from worker.service.backups.extract import prepare_sandbox_session

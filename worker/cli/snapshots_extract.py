@@ -57,6 +57,10 @@ def extract(
 
     An API server in the sandbox reads the objects, and Quorate writes them as files for `kubectl apply`. The command
     changes nothing in the cluster and needs no daemon. The exit code is 3 if some objects could not be read.
+
+    To let Quorate write into the cluster, use `quorate undelete` for deleted objects, or `quorate revert` for changed
+    ones. To look at a backup with kubectl, use `quorate snapshots browse`. To get etcd's snapshot file, use `quorate
+    snapshots pull`.
     """
     from worker.cli.common.local_progress import open_local_progress
     from worker.cli.views.extract import format_extract_heading, render_extract_result

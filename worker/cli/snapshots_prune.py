@@ -34,6 +34,8 @@ def prune(
 
     Without --confirm, the command only shows which backups `backup.retention` removes, and why each other backup
     stays.
+
+    To remove old data that operations kept on the nodes, use `quorate tidy`.
     """
     from worker.service.backups.prune import preview_prune
 

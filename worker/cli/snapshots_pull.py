@@ -44,6 +44,9 @@ def pull(
     With --bundle, you also get the files of the nodes: certificates, keys, units and settings.
 
     With --at or --revision, name only the cluster. The file is then the snapshot of that moment.
+
+    To get Kubernetes objects as files, use `quorate snapshots extract`. To look at them with kubectl, use `quorate
+    snapshots browse`.
     """
     from worker.cli.common.local_progress import open_local_progress
     from worker.service.backups.pull import prepare_pull, pull_backup

@@ -11,6 +11,9 @@ def start_member(ctx: typer.Context, cluster: ClusterName, member: MemberName, *
     """Start a member whose etcd has failed.
 
     Quorate starts it only if systemd reports the failure, and waits until the member votes again.
+
+    If the data of the member is lost or damaged, use `quorate replace-member`. To start a frozen cluster, use
+    `quorate thaw`.
     """
     from quorate.engine.options import MemberOptions
     from worker.cli.common.planned_command import run_planned_command

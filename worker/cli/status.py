@@ -53,6 +53,9 @@ def status(
     The overview has the quorum, the newest backup and the running operations of each cluster. With more than 10
     clusters it shows what the daemon knows, and how old that is. `quorate` without a command shows the same. The exit
     code is 3 if there are findings, or if the state of a cluster is unknown.
+
+    To see the nodes and members of one cluster, use `quorate inspect`. To check that a backup and a restore would
+    work, use `quorate doctor`.
     """
     with gc_disabled():
         from worker.service.health.fleet import parse_fleet_filter

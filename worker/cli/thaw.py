@@ -11,6 +11,8 @@ def thaw(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions) -> 
     """Start a frozen cluster again.
 
     Only the processes that ran before `quorate freeze` are started.
+
+    To start one member whose etcd has failed, use `quorate start-member`.
     """
     from worker.cli.common.planned_command import run_planned_command
 

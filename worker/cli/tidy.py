@@ -37,6 +37,8 @@ def tidy(
 
     Without --confirm, the command only lists the data. With --confirm, it removes what is old enough and no longer
     needed.
+
+    To remove old backups from the store, use `quorate snapshots prune`.
     """
     from quorate.engine.options import TidyOptions
     from quorate.runbooks import get_runbook

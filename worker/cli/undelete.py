@@ -80,10 +80,13 @@ def undelete(
     on_member: OnMemberOption = False,
     shared: SharedOptions,
 ) -> int:
-    """Bring back a deleted namespace, deleted objects or deleted keys.
+    """Bring back a deleted namespace, or deleted objects or keys.
 
-    Quorate finds the last state before the deletion, and brings back what is missing. It overwrites nothing. Then
-    it compares the cluster with that state, and the exit code is 3 if something is not back.
+    Quorate finds the last state before the deletion, and brings back what is missing. It overwrites nothing. Then it
+    compares the cluster with that state, and the exit code is 3 if something is not back.
+
+    If the objects still exist but were changed, use `quorate revert`. To get them as files and leave the cluster as
+    it is, use `quorate snapshots extract`. To take the whole cluster back, use `quorate restore`.
     """
     import asyncio
 

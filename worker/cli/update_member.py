@@ -11,6 +11,9 @@ def update_member(ctx: typer.Context, cluster: ClusterName, member: MemberName, 
     """Change the addresses of a member.
 
     The member gets the URLs that the inventory has for it. It keeps its id and its data.
+
+    If its data is lost or damaged, use `quorate replace-member`. To move members to other nodes, use `quorate
+    migrate`.
     """
     from quorate.engine.options import MemberOptions
     from worker.cli.common.planned_command import run_planned_command

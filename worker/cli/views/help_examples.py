@@ -3,9 +3,17 @@
 The description of a command is the docstring of its function; lists of commands show its first sentence.
 """
 
+# What `quorate --help` lists. It has to fit on one screen; `quorate --help-all` lists GROUPS.
+USUAL_COMMANDS: dict[str, tuple[str, ...]] = {
+    "Set up": ("init", "up"),
+    "Every day": ("status", "inspect", "backup", "snapshots", "doctor", "drill"),
+    "In an incident": ("restore", "undelete", "revert", "replace-member"),
+}
+
 # The headings under which a group lists its commands. A group with few commands needs none.
 GROUPS: dict[str, dict[str, tuple[str, ...]]] = {
     "": {
+        "Set up": ("init", "up", "down", "reload", "config", "hosts", "keys", "kit", "fetch-etcd", "help", "version"),
         "Every day": ("status", "console", "inspect", "backup", "snapshots", "doctor", "schedule", "drill", "report"),
         "In an incident": (
             "page",
@@ -45,7 +53,6 @@ GROUPS: dict[str, dict[str, tuple[str, ...]]] = {
             "preflight",
             "tidy",
         ),
-        "Set up": ("init", "up", "down", "reload", "config", "hosts", "keys", "kit", "fetch-etcd", "help", "version"),
     },
     "snapshots": {
         "Look at backups": ("ls", "show", "verify"),
@@ -55,6 +62,28 @@ GROUPS: dict[str, dict[str, tuple[str, ...]]] = {
     "schedule": {"Look at schedules": ("ls", "history"), "Steer a schedule": ("run-now", "pause", "resume")},
     "drill": {"Choose a drill": ("ls", "due", "validate"), "Run a drill": ("start",)},
     "keys": {"Check keys": ("ls", "test"), "Create keys": ("new", "rotate")},
+}
+
+# The headings under which a command lists its options. The remaining options follow them.
+OPTION_GROUPS: dict[str, dict[str, tuple[str, ...]]] = {
+    "": {"Options without a command": ("--state", "--env", "--label", "--name", "--all", "--fresh")},
+    "init": {
+        "Inventory": ("--cluster", "--add", "--from", "--out", "--state-dir"),
+        "Store": ("--store", "--s3-endpoint", "--s3-region", "--azure-endpoint", "--azure-identity"),
+        "SSH": (
+            "--identity",
+            "--certificate",
+            "--ssh-config",
+            "--jump",
+            "--port",
+            "--host",
+            "--fingerprint",
+            "--known-hosts",
+        ),
+        "etcd and Kubernetes": ("--etcd", "--fetch-pki", "--ca", "--cert", "--key", "--kubeconfig"),
+        "Keys and backups": ("--age-key", "--trust", "--ca-keys"),
+        "Restore tool": ("--fetch-etcd", "--etcd-release", "--etcd-sha256"),
+    },
 }
 
 # Each example is its purpose and its command.

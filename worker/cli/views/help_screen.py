@@ -4,19 +4,23 @@ import inspect
 import re
 import shutil
 import textwrap
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from worker.cli.views.help_examples import EXAMPLES, GROUPS
+from worker.cli.views.help_examples import EXAMPLES, GROUPS, OPTION_GROUPS, USUAL_COMMANDS
 
 WIDTH_MIN, WIDTH_MAX = 50, 79
 TERM_WIDTH_MAX = 24  # a longer option has its text on the next line
 UNGROUPED = "Commands"
+SHORT_HELP_HINTS = (
+    "`quorate` alone runs `status`. `quorate help COMMAND` explains one command.",
+    "`quorate --help-all` lists all commands and the global options.",
+)
 LIBRARY_OPTION_HELP = {
-    "help": "Show this help.",
+    "help": "Show the help.",
     "install_completion": "Set up the completion of commands and names in your shell.",
     "show_completion": "Print the completion script, so that you can install it yourself.",
 }
@@ -33,7 +37,7 @@ class HelpGroup(TyperGroup):
     """A group of commands with Quorate's help screen."""
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
-        formatter.write(render_help(ctx))
+        formatter.write(render_help(ctx) if ctx.parent else render_short_help(ctx))
 
 
 def install_help_screens(app: typer.Typer) -> None:
@@ -47,10 +51,26 @@ def install_help_screens(app: typer.Typer) -> None:
             install_help_screens(group.typer_instance)
 
 
+def measure_width() -> int:
+    return max(WIDTH_MIN, min(shutil.get_terminal_size().columns - 1, WIDTH_MAX))
+
+
+def render_short_help(ctx: Any) -> str:
+    """Render `quorate --help`: the usual commands, on one screen of 24 lines."""
+    width = measure_width()
+    sections = [
+        f"Usage: {ctx.command_path} [OPTIONS] {ctx.command.subcommand_metavar}",
+        wrap_text(get_first_sentence(ctx.command.help), width),
+        *render_command_groups(ctx.command, USUAL_COMMANDS, width),
+        "\n".join(wrap_text(each, width) for each in SHORT_HELP_HINTS),
+    ]
+    return "\n\n".join(sections)
+
+
 def render_help(ctx: Any) -> str:
-    """Render the help of the context's command for the width of the terminal."""
+    """Render the whole help of the context's command for the width of the terminal."""
     command, path = ctx.command, " ".join(ctx.command_path.split()[1:])
-    width = max(WIDTH_MIN, min(shutil.get_terminal_size().columns - 1, WIDTH_MAX))
+    width = measure_width()
     parameters = [each for each in command.get_params(ctx) if not each.hidden]
     arguments = [each for each in parameters if each.param_type_name == "argument"]
     options = [each for each in parameters if each.param_type_name == "option"]
@@ -63,23 +83,42 @@ def render_help(ctx: Any) -> str:
     sections = [
         wrap_text(f"Usage: {' '.join(usage)}", width, further=" " * 7),
         *(wrap_text(each, width) for each in split_paragraphs(command.help)),
-        *render_command_groups(command, path, width),
+        *render_command_groups(command, group_commands(command, path), width),
         render_examples(EXAMPLES.get(path, ()), width),
         render_terms("Arguments", [(format_argument(each), describe_parameter(each)) for each in arguments], width),
-        render_terms("Options", [(format_option(each), describe_parameter(each)) for each in options], width),
+        *render_option_groups(options, OPTION_GROUPS.get(path, {}), width),
         *(wrap_text(each, width) for each in split_paragraphs(command.epilog)),
     ]
     return "\n\n".join(filter(None, sections))
 
 
-def render_command_groups(group: Any, path: str, width: int) -> Iterator[str]:
-    """List the commands of a group under their headings, each with the first sentence of its description."""
-    commands = {name: each for name, each in getattr(group, "commands", {}).items() if not each.hidden}
+def group_commands(group: Any, path: str) -> dict[str, Sequence[str]]:
+    """Return the names of all commands of a group by their headings."""
+    names = [name for name, each in getattr(group, "commands", {}).items() if not each.hidden]
     headings = GROUPS.get(path, {})
-    grouped = {name for names in headings.values() for name in names}
-    for heading, names in {**headings, UNGROUPED: [name for name in commands if name not in grouped]}.items():
-        rows = [(name, get_first_sentence(commands[name].help)) for name in names]
-        yield render_terms(heading, rows, width, term_width=max(map(len, commands), default=0))
+    grouped = {name for each in headings.values() for name in each}
+    return {**headings, UNGROUPED: [name for name in names if name not in grouped]}
+
+
+def render_command_groups(group: Any, headings: Mapping[str, Sequence[str]], width: int) -> Iterator[str]:
+    """List commands under their headings, each with the first sentence of its description."""
+    term_width = max((len(name) for names in headings.values() for name in names), default=0)
+    for heading, names in headings.items():
+        rows = [(name, get_first_sentence(group.commands[name].help)) for name in names]
+        yield render_terms(heading, rows, width, term_width=term_width)
+
+
+def render_option_groups(options: Sequence[Any], headings: Mapping[str, Sequence[str]], width: int) -> Iterator[str]:
+    """List options under their headings, and then those that have no heading."""
+    rows = {max(each.opts, key=len): (format_option(each), describe_parameter(each)) for each in options}
+    term_width = measure_terms(rows.values())
+    for heading, flags in headings.items():
+        yield render_terms(heading, [rows.pop(flag) for flag in flags], width, term_width=term_width)
+    yield render_terms("Other options" if headings else "Options", list(rows.values()), width, term_width=term_width)
+
+
+def measure_terms(rows: Iterable[tuple[str, str]]) -> int:
+    return min(max(len(term) for term, _ in rows), TERM_WIDTH_MAX)
 
 
 def render_examples(examples: Sequence[tuple[str, str]], width: int) -> str:
@@ -107,7 +146,7 @@ def render_terms(heading: str, rows: Sequence[tuple[str, str]], width: int, *, t
     """Show names beside their texts; "" if there are none."""
     if not rows:
         return ""
-    term_width = term_width or min(max(len(term) for term, _ in rows), TERM_WIDTH_MAX)
+    term_width = term_width or measure_terms(rows)
     indent, lines = " " * (term_width + 4), [f"{heading}:"]
     for term, text in rows:
         fits = len(term) <= term_width
