@@ -62,10 +62,10 @@ class TestPages:
     def test_alert_page_names_only_existing_alerts(self, name: str) -> None:
         assert set(re.findall(r"\b((?:Quorate|Etcd)[A-Z]\w+)", PAGES[name])) <= set(ALL)
 
-    def test_monitoring_page_lists_every_alert_with_severity_and_delay(self) -> None:
+    def test_reference_lists_every_alert_with_severity_and_delay(self) -> None:
         rows = re.findall(
-            r"^\| \[(\w+)\]\(\.\./runbooks/alerts/\1\.md\) \| (\w+) \| (.+?) \|",
-            (ROOT / "docs/operate/monitoring.md").read_text(),
+            r"^\| \[(\w+)\]\(\.\./\.\./runbooks/alerts/\1\.md\) \| (\w+) \| (.+?) \|",
+            (ROOT / "docs/reference/notifications.md").read_text(),
             re.MULTILINE,
         )
         assert sorted(rows) == sorted(

@@ -69,7 +69,8 @@ def test_defaults_of_an_included_file_count_only_there(main):
 
 
 def test_example_of_the_manual_is_valid(tmp_path):
-    main, included = re.findall(r"(?s)```yaml\n(.*?)```", (ROOT / "docs/reference/large-inventories.md").read_text())
+    example = (ROOT / "docs/reference/large-fleets.md").read_text().partition("### Defaults")[0]
+    main, included = re.findall(r"(?s)```yaml\n(.*?)```", example)
     write_cluster_file(tmp_path, "payments").write_text(included)
     (tmp_path / "quorate.yaml").write_text(main)
     retention = load_settings(tmp_path / "quorate.yaml").get_cluster("payments").backup.retention

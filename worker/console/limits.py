@@ -1,4 +1,4 @@
-"""Limits of the size and the rate of requests. docs/reference/console-access.md states them."""
+"""Limits of the size and the rate of requests. docs/reference/console.md states them."""
 
 import math
 import time
