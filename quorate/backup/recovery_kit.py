@@ -160,7 +160,7 @@ def format_kit_readme(kit: Kit, name: str) -> str:
                 "for `venv/bin/pip install`."
             ),
             "If that is not possible, or Quorate does not work:",
-            f"`{KIT_RUNBOOKS_FOLDER}/restore.md` describes the restore by hand.",
+            f"`{KIT_RUNBOOKS_FOLDER}/restore-systemd.md` describes the restore by hand if etcd is a systemd unit.",
             f"With kubeadm, use `{KIT_RUNBOOKS_FOLDER}/restore-kubeadm.md`.",
             "",
             "## Tools",

@@ -16,6 +16,7 @@ from tests.support.e2e.labs import run_daemon, run_lab
 from tests.support.e2e.typed_page import TypedRestore, read_blocks, set_variables
 
 pytestmark = pytest.mark.lab
+SYSTEMD_PAGE = "restore-systemd.md"
 LOCAL_ETCD = {"ETCDCTL_ENDPOINTS": "https://127.0.0.1:2379"}
 
 
@@ -54,7 +55,7 @@ def test_page_restores_units_and_its_way_back_returns_old_data(tmp_path: Path) -
         load(lab, 2, seed=2)
         latest = digest(lab)
         wreck(lab, "wipe", lab.nodes[2].name)
-        typed = TypedRestore("restore.md", lab, {**LOCAL_ETCD, "CONTROL_PLANE": ""})
+        typed = TypedRestore(SYSTEMD_PAGE, lab, {**LOCAL_ETCD, "CONTROL_PLANE": ""})
 
         restore_etcd(typed, manifest, tmp_path)
         assert digest(lab) == backed_up != latest
@@ -76,7 +77,7 @@ def lab_with_control_plane(request: pytest.FixtureRequest) -> Iterator[Lab]:
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("lab_with_control_plane", "page"),
-    [("systemd", "restore.md"), pytest.param("static-pods", "restore-kubeadm.md", marks=pytest.mark.kubeadm)],
+    [("systemd", SYSTEMD_PAGE), pytest.param("static-pods", "restore-kubeadm.md", marks=pytest.mark.kubeadm)],
     indirect=["lab_with_control_plane"],
 )
 def test_pages_restore_freeze_and_thaw_cluster_with_control_plane(
@@ -87,8 +88,8 @@ def test_pages_restore_freeze_and_thaw_cluster_with_control_plane(
     backed_up, manifest = digest(lab), back_up(lab)
     load(lab, 2, seed=2)
     for node in lab.nodes[1:]:
-        wreck(lab, "wipe" if page == "restore.md" else "reinstall", node.name)  # a kubelet starts an empty etcd
-    values = LOCAL_ETCD if page == "restore.md" else {"IMAGE": f"{REPOSITORY}/etcd:{etcd_tag(lab.spec)}"}
+        wreck(lab, "wipe" if page == SYSTEMD_PAGE else "reinstall", node.name)  # a kubelet starts an empty etcd
+    values = LOCAL_ETCD if page == SYSTEMD_PAGE else {"IMAGE": f"{REPOSITORY}/etcd:{etcd_tag(lab.spec)}"}
     typed = TypedRestore(page, lab, values)
 
     restore_etcd(typed, manifest, tmp_path)
@@ -103,7 +104,7 @@ def test_pages_restore_freeze_and_thaw_cluster_with_control_plane(
 def freeze_and_thaw(typed: TypedRestore) -> None:
     """Type the pages of freeze and thaw. Each has the blocks for systemd first, and the block for kubeadm last."""
     freeze, thaw = read_blocks("freeze.md", "By hand"), read_blocks("thaw.md", "By hand")
-    has_units = typed.page == "restore.md"
+    has_units = typed.page == SYSTEMD_PAGE
 
     def freeze_node(node: Node) -> str:
         commands = freeze[0] if has_units else set_variables(freeze[-1], {"NAME": node.name})

@@ -30,7 +30,7 @@ def test_inventory_page_has_a_valid_example_for_systemd_and_for_kubeadm() -> Non
 
 
 def test_restore_diagram_has_every_step_with_its_printed_title() -> None:
-    (diagram,) = read_blocks("restore.md", "mermaid")
+    (diagram,) = read_blocks("incident/held-operations.md", "mermaid")
     assert DIAGRAM_STEP.findall(diagram) == [
         (step.key.replace("-", "_"), str(number), reword_step_title(step.title))
         for number, step in enumerate(RESTORE_STEPS, 1)
@@ -38,7 +38,7 @@ def test_restore_diagram_has_every_step_with_its_printed_title() -> None:
 
 
 def test_restore_diagram_leads_through_the_steps_and_the_point_of_no_return_in_order() -> None:
-    (diagram,) = read_blocks("restore.md", "mermaid")
+    (diagram,) = read_blocks("incident/held-operations.md", "mermaid")
     course = [step.key.replace("-", "_") for step in RESTORE_STEPS]
     course.insert(next(index for index, step in enumerate(RESTORE_STEPS) if step.commits), "point")
     assert list_arrows(diagram) == set(zip(course, [*course[1:], "restored"], strict=True))

@@ -52,7 +52,7 @@ def test_list_has_every_name_in_a_group(capsys: pytest.CaptureFixture[str]) -> N
     assert run_command_line(["page"]) == 0
     parts = [part.partition("\n") for part in capsys.readouterr().out.split("\n\n")]
     groups = {title.split()[0].rstrip(":"): set(names.split()) for title, _, names in parts}
-    assert {"restore", "restore-kubeadm"} <= groups["Runbooks"]
+    assert {"restore", "restore-kubeadm", "restore-systemd"} <= groups["Runbooks"]
     assert set(list_gates()) <= groups["Gates"]
     assert list_findings() <= groups["Findings"]
     assert set(read_page_index(list_pages()).pages) <= set().union(*groups.values())

@@ -38,7 +38,7 @@ from tests.support.runbook_commands import (
 from worker.daemon.temporal.registry import WORKFLOWS
 
 STEPS = {each.name: each.steps for each in list_runbooks()}
-OTHER_PAGES = {"restore-kubeadm", "errors"}
+OTHER_PAGES = {"restore-kubeadm", "restore-systemd", "errors"}
 MAIN_HEADINGS = ["With Quorate", "By hand", "When it stops"]
 RESTORE_STEPS_PAGE = "steps/restore.md"
 RECORDED_SCREEN = re.compile(r"^<!-- screen: [\w-]+ -->\n```console$", re.MULTILINE)
@@ -224,11 +224,20 @@ class TestFindings:
         assert [id_ for id_, text in list_sections("findings/*.md") if not all(each in text for each in labels)] == []
 
 
-@pytest.mark.parametrize("name", ["restore.md", "restore-kubeadm.md"])
+@pytest.mark.parametrize("name", ["restore-systemd.md", "restore-kubeadm.md"])
 def test_restore_by_hand_fits_two_screens(name: str) -> None:
     lines = read_page(name).splitlines()
     assert len(lines) <= 120
     assert [line for line in lines if len(line) > 110] == []
+
+
+@pytest.mark.parametrize("name", ["restore-systemd", "restore-kubeadm"])
+def test_restore_page_leads_to_restore_by_hand_at_its_top_and_under_by_hand(name: str) -> None:
+    top, *sections = split_sections(read_page("restore.md"))
+    (by_hand,) = (each for each in sections if get_title(each) == "By hand")
+    for text in (top, by_hand):
+        assert f"]({name}.md)" in text
+        assert f"`quorate page {name}`" in text
 
 
 class TestErrors:
