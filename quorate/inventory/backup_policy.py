@@ -24,20 +24,25 @@ RETENTION_S_MIN = 3600.0
 
 
 class Retention(StrictModel):
-    """Which backups are kept: those that any of these names; without one all are.
-
-    `last` so many; of each of so many hours, days, weeks (ISO), months and years in UTC the last one; and all of the
-    time before the newest that `keep_within` spans. The newest `min_verified` stay whatever the rest says.
-    """
+    """The rules for which backups stay. A backup stays if any rule keeps it. Periods are in UTC."""
 
     last: int = Field(default=0, ge=0)
+    """It keeps this many of the newest backups."""
     hourly: int = Field(default=0, ge=0)
+    """It keeps the last backup of each hour, for this many hours."""
     daily: int = Field(default=0, ge=0)
+    """It keeps the last backup of each day, for this many days."""
     weekly: int = Field(default=0, ge=0)
+    """It keeps the last backup of each ISO week, for this many weeks."""
     monthly: int = Field(default=0, ge=0)
+    """It keeps the last backup of each month, for this many months."""
     yearly: int = Field(default=0, ge=0)
+    """It keeps the last backup of each year, for this many years."""
     keep_within: Period = 0.0
+    """It keeps every backup that is at most this much older than the newest one. If you set less than an hour, no
+    backup is removed."""
     min_verified: int = Field(default=3, ge=1)
+    """This many of the newest usable backups always stay."""
 
     @model_validator(mode="after")
     def check_some(self) -> Self:
@@ -58,10 +63,13 @@ class Retention(StrictModel):
 
 
 class Lock(StrictModel):
-    """How long the store itself refuses to give a backup up, from when it was taken (S3 Object Lock)."""
+    """The lock with which the store itself refuses to remove a backup."""
 
     keep: Period = Field(gt=0)
+    """The store refuses to remove a backup for this long after it was taken."""
     mode: LockMode = "compliance"
+    """With `compliance`, nobody can remove the backup earlier. With `governance`, a user who may bypass the lock
+    can."""
 
 
 INTERVAL_S_MIN = 10.0  # Temporal does not catch up on shorter intervals
@@ -76,15 +84,16 @@ def expand_switch(value: object) -> object:
 
 
 class Schedule(StrictModel):
-    """When the daemon takes backups by itself: by `cron` in `time_zone`, or each `every`; each up to `jitter` later.
-
-    With neither it is each `every` of the policy. `on` says no more than that, `off` is no schedule.
-    """
+    """The times at which the daemon starts a run. Without `cron` and `every`, backups follow `backup.every`."""
 
     cron: Annotated[str, AfterValidator(check_cron)] | None = None
+    """A run starts at the times of this cron expression, which has five fields."""
     every: Annotated[Period, Field(ge=INTERVAL_S_MIN)] | None = None
+    """A run starts once in each interval of this length."""
     jitter: Annotated[Duration, Field(ge=0)] = 0.0
+    """Each run starts up to this much later, by chance."""
     time_zone: str = Field(default="UTC", pattern=r"^[A-Za-z][A-Za-z0-9_+-]*(/[A-Za-z0-9_+-]+)*$")
+    """The times of `cron` are in this time zone. It is allowed only with `cron`."""
 
     @model_validator(mode="before")
     @classmethod
@@ -116,16 +125,17 @@ UNENCRYPTED_CONSENT = "private keys may lie there for all to read"
 
 
 class Bundle(StrictModel):
-    """What a backup takes of the nodes beside the snapshot, for a node that is blank: certificates, keys, settings.
-
-    The keys of authorities (`ca.key`) are part of it only where `ca_keys` says so; `paths` are files or directories
-    beyond those that processes and units name. Where backups have no recipients there is none, unless `unencrypted`
-    says that in so many words.
-    """
+    """The certificates, keys and settings of the nodes that a backup stores beside the snapshot."""
 
     ca_keys: bool = False
+    """With `true`, the bundle also has the private keys of the certificate authorities (`ca.key`). A restore onto new
+    machines needs them. For K3s and RKE2 it changes nothing: [their token opens these
+    keys](runbooks/guides/distributions.md#the-token-and-the-keys) in the snapshot."""
     paths: tuple[AbsolutePath, ...] = ()
+    """The bundle also has these files or directories of the nodes."""
     unencrypted: Literal["private keys may lie there for all to read"] | None = None
+    """Write exactly this sentence to permit a bundle without `recipients`. Everybody who can read the store can then
+    read the nodes' private keys. It does not apply to K3s and RKE2, whose token is never stored unencrypted."""
 
 
 BundleSwitch = Bundle | Literal["on", "off"] | bool | None
@@ -133,14 +143,14 @@ FLUSH_S_MIN, FLUSH_S_MAX = 0.1, 3600.0
 
 
 class Continuous(StrictModel):
-    """The change log: the daemon stores each write within `every`, and each moment can be restored for `keep`.
-
-    While the store is away, up to `spool_mib` of the log wait on the state disk.
-    """
+    """The settings of the change log."""
 
     every: Annotated[Duration, Field(ge=FLUSH_S_MIN, le=FLUSH_S_MAX)] = 1.0
+    """A write is stored within this time, which may be from 100ms to 1h. Heartbeats alone wait up to 60 s."""
     keep: Annotated[Period, Field(le=INTERVAL_S_MAX)] = 7 * 86400.0
+    """Each moment can be restored for this long. It must be at least 1h."""
     spool_mib: int = Field(default=1024, ge=1)
+    """While the store is away, up to this many MiB of the log wait on the state disk."""
 
     @model_validator(mode="before")
     @classmethod
@@ -167,43 +177,59 @@ BACKUP_PRESETS: Mapping[str, Mapping[str, object]] = {
 
 
 class Backup(StrictModel):
-    """Where to and how often, and which other stores get a copy.
-
-    What leaves is encrypted for all `recipients`, and `identities` are what opens it.
-
-    A backup with fewer keys than the one before, by more than `shrink_percent`, is suspect. Up to `compare_mib` of
-    database every member hashes its data, which blocks its writes for about a second a GiB. A member sends no faster
-    than `rate_mib_s`. Of a cluster that cannot vouch for a snapshot (no quorum, every member behind or CORRUPT) there
-    is none, or `when_sick` says that one counts as degraded. What was not proved for `verify_within` is fetched and
-    compared by the next `verify`; where none was restored in the sandbox for `restore_within`, the newest is then.
-    Without a `schedule` nothing is taken by itself; `every` alone says when one is late. A `preset` fills in what is
-    left out: `daily-7` is a backup a day, proved again every day, kept for seven. With `first_at_once` the schedule
-    starts its first run immediately if the store has no backup of the cluster. With `continuous` the daemon also
-    stores every write between two backups. `restore_from` names the lost cluster that this one replaces.
-    """
+    """The backup policy of a cluster."""
 
     preset: Literal["daily-7"] | None = None
+    """It means one backup a day, which is verified daily and kept for 7 days. A field that you set yourself wins over
+    the preset."""
     store: str
+    """It names the store that gets the backups. Other pages call it the first or the primary store."""
     copies: tuple[str, ...] = ()
+    """It names other stores that also get every backup."""
     every: Period = 3600.0
+    """It is the interval for `schedule: on`. It also says when a backup is late, unless the schedule has times of its
+    own. It starts no backup by itself."""
     schedule: Annotated[Schedule | None, BeforeValidator(expand_switch, json_schema_input_type=ScheduleSwitch)] = None
+    """It says [when the daemon takes backups](docs/operate/schedules.md). Without it, the daemon takes none."""
     first_at_once: bool = Field(default=False, exclude_if=not_)  # older versions refuse a payload that has it
-    default_source: Literal["moment", "backup"] | None = Field(default=None, exclude_if=is_unset)  # of a restore
+    """With `true`, the schedule takes [the first backup](docs/operate/schedules.md#the-first-backup) immediately if
+    the store has none of this cluster."""
+    default_source: Literal["moment", "backup"] | None = Field(default=None, exclude_if=is_unset)
+    """With `moment` and `continuous`, a restore that names no source takes [the newest
+    moment](docs/incident/restore-to-a-moment.md#a-restore-without-a-source). Otherwise it takes the newest backup."""
     restore_from: ResourceName | None = Field(default=None, exclude_if=not_)
+    """It names the lost cluster that this one replaces; `quorate init --from` writes it. While the machines are blank
+    and the cluster has no backup of its own, `quorate`, `quorate inspect` and `quorate up --detach` advise [the
+    restore](runbooks/findings/backups.md#not-restored). It starts nothing."""
     continuous: Annotated[
         Continuous | None, BeforeValidator(expand_switch, json_schema_input_type=ContinuousSwitch)
     ] = Field(default=None, exclude_if=not_)
+    """It makes the daemon [store every write](docs/operate/continuous-backup.md) between two backups."""
     shrink_percent: int = Field(default=50, ge=0, le=100)
+    """If more than this percentage of the keys is gone since the last usable backup, the new backup is `suspect`."""
     when_sick: Literal["refuse", "degraded"] = "refuse"
+    """It says what happens if the cluster has no quorum, or if all members are behind or CORRUPT. `refuse` takes no
+    backup, and `degraded` takes one with that outcome."""
     compare_mib: int = Field(default=1024, ge=0)
+    """A backup compares the members' hashes only if the database has at most this many MiB. With 0, it never compares
+    them. Hashing blocks the writes of a member for about one second for each GiB."""
     rate_mib_s: int | None = Field(default=None, ge=1)
+    """A member sends its snapshot with at most this many MiB a second."""
     recipients: tuple[Recipient, ...] = ()
+    """Quorate [encrypts](docs/backup.md#encryption) each backup for these age or SSH public keys. Without them,
+    backups are not encrypted."""
     identities: tuple[Reference, ...] = ()
+    """They hold the private keys with which this machine decrypts backups."""
     lock: Lock | None = None
+    """It makes the store refuse to remove a backup, with S3 Object Lock or an immutability policy of Azure."""
     bundle: Annotated[Bundle | None, BeforeValidator(expand_switch, json_schema_input_type=BundleSwitch)] = Bundle()
+    """It says which files of the nodes Quorate stores beside the snapshot. It is on if there are `recipients`."""
     retention: Retention | None = None
+    """It says which backups stay. Without it, all backups stay."""
     verify_within: Period = 7 * 86400.0
+    """The next verification checks each backup that was not checked for this long."""
     restore_within: Annotated[Period, Field(gt=0)] | None = None
+    """If the last proof in the sandbox is older than this, the daemon restores the newest backup there."""
 
     @model_validator(mode="before")
     @classmethod

@@ -62,7 +62,9 @@ def parse_passkey(text: str) -> str:
 
 class ConsoleTls(StrictModel):
     cert: Reference
+    """It holds the certificate for the host of `url`, followed by its chain."""
     key: Reference
+    """It is the private key of `cert`."""
 
 
 class ConsoleProxy(StrictModel):
@@ -71,28 +73,42 @@ class ConsoleProxy(StrictModel):
     model_config = ConfigDict(serialize_by_alias=True)
 
     header: str = Field(pattern=r"^[A-Za-z][A-Za-z0-9-]{0,63}$")
+    """The proxy sends the name of the person in this header, such as `X-Forwarded-User`."""
     networks: tuple[Annotated[str, AfterValidator(check_proxy_network)], ...] = Field(default=(), alias="from")
+    """The console believes the header only from these addresses or networks. You need it with a port, and must leave
+    it out with a socket."""
 
     def has_address(self, address: str) -> bool:
         return any(ip_address(address) in ip_network(each) for each in self.networks)
 
 
 class ConsolePerson(StrictModel):
-    """A person who may log in. A name may stand several times, each with another passkey."""
+    """A person who may log in."""
 
     name: str = Field(min_length=1, max_length=NAME_LENGTH_MAX)
+    """It is the name in the audit trail. List a name several times to give it several passkeys."""
     may: Literal["view", "operate"] = "view"
-    key: Annotated[str, AfterValidator(parse_passkey)] | None = None  # without one, only the proxy logs them in
+    """With `operate`, the person may also use the console's actions, such as resolving a hold."""
+    key: Annotated[str, AfterValidator(parse_passkey)] | None = None
+    """It is the public key of a passkey, as the page `/passkey` prints it. Without it, only the proxy logs the person
+    in."""
 
 
 class Console(StrictModel):
-    """The web pages of the daemon. `url` is the address that people open; passkeys are bound to it."""
+    """The web pages of the daemon."""
 
     listen: Annotated[str, AfterValidator(check_console_address)] = "127.0.0.1:9643"
+    """The console listens at this `host:port`, or at `unix:/absolute/path`. A socket needs `url` and `people`. An
+    address beyond loopback also needs `tls`."""
     url: Annotated[str, AfterValidator(parse_origin)] | None = None
+    """It is the address that people open, such as `https://quorate.example.org`. Notifications link to it, and
+    passkeys work only there."""
     tls: ConsoleTls | None = None
+    """It turns on HTTPS, and names the certificate."""
     proxy: ConsoleProxy | None = None
+    """It lets a reverse proxy log people in."""
     people: tuple[ConsolePerson, ...] = ()
+    """It lists who may log in with a passkey or through the proxy."""
 
     @property
     def socket_path(self) -> str:

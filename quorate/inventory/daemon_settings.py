@@ -13,8 +13,12 @@ KEEP_HISTORY_MAX_S = 3650 * 86400.0
 
 class TemporalTls(StrictModel):
     ca: Reference | None = None
+    """Quorate checks the server's certificate against this authority. Without it, Quorate uses the authorities of the
+    system."""
     cert: Reference | None = None
+    """Quorate logs in with this client certificate. It also needs `key`."""
     key: Reference | None = None
+    """It is the private key of `cert`."""
 
     @model_validator(mode="after")
     def check_pair(self) -> Self:
@@ -30,16 +34,23 @@ def check_keep_history(value_s: float) -> float:
 
 
 class Temporal(StrictModel):
-    """Without an address `quorate up` starts a server of its own, on loopback."""
+    """The Temporal server. Without an address, `quorate up` starts an embedded one on loopback."""
 
     address: str | None = Field(default=None, pattern=r"^[A-Za-z0-9.-]+:[0-9]{1,5}$")
+    """It is the `host:port` of your own server, or of Temporal Cloud."""
     namespace: str = Field(default="default", pattern=r"^[A-Za-z0-9._-]+$")
+    """Quorate uses this namespace of the server."""
     tls: TemporalTls | None = None
-    api_key: Reference | None = None  # needs TLS, even without `tls`
+    """It turns on TLS for the connection, and names the certificates."""
+    api_key: Reference | None = None
+    """Quorate logs in to Temporal Cloud with this key. It also turns on TLS."""
     binary: AbsolutePath | None = None
+    """It is the path of the program `temporal` for the embedded server."""
     keep_history: Annotated[Period, AfterValidator(check_keep_history)] | None = Field(
         default=None, exclude_if=is_unset
     )
+    """The embedded server keeps the history of a closed workflow for this long, and for 90 days without this field.
+    The range is `1d` to `3650d`."""
 
     @model_validator(mode="after")
     def check_server_fields(self) -> Self:
@@ -51,9 +62,11 @@ class Temporal(StrictModel):
 
 
 class Metrics(StrictModel):
-    """Where `/metrics` is served, as host:port; port 0 is any that is free. Whoever reaches it reads the figures."""
+    """The daemon's HTTP server for metrics and health checks."""
 
     listen: Annotated[str, AfterValidator(check_listen_address)]
+    """The daemon serves [`/metrics`](docs/reference/metrics.md), `/healthz` and `/readyz` at this `host:port`. There
+    is no login. With port 0, the daemon takes any free port."""
 
     @property
     def host(self) -> str:
@@ -65,11 +78,14 @@ class Metrics(StrictModel):
 
 
 class Webhook(StrictModel):
-    """Who is told of what failed: any receiver of JSON, Slack, or PagerDuty by its routing key."""
+    """A receiver of notifications."""
 
     form: Literal["json", "slack", "pagerduty"] = "json"
+    """It chooses the format of the message."""
     url: Reference | None = None
+    """It holds the address of the receiver, for the forms `json` and `slack`."""
     key: Reference | None = None
+    """It holds the routing key, for the form `pagerduty`."""
 
     @model_validator(mode="after")
     def check_form(self) -> Self:
@@ -81,10 +97,12 @@ class Webhook(StrictModel):
 
 
 class Notify(StrictModel):
-    """`deadman` is an address that is called every minute while the daemon is well."""
+    """The receivers of the daemon's notifications and heartbeats."""
 
     deadman: Reference | None = None
+    """It holds the URL of a heartbeat monitor. The daemon calls it every minute while all is well."""
     webhooks: tuple[Webhook, ...] = ()
+    """The daemon sends each notification to all of these receivers."""
 
 
 def check_keep_routine(value_s: float) -> float:
@@ -95,6 +113,8 @@ def check_keep_routine(value_s: float) -> float:
 
 
 class Records(StrictModel):
-    """The daemon removes records of backups, verifications and prunes that are older than `keep_routine`."""
+    """The retention of the records of backups, verifications and prunes."""
 
     keep_routine: Annotated[Period, AfterValidator(check_keep_routine)]
+    """The daemon removes [records of routine runs](docs/reference/records.md#retention) that are older than this. The
+    minimum is one hour."""

@@ -9,14 +9,15 @@ from quorate.inventory.fields import AbsolutePath, Period, ResourceName, StrictM
 
 
 class DrillPolicy(StrictModel):
-    """How old the last one that passed may be, and when the daemon holds one by itself.
-
-    `file` is a scenario of one's own; without it, it is the one that comes with Quorate under that name.
-    """
+    """The interval and the schedule of one drill scenario."""
 
     within: Annotated[Period, Field(gt=0)]
+    """If the last drill that passed is older than this, a new one is due."""
     schedule: Schedule | None = None
+    """It says when the daemon runs the drill by itself. It has the fields of
+    [`backup.schedule`](docs/reference/configuration.md#clustersnamebackupschedule), and needs `cron` or `every`."""
     file: AbsolutePath | None = None
+    """It is the path of your own scenario. Without it, Quorate uses its built-in scenario of that name."""
 
     @model_validator(mode="after")
     def check_schedule(self) -> Self:
@@ -31,11 +32,15 @@ def expand_drill_age(value: object) -> object:
 
 
 class Drills(StrictModel):
-    """Whether faults may be laid there, and by scenario how often it has to be drilled."""
+    """The drills that a cluster permits and requires."""
 
     allowed: bool = False
-    kit: AbsolutePath | None = Field(default=None, exclude_if=is_unset)  # the offline kit that `site-loss` uses
+    """With `true`, a drill may cause faults in this cluster."""
+    kit: AbsolutePath | None = Field(default=None, exclude_if=is_unset)
+    """It is the path of the offline kit that the drill [`site-loss`](runbooks/variants/site-loss-drill.md) uses, on
+    the daemon's machine."""
     scenarios: dict[ResourceName, Annotated[DrillPolicy, BeforeValidator(expand_drill_age)]] = Field(default={})
+    """It says for each scenario, by its name, how often you have to run it."""
 
 
 def expand_drills_allowed(value: object) -> object:

@@ -4,6 +4,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, ConfigDict, Field
 
+from quorate.inventory.field_meanings import build_described_schema
 from quorate.inventory.fields import ResourceName, StrictModel
 from quorate.inventory.models import Cluster, Inventory
 
@@ -44,7 +45,11 @@ class MainFile(Inventory):
     model_config = ConfigDict(defer_build=True, title="Inventory")
 
     include: tuple[IncludePattern, ...] = ()
+    """It names [further files with clusters](docs/reference/large-inventories.md#include), such as
+    `clusters/*.yaml`."""
     defaults: Cluster | None = None
+    """It has [the settings that clusters share](docs/reference/large-inventories.md#defaults): any field of a cluster
+    except `members`."""
 
 
 class IncludedFile(IncludedOutline):
@@ -55,7 +60,7 @@ class IncludedFile(IncludedOutline):
 
 def build_schema(*, included: bool = False) -> dict[str, Any]:
     """Build the schema of the main file, or of an included one. A field that defaults may give is not required."""
-    schema = (IncludedFile if included else MainFile).model_json_schema()
+    schema = build_described_schema(IncludedFile if included else MainFile)
     fields, definitions = schema["properties"], schema["$defs"]
     complete_clusters = fields["clusters"]
     cluster = make_partial({"$ref": "#/$defs/Cluster"}, definitions)

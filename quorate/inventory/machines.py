@@ -52,16 +52,25 @@ OriginUrl = Annotated[Url, AfterValidator(strip_slash)]
 
 
 class Jump(StrictModel):
-    """A jump host. A user, an identity or a known_hosts file that is left out is the same as for the nodes."""
+    """A jump host."""
 
     host: Host
+    """It is the name or the address of the jump host."""
     port: Port = 22
+    """Its SSH server listens on this port."""
     user: User | None = None
+    """Quorate logs in there with this account. The default is `user` in `ssh`."""
     identity: Identity | None = None
+    """It holds the private key for the jump host. The default is `identity` in `ssh`."""
     certificate: Reference | None = None
+    """It holds the SSH certificate of that key. If the key is the one in `ssh`, the default is the certificate
+    there."""
     known_hosts: AbsolutePath | None = None
+    """It is the path of the file with its pinned host keys. The default is `known_hosts` in `ssh`."""
     host_name: Host | None = Field(default=None, exclude_if=is_unset)
+    """It is the address to connect to, if that is not `host`."""
     host_key_alias: Host | None = Field(default=None, exclude_if=is_unset)
+    """Its host keys are pinned under this name."""
 
 
 JUMP_LIST = TypeAdapter(tuple[Jump, ...])
@@ -78,28 +87,38 @@ Jumps = Annotated[Jump | tuple[Jump, ...] | None, BeforeValidator(parse_jump)]
 
 
 class Ssh(StrictModel):
-    """How nodes are reached; the account needs password-less sudo unless it is root.
-
-    `certificate` is what an authority has signed for the key of `identity` (`id-cert.pub`). With `forward`
-    etcd and the API servers are reached through SSH as well, as their own nodes reach them.
-
-    `jump` is one jump host, or several in the order in which they are passed. `proxy_command` leads to the first jump
-    host, or to the node if there is none. `host_name` and `host_key_alias` are `HostName` and `HostKeyAlias` of ssh.
-    They describe one machine, so a cluster has them only in the `ssh` of a member.
-    """
+    """The SSH settings with which Quorate reaches the nodes."""
 
     user: User
+    """Quorate logs in with this account. It must be root, or have `sudo` without a password."""
     identity: Identity
+    """It holds the private SSH key. To use an SSH agent instead, write `agent`, or `agent:SHA256:…` for one of its
+    keys."""
     certificate: Added[Reference | None] = None
+    """It holds the SSH certificate of that key, such as `id-cert.pub`."""
     known_hosts: AbsolutePath
+    """It is the path of the file with the pinned host keys."""
     port: Port = 22
+    """The SSH servers of the nodes listen on this port."""
     sudo: bool = True
+    """Quorate runs its commands with `sudo`. If `user` is root, set it to `false`."""
     connect_timeout_s: Duration = 5.0
+    """Quorate waits this long for each part of a login. `quorate inspect` waits 2 s less for a node that does not
+    answer."""
     jump: Added[Jumps] = None
+    """Quorate connects through this jump host. If there are several, list the nearest one first."""
     forward: Added[bool] = False
+    """With `true`, Quorate also reaches etcd and the API servers through SSH. It connects to them as their own nodes
+    do."""
     proxy_command: ProxyCommand | None = Field(default=None, exclude_if=is_unset)
+    """This [command](docs/reference/access.md#proxy-commands) connects to the first jump host, or to the node if
+    there is none."""
     host_name: Host | None = Field(default=None, exclude_if=is_unset)
+    """It is the address to connect to, if that is not `host`. It is allowed here only for a sandbox. OpenSSH calls it
+    `HostName`."""
     host_key_alias: Host | None = Field(default=None, exclude_if=is_unset)
+    """The host keys are pinned under this name. It is allowed here only for a sandbox. OpenSSH calls it
+    `HostKeyAlias`."""
 
     @property
     def hops(self) -> tuple[Jump, ...]:
@@ -138,22 +157,28 @@ class Ssh(StrictModel):
 
 
 class OwnSsh(StrictModel):
-    """The SSH settings in which one machine differs from its cluster.
-
-    `jump` and `proxy_command` are one route: either of them replaces both of the cluster's, and `jump: []` is a
-    direct connection. Another `identity` does not take over the cluster's certificate.
-    """
+    """The SSH settings in which one machine differs from its cluster."""
 
     host_name: Host | None = None
+    """It is the address to connect to, if that is not `host`."""
     port: Port | None = None
+    """The SSH server of this node listens on this port."""
     user: User | None = None
+    """Quorate logs in to this node with this account."""
     identity: Identity | None = None
+    """It holds the private key for this node. A different key does not use the cluster's `certificate`."""
     certificate: Reference | None = None
+    """It holds the SSH certificate of that key."""
     known_hosts: AbsolutePath | None = None
+    """It is the path of the file with this node's pinned host keys."""
     host_key_alias: Host | None = None
+    """The host keys of this node are pinned under this name."""
     sudo: bool | None = None
+    """It says whether Quorate runs its commands on this node with `sudo`."""
     jump: Jumps = None
+    """These jump hosts replace the cluster's `jump` and `proxy_command`. With `[]`, Quorate connects directly."""
     proxy_command: ProxyCommand | None = None
+    """This command replaces the cluster's `jump` and `proxy_command`."""
 
 
 def check_shared_ssh(ssh: Ssh) -> Ssh:
@@ -167,40 +192,57 @@ SharedSsh = Annotated[Ssh, AfterValidator(check_shared_ssh)]
 
 class Tls(StrictModel):
     ca: Reference
+    """It holds the authority that has signed the members' certificates."""
     cert: Reference
+    """It holds the client certificate that Quorate shows to etcd."""
     key: Reference
+    """It holds the private key of `cert`."""
 
 
 class Auth(StrictModel):
-    """Who we are where authentication is enabled in etcd: a user that has the role `root`."""
+    """The login for an etcd whose authentication is enabled."""
 
     user: str = Field(min_length=1, max_length=255)
+    """Quorate logs in as this etcd user, which must have the role `root`."""
     password: Reference
+    """It holds the password of that user."""
 
 
 class Authority(StrictModel):
-    """The authority that signs etcd's certificates, if its key is on no node. Only the daemon reads the key."""
+    """The authority that signs etcd's certificates, if its key is on no node."""
 
     cert: Reference
+    """It holds the certificate of etcd's authority."""
     key: Reference
+    """It holds the private key of the authority. Only the daemon reads it."""
 
 
 class EtcdSettings(StrictModel):
-    """How etcd runs on a node, a unit or a static pod; `restore_tool` is etcdutl, or etcdctl before 3.5.
-
-    `programs` is a directory or a release archive of etcd on Quorate's machine, for programs that the nodes lack.
-    """
+    """The settings of etcd, which runs as a systemd unit or as a static pod."""
 
     unit: UnitName | None = None
+    """etcd runs as this systemd unit. If you set neither field, the unit is `etcd.service`."""
     manifest: AbsolutePath | None = None
+    """etcd runs as a static pod, and this is the path of its manifest."""
     data_dir: AbsolutePath
-    wal_dir: AbsolutePath | None = None  # only if etcd has this flag
+    """It is etcd's data directory. It may be a mount point or a symbolic link."""
+    wal_dir: AbsolutePath | None = None
+    """It is the directory of the write-ahead log. Set it only if etcd has the flag `--wal-dir`."""
     restore_tool: AbsolutePath = "/usr/local/bin/etcdutl"
+    """It is the path of `etcdutl`. Before etcd 3.5, give the path of `etcdctl`."""
     programs: AbsolutePath | None = Field(default=None, exclude_if=is_unset)
+    """It is a directory or a release archive of etcd on Quorate's machine. If no node has `etcdutl`, a backup [copies
+    it from there into the store](runbooks/variants/restore-tool.md#from-the-release-of-etcd). A
+    [sandbox](docs/operate/sandbox.md#on-k3s) gets `etcd` and `kube-apiserver` from there."""
     tls: Tls | None = None
+    """It names the certificates with which Quorate connects to etcd."""
     auth: Auth | None = None
+    """It names the user with which Quorate logs in. Set it only if etcd's authentication is enabled."""
     authority: Authority | None = None
-    grace_s: Duration = 0.1  # a kill is safe: the WAL is synced. Handing over takes 7 s
+    """It names the authority that signs new certificates. Set it only if no node has its key."""
+    grace_s: Duration = 0.1  # handing over takes 7 s
+    """When Quorate stops etcd, it kills the process after this time. That loses no data, because etcd has already
+    written its log."""
 
     @model_validator(mode="after")
     def check_one(self) -> Self:
@@ -222,11 +264,19 @@ class EtcdSettings(StrictModel):
 
 class Member(StrictModel):
     name: MemberName
+    """It must equal etcd's flag `--name` on this node. Only [some characters](docs/reference/input.md#member-names)
+    are allowed."""
     host: Host
+    """Quorate reaches the node with SSH at this name or address."""
     peer_urls: tuple[OriginUrl, ...] = Field(min_length=1)
+    """The other members reach this member at these URLs."""
     client_urls: tuple[OriginUrl, ...] = Field(min_length=1)
+    """Clients, including Quorate, reach this member at these URLs."""
     zone: str | None = Field(default=None, min_length=1, max_length=63, exclude_if=is_unset)
+    """Members with the same zone may fail together. Without it, a change of the members uses the zone label of the
+    Kubernetes Node."""
     ssh: OwnSsh | None = Field(default=None, exclude_if=is_unset)
+    """It has the SSH settings in which this member differs from the cluster."""
 
     @property
     def remote_client_urls(self) -> tuple[str, ...]:
@@ -254,30 +304,38 @@ def expand_api_server(value: object) -> object:
 
 
 class Sandbox(StrictModel):
-    """A machine of no cluster, where an etcd is started from a backup to prove it; nothing of it stays there.
+    """The machine on which Quorate starts a backup to prove it or to read it. Nothing of the backup stays there.
 
-    Without `ssh` it is reached as the members are. `etcd` and `restore_tool` are its programs: etcd has to be of the
-    backup's minor version, and of the tool the store may have one. `data_dir` needs room for three times a snapshot.
-    Where `api_server` is `on` or names a kube-apiserver, one is started on that etcd after it, and read through.
     If the cluster runs static pods, a program that the machine lacks comes from their images.
-
-    With `on_member` in place of `host`, the node of a follower is the sandbox, with that node's programs and keys.
-    `memory_mib`, `cpu_percent` (100 is one core) and `write_mib_s` are its limits there.
     """
 
     name: MemberName = "sandbox"
+    """Plans and results call the machine by this name."""
     host: Host | None = Field(default=None, exclude_if=is_unset)
+    """Quorate reaches the machine with SSH at this name or address. You need either this or `on_member`."""
     on_member: bool = Field(default=False, exclude_if=lambda value: not value)
+    """If it is true, the node of a member that is not the leader is the sandbox, with the programs and keys of that
+    node."""
     memory_mib: int | None = Field(default=None, ge=128, exclude_if=is_unset)
+    """On a member, the sandbox may use this much memory. The default follows the size of the backup."""
     cpu_percent: int | None = Field(default=None, ge=10, exclude_if=is_unset)
+    """On a member, the sandbox may use this much of the processor. The default is 100, which is one core."""
     write_mib_s: int | None = Field(default=None, ge=1, exclude_if=is_unset)
+    """On a member, the sandbox may write this many MiB in a second. The default is 50."""
     ssh: Ssh | None = None
+    """It has the same fields as [the cluster's `ssh`](docs/reference/configuration.md#clustersnamessh). Without it,
+    Quorate logs in as it does on the members."""
     data_dir: AbsolutePath = "/var/lib/quorate/sandbox/data"
+    """Quorate restores the backup into this directory. It needs room for three times the size of a snapshot."""
     etcd: AbsolutePath = "/usr/local/bin/etcd"
+    """It is the path of `etcd`, which must have the minor version of the backup or a later one."""
     restore_tool: AbsolutePath = "/usr/local/bin/etcdutl"
+    """It is the path of `etcdutl`. If the program is missing, Quorate sends the copy from the store."""
     api_server: Annotated[
         AbsolutePath | None, BeforeValidator(expand_api_server, json_schema_input_type=ApiServerSwitch)
     ] = None
+    """It is the path of `kube-apiserver`, and `on` means `/usr/local/bin/kube-apiserver`. Without it, a proof starts
+    only etcd."""
 
     @model_validator(mode="after")
     def check_place(self) -> Self:
@@ -304,9 +362,13 @@ class Component(StrictModel):
     """One process of the control plane that runs on every member's node."""
 
     role: Role
+    """It says which part of the control plane this process is."""
     unit: UnitName | None = None
+    """The process runs as this systemd unit."""
     manifest: AbsolutePath | None = None
+    """The process runs as a static pod, and this is the path of its manifest."""
     grace_s: Duration = 2.0
+    """When Quorate stops the process, it kills it after this time."""
 
     @model_validator(mode="after")
     def check_one(self) -> Self:
@@ -324,14 +386,28 @@ class ApiServer(Component):
     """An API server on a machine that has no member. It is reached over SSH as the members are."""
 
     role: Literal["kube-apiserver"] = "kube-apiserver"
+    """It has only one value, so you can leave it out."""
     name: MemberName
+    """Plans and results call the machine by this name."""
     host: Host
+    """Quorate reaches the machine with SSH at this name or address."""
     ssh: OwnSsh | None = Field(default=None, exclude_if=is_unset)
+    """It has the SSH settings in which this machine differs, as [for a
+    member](docs/reference/configuration.md#clustersnamemembersssh)."""
 
 
 class Kubernetes(StrictModel):
     kubeconfig: Reference
+    """It holds the kubeconfig of an administrator of the cluster."""
     api_urls: tuple[OriginUrl, ...] = Field(min_length=1)
+    """It lists the URL of each API server, including those on [other
+    machines](docs/reference/kubernetes.md#api-servers-on-other-machines)."""
     api_servers: tuple[ApiServer, ...] = Field(default=(), exclude_if=is_unset)
+    """It describes the API servers on machines without a member, so that Quorate can update their flags and
+    certificates."""
     drain_members: bool = Field(default=True, exclude_if=bool)
+    """With `true`, `quorate maintain` [disconnects the API servers](runbooks/steps/maintain.md#the-drain) from a
+    member before it defragments that member."""
     undelete: Literal["exact", "through-api"] | None = Field(default=None, exclude_if=is_unset)
+    """This is [the way](docs/undelete.md#the-two-ways) that `quorate undelete` takes by default. Without the field,
+    it goes through the API."""

@@ -12,6 +12,8 @@ class Maintenance(StrictModel):
     """When the daemon runs `quorate maintain` by itself. The schedule is the approval of what it then does."""
 
     schedule: Schedule
+    """It says when the daemon runs `quorate maintain`. It has the fields of
+    [`backup.schedule`](docs/reference/configuration.md#clustersnamebackupschedule), and needs `cron` or `every`."""
 
     @model_validator(mode="after")
     def check_schedule(self) -> Self:

@@ -86,31 +86,54 @@ def explain_unknown_layout(distribution: Distribution, etcd: EtcdSettings) -> st
 
 class Cluster(StrictModel):
     environment: Literal["production", "staging"] = "production"
-    labels: Labels = Field(default_factory=dict, exclude_if=not_)  # only for filters
-    distribution: DistributionId | None = None  # one that starts and stops etcd itself
+    """In `production`, a [drill](docs/drills.md#where-faults-are-permitted) with a fault needs `--in-production`, and
+    a drill that restores the cluster is refused."""
+    labels: Labels = Field(default_factory=dict, exclude_if=not_)
+    """They let you filter the clusters, as in `labels: {region: eu, team: payments}`. A name has letters, digits and
+    `_ . - /`. A value has up to 63 characters, without a comma or `=`."""
+    distribution: DistributionId | None = None
+    """It names a [distribution that starts etcd itself](docs/reference/kubernetes.md#distributions). Quorate backs up
+    all four, and restores all but OpenShift."""
     ssh: SharedSsh
+    """It says how Quorate logs in to the nodes."""
     etcd: EtcdSettings
+    """It says how etcd runs on the nodes, and how Quorate connects to it."""
     members: tuple[Member, ...] = Field(min_length=1, max_length=9)
+    """It lists the members of the cluster. There may be 1 to 9."""
     control_plane: tuple[Component, ...] = ()
+    """It lists the Kubernetes processes that run on the node of every member."""
     kubernetes: Kubernetes | None = None
+    """It says how Quorate reaches the API servers. You need it if you set `control_plane`."""
     backup: Backup
+    """It says where the backups go, and how Quorate takes and keeps them."""
     maintenance: Maintenance | None = Field(default=None, exclude_if=is_unset)
+    """It makes the daemon free space in etcd on a schedule."""
     remedies: Annotated[
         Remedies | None, BeforeValidator(expand_mode, json_schema_input_type=Remedies | RemedyMode | None)
     ] = Field(default=None, exclude_if=is_unset)
+    """It says which faults the daemon repairs by itself. A single word is the `default` for all faults."""
     objectives: Objectives | None = None
+    """It sets the recovery time and the loss of data that you accept."""
     findings: Assigned | None = None
+    """It says who is responsible for the findings in reports."""
     approval: Approval = Approval()
-    trust: tuple[Annotated[str, AfterValidator(parse_trusted_key)], ...] = ()  # public keys that may sign manifests
+    """It says how many people must approve a change, and who they are."""
+    trust: tuple[Annotated[str, AfterValidator(parse_trusted_key)], ...] = ()
+    """It lists the SSH public keys whose [signature](docs/operate/security.md#signatures) makes a backup usable.
+    Without it, a backup needs no signature."""
     lock_dir: AbsolutePath = "/var/lib/quorate"
-    keep: Period = 30 * 86400.0  # minimum age of what `quorate tidy` removes
+    """Quorate keeps its claims and plans in this directory on each node."""
+    keep: Period = 30 * 86400.0
+    """[`quorate tidy`](docs/tidy.md) removes replaced data only when it is older than this."""
     sandbox: Annotated[
         Sandbox | None, BeforeValidator(expand_sandbox, json_schema_input_type=Sandbox | Literal["member"] | None)
     ] = None
+    """It says where Quorate starts a backup to prove it or to read it."""
     drills: Annotated[
         Drills | None,
         BeforeValidator(expand_drills_allowed, json_schema_input_type=Drills | Literal["allowed"] | None),
     ] = None
+    """It says whether drills may cause faults here, and how often they are due."""
 
     @property
     def api_servers(self) -> tuple[ApiServer, ...]:
@@ -226,15 +249,29 @@ class Inventory(StrictModel):
     model_config = ConfigDict(json_schema_extra={"patternProperties": {"^x-": {}}})  # the parser ignores these
 
     apiVersion: Literal["quorate/v1"]  # noqa: N815 - the field's name in the file
-    id: ResourceName | None = None  # needed if several inventories share a Temporal namespace
+    """It names the version of this format."""
+    id: ResourceName | None = None
+    """It keeps the schedules and operations of this inventory apart from others. You need it only if [several
+    inventories](docs/reference/several-inventories.md) share a Temporal namespace."""
     state_dir: AbsolutePath
+    """Quorate keeps its records, audit trails, signing key and embedded Temporal server in [this
+    directory](docs/reference/formats.md#the-state-directory)."""
     temporal: Temporal = Temporal()
+    """It says which Temporal server the daemon uses. Without it, the daemon starts an embedded one."""
     metrics: Metrics | None = None
+    """It turns on the daemon's HTTP server for metrics and health checks. Without it, nothing is served."""
     console: ConsoleSetting = Field(default=None, exclude_if=is_unset)
+    """It makes the daemon serve [the console](docs/operate/console.md). With `on`, it listens on loopback. Without
+    it, no console is served."""
     notify: Notify = Notify()
+    """It says whom the daemon notifies. Without it, no notification is sent."""
     records: Records | None = Field(default=None, exclude_if=is_unset)
+    """It says how long routine records stay. Without it, no record is removed."""
     stores: dict[ResourceName, Store] = Field(min_length=1)
+    """It gives a name to each place for backups."""
     clusters: dict[ResourceName, Cluster] = Field(min_length=1)
+    """It describes each cluster, under the name that you type in commands. You may leave it out if included files
+    have the clusters."""
 
     def cluster(self, name: str) -> Cluster:
         """Return a cluster; BadInput lists the known names."""

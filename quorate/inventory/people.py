@@ -9,18 +9,23 @@ from quorate.ssh_signatures import Signer, parse_public_key
 
 
 class Objectives(StrictModel):
-    """`restore_proof` is how old the last proof may be that a backup of the cluster can be restored."""
+    """The recovery time and the loss of data that are acceptable."""
 
     rto: Period
+    """A recovery may take at most this long. Drills and reports compare with it."""
     rpo: Period
+    """A recovery may lose the writes of at most this much time."""
     restore_proof: Period | None = None
+    """If the last proof in the sandbox is older than this, `quorate` shows a finding."""
 
 
 class Assigned(StrictModel):
-    """Whose the findings of a report are, a person or a team, and within how long each is to be closed."""
+    """The responsibility for the findings in reports."""
 
     owner: str = Field(min_length=1, max_length=64)
+    """Reports name this person or team as responsible for their findings."""
     within: Period | None = None
+    """Reports give the owner this much time to close a finding."""
 
 
 def expand_approver(value: object) -> object:
@@ -35,20 +40,22 @@ def unquote_count(value: object) -> object:
 
 class Approver(StrictModel):
     name: str = Field(min_length=1, max_length=64)
+    """It is the name of the person. To give one person several keys, repeat the name."""
     ssh_key: Annotated[str, AfterValidator(parse_public_key)] | None = None
+    """It is the person's public SSH key. With it, the person has to sign each approval."""
 
 
 class Approval(StrictModel):
-    """Two people: the one who asks, and another one who runs `quorate approve`.
-
-    Where keys are listed that one signs; a name may stand with several keys.
-    """
+    """The people who must approve a change."""
 
     people: Annotated[Literal[1, 2], BeforeValidator(unquote_count)] = 1
+    """With 2, [a second person](docs/operate/approvals.md) must approve each operation that changes nodes."""
     approvers: tuple[
         Annotated[Approver, BeforeValidator(expand_approver, json_schema_input_type=str | Approver)], ...
     ] = ()
+    """It lists the people who may approve."""
     expires: Period = 1800.0
+    """An operation waits this long for its approval. Then it ends without a change."""
 
     @model_validator(mode="after")
     def check_keys(self) -> Self:

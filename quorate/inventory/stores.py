@@ -36,27 +36,37 @@ def find_prefix_problem(prefix: str) -> str:
 
 
 class S3(StrictModel):
-    """`ca` is the file of an authority that the system does not know; `expected_owner` the account of the bucket.
-
-    With a `role` the keys do no more than take that role on, at the `endpoint` if there is one; `external_id` is what
-    the role asks for. `session_token` belongs to keys that end. `sse` is for a bucket that refuses what is stored
-    without it, `sse_kms_key` the key of AWS KMS if it is not the account's own.
-    """
+    """A bucket of S3, or of a compatible server."""
 
     bucket: str = Field(pattern=r"^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$")
+    """It is the name of the bucket, which must exist."""
     prefix: str = Field(default="quorate", pattern=r"^[A-Za-z0-9._/-]+$")
+    """Quorate stores everything below this prefix."""
     endpoint: EndpointUrl | None = None
+    """It is the URL of the server. You need it for every store except Amazon's."""
     region: str = "us-east-1"
+    """It is the region of the bucket."""
     path_style: bool = False
+    """Set it to `true` if the server has no DNS name for each bucket."""
     access_key: Reference | None = None
+    """It holds the id of the access key. Without keys, Quorate uses the AWS credentials of its environment."""
     secret_key: Reference | None = None
+    """It holds the secret that belongs to `access_key`."""
     session_token: Reference | None = None
+    """It holds the token that belongs to temporary keys."""
     ca: AbsolutePath | None = None
+    """It is the path of the authority that has signed the server's certificate, if the system does not know it."""
     role: str | None = Field(default=None, pattern=r"^arn:[a-z0-9-]+:iam::[0-9]*:role/[A-Za-z0-9+=,.@_/-]+$")
+    """Quorate assumes the role with this ARN, and uses the store in that role. It uses the keys only to assume the
+    role, at `endpoint` if that is set."""
     external_id: str | None = None
+    """Quorate sends this id when it assumes `role`, if the role demands one."""
     expected_owner: str | None = Field(default=None, pattern=r"^[0-9]{12}$")
+    """The bucket must belong to the AWS account with these 12 digits."""
     sse: Literal["AES256", "aws:kms", "aws:kms:dsse"] | None = None
+    """Quorate asks for this server-side encryption. Set it if the bucket demands it."""
     sse_kms_key: str | None = None
+    """It names the KMS key for `aws:kms`, if that is not the default key of the account."""
 
     @model_validator(mode="after")
     def check_pairs(self) -> Self:
@@ -77,30 +87,34 @@ def check_account_url(value: str) -> str:
 
 
 class Azure(StrictModel):
-    """A container in Azure Blob Storage, with exactly one of `account_key`, `sas` and `managed_identity`.
-
-    `endpoint` is the URL of the account if that is not in Azure's public cloud. `ca` is the file of an authority
-    that the system does not know.
-    """
+    """A container in Azure Blob Storage, with exactly one of `account_key`, `sas` and `managed_identity`."""
 
     account: str = Field(pattern=r"^[a-z0-9]{3,24}$", description="3 to 24 lower-case letters and digits")
+    """It is the name of the storage account."""
     container: str = Field(
         pattern=r"^[a-z0-9][a-z0-9-]{1,61}[a-z0-9]$", description="3 to 63 lower-case letters, digits and hyphens"
     )
+    """It is the name of the container, which must exist."""
     prefix: str = Field(
         default="quorate",
         pattern=r"^[A-Za-z0-9._-]*[A-Za-z0-9_-](/[A-Za-z0-9._-]*[A-Za-z0-9_-])*$",
         description="names of letters, digits and . _ - with a slash between them and no dot at their end",
     )
+    """Quorate stores everything below this prefix."""
     endpoint: Annotated[EndpointUrl, AfterValidator(check_account_url)] | None = None
+    """It is the URL of the storage account. You need it only outside Azure's public cloud."""
     account_key: Reference | None = None
+    """It holds a key of the storage account."""
     sas: Reference | None = None
+    """It holds a shared access signature: only the token, without a URL."""
     managed_identity: str | None = Field(
         default=None,
         pattern=rf"^({SYSTEM_IDENTITY}|[0-9a-fA-F]{{8}}(-[0-9a-fA-F]{{4}}){{3}}-[0-9a-fA-F]{{12}})$",
         description="system, or the client id of an identity",
     )
+    """Quorate uses this identity of the machine: `system`, or the client id of one that a user has assigned."""
     ca: AbsolutePath | None = None
+    """It is the path of the authority that has signed the server's certificate, if the system does not know it."""
 
     @model_validator(mode="after")
     def check_credential(self) -> Self:
@@ -126,8 +140,11 @@ class Store(StrictModel):
     """
 
     s3: S3 | None = None
+    """The store is a bucket of S3, or of a compatible server."""
     azure: Azure | None = Field(default=None, exclude_if=is_unset)
+    """The store is a container of Azure Blob Storage. It needs the extra `azure`."""
     directory: AbsolutePath | None = None
+    """The store is this directory on Quorate's machine."""
 
     @model_validator(mode="after")
     def check_one(self) -> Self:

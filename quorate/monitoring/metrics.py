@@ -1,11 +1,10 @@
-"""Prometheus metrics: their definitions, and their values from the catalogue and the operation records."""
+"""The values of the Prometheus metrics, from the catalogue and the operation records."""
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
 from itertools import product
-from typing import Literal
 
 from quorate.backup.catalogue import BackupIndex, Manifest, age, find_newest_backup
 from quorate.continuous.follower_state import ChainEnd, FollowerState
@@ -15,17 +14,8 @@ from quorate.etcd.members import EtcdStatus
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.models import Cluster
 from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
+from quorate.monitoring.metric_definitions import BACKUP_STATES
 from quorate.runbooks import list_runbooks
-
-
-@dataclass(frozen=True, slots=True)
-class Metric:
-    """The definition of one metric. A counter is exposed as its name with `_total`."""
-
-    name: str
-    help: str
-    labels: tuple[str, ...] = ("cluster",)
-    kind: Literal["gauge", "counter"] = "gauge"
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,208 +27,8 @@ class MetricSample:
     value: float
 
 
-METRICS = (
-    Metric("quorate_build_info", "Always 1; the label has the running version.", ("version",)),
-    Metric(
-        "quorate_snapshot_last_success_timestamp_seconds",
-        "Start time of the newest snapshot that counts, 0 if there is none. Degraded ones count, suspect ones "
-        "do not.",
-    ),
-    Metric(
-        "quorate_snapshot_last_verified_timestamp_seconds",
-        "Start time of the newest snapshot without findings: it was read back from the store, decrypted and "
-        "compared. 0 if there is none. It need not have been restored.",
-    ),
-    Metric(
-        "quorate_snapshot_last_attempt_timestamp_seconds",
-        "Start time of the last backup, whether it succeeded or not; 0 if there was none.",
-    ),
-    Metric(
-        "quorate_snapshot_size_bytes",
-        "Size of the newest snapshot that counts: as sent by etcd (db) and as stored (stored).",
-        ("cluster", "stage"),
-    ),
-    Metric("quorate_snapshot_revision", "Revision of the newest snapshot that counts."),
-    Metric(
-        "quorate_snapshot_keys", "Number of keys in the newest snapshot that counts; absent if they were not counted."
-    ),
-    Metric(
-        "quorate_snapshot_duration_seconds", "Duration of the newest snapshot that counts, including the read-back."
-    ),
-    Metric(
-        "quorate_snapshots",
-        "Number of snapshots in the store by state. quarantined: damaged when it was checked again; doubted: "
-        "not signed by a key in `trust`; damaged: its manifest is invalid.",
-        ("cluster", "state"),
-    ),
-    Metric(
-        "quorate_snapshot_suspect_since_success",
-        "Number of suspect snapshots that are newer than the newest one that counts.",
-    ),
-    Metric(
-        "quorate_snapshot_last_recheck_timestamp_seconds",
-        "Time when a snapshot was last fetched from the store and verified; 0 if never.",
-    ),
-    Metric(
-        "quorate_snapshot_last_restored_timestamp_seconds",
-        "Time when a snapshot was last proved by starting etcd from it; 0 if never.",
-    ),
-    Metric(
-        "quorate_hidden_objects",
-        "Number of objects that were deleted by name: a delete marker hides them, but their versions still exist.",
-        ("cluster", "store"),
-    ),
-    Metric(
-        "quorate_copy_last_success_timestamp_seconds",
-        "Start time of the newest snapshot that counts in a store with copies; 0 if there is none.",
-        ("cluster", "store"),
-    ),
-    Metric("quorate_schedule_expected_interval_seconds", "Longest allowed time between two backups."),
-    Metric(
-        "quorate_schedule_next_run_timestamp_seconds",
-        "Time of the next scheduled backup; absent while the schedule is paused, and without a schedule.",
-    ),
-    Metric("quorate_schedule_paused", "Whether the schedule is paused (1, 0); absent without a schedule."),
-    Metric(
-        "quorate_schedule_missed",
-        "Scheduled runs that did not start in time, since the schedule was created.",
-        kind="counter",
-    ),
-    Metric(
-        "quorate_schedule_skipped",
-        "Scheduled runs that were skipped because the previous one had not ended.",
-        kind="counter",
-    ),
-    Metric("quorate_rpo_objective_seconds", "`objectives.rpo`; absent if it is not set."),
-    Metric("quorate_rto_objective_seconds", "`objectives.rto`; absent if it is not set."),
-    Metric("quorate_restore_proof_objective_seconds", "`objectives.restore_proof`; absent if it is not set."),
-    Metric(
-        "quorate_rpo_current_seconds",
-        "Time span of the writes that a restore of the newest snapshot, or of the newest moment of the change log, "
-        "would lose now: a lower bound (least) and an upper bound (most). Absent without a snapshot.",
-        ("cluster", "bound"),
-    ),
-    Metric("quorate_log_expected_interval_seconds", "`backup.continuous.every`; absent without a change log."),
-    Metric(
-        "quorate_log_complete_timestamp_seconds",
-        "The store has every write before this time, heartbeats aside; 0 if no moment of the log is known.",
-    ),
-    Metric("quorate_log_behind_revisions", "Revisions that the cluster has and the stored change log lacks."),
-    Metric("quorate_log_stuck", "Whether an error keeps the change log from advancing (1, 0)."),
-    Metric("quorate_log_spooled_bytes", "Size of the segments that wait on the state disk and are not offsite."),
-    Metric("quorate_log_gap_open", "Whether the change log has a gap that no full backup has closed yet (1, 0)."),
-    Metric("quorate_log_last_gap_timestamp_seconds", "Time when the last gap was found; 0 if none is known."),
-    Metric("quorate_cluster_revision", "Highest revision of the cluster that the revision clock has recorded."),
-    Metric(
-        "quorate_clock_last_tick_timestamp_seconds",
-        "Time when a member last answered the revision clock; 0 if never.",
-    ),
-    Metric(
-        "quorate_target_reachable",
-        "Whether the target answered the last check of the daemon (1, 0): host is a member, check is etcd.",
-        ("cluster", "host", "check"),
-    ),
-    Metric(
-        "quorate_store_reachable",
-        "Whether the last attempt to read the catalogue from the store succeeded in time (1, 0). If not, the "
-        "metrics of snapshots have their last known values.",
-        ("cluster", "store"),
-    ),
-    Metric(
-        "quorate_backup_possible",
-        "Whether the daemon can take a backup of the cluster now (1, 0). If not, /readyz has the reason.",
-    ),
-    Metric("quorate_inventory_in_force", "Whether the daemon works by what its inventory file says now (1, 0).", ()),
-    Metric("quorate_state_free_bytes", "Free space on the disk of the state directory.", ()),
-    Metric(
-        "quorate_catalogue_read_timestamp_seconds",
-        "Time when the catalogue was last read from a store; absent if never.",
-        ("cluster", "store"),
-    ),
-    Metric(
-        "quorate_runs",
-        "Operations recorded in the state directory, by outcome, with those whose records have expired.",
-        ("cluster", "kind", "result"),
-        "counter",
-    ),
-    Metric(
-        "quorate_drill_last_result",
-        "Result of the last drill of a scenario: 1 good, 0 failed or stopped early, -1 never held.",
-        ("cluster", "scenario"),
-    ),
-    Metric(
-        "quorate_drill_last_timestamp_seconds",
-        "Start time of the last drill of a scenario; 0 if there was none.",
-        ("cluster", "scenario"),
-    ),
-    Metric(
-        "quorate_drill_due_timestamp_seconds",
-        "Time when the next drill of a scenario is due by `drills.scenarios`; 0 if the last one was not good "
-        "or there was none. Absent if none is required.",
-        ("cluster", "scenario"),
-    ),
-    Metric(
-        "quorate_drill_rto_seconds",
-        "Recovery time in the last drill of a scenario, from the fault until the cluster served again; absent "
-        "if it was not measured.",
-        ("cluster", "scenario"),
-    ),
-    Metric(
-        "quorate_run_last_timestamp_seconds",
-        "Start time of the last operation with this outcome; 0 if there was none.",
-        ("cluster", "kind", "result"),
-    ),
-    Metric(
-        "quorate_left_out_nodes",
-        "Nodes that restores have left out and that are not members again. fenced: etcd and the control plane "
-        "are stopped there and barred from starting; open: the node does not answer, or they run.",
-        ("cluster", "state"),
-    ),
-    Metric("quorate_run_active", "Number of running operations.", ("cluster", "kind")),
-    Metric("quorate_run_held", "Number of operations that are held and wait for a person.", ("cluster", "kind")),
-    Metric("quorate_run_awaiting_approval", "Number of operations that wait for an approval.", ("cluster", "kind")),
-    Metric(
-        "quorate_step_attempt",
-        "Number of the current attempt of a running step, by the kind of error that ended the last one; absent "
-        "if none failed.",
-        ("cluster", "kind", "host", "error"),
-    ),
-    Metric(
-        "quorate_step_next_attempt_timestamp_seconds",
-        "Time of the next attempt of a failed step; absent while an attempt runs.",
-        ("cluster", "kind", "host"),
-    ),
-    Metric(
-        "quorate_credential_expiry_timestamp_seconds",
-        "Expiry time of a certificate in the inventory: for etcd (and its authority), in the kubeconfig, for "
-        "SSH. Absent if it cannot be read.",
-        ("cluster", "kind"),
-    ),
-    Metric(
-        "quorate_backup_can_be_opened",
-        "Whether an identity in the inventory can decrypt the backups (1, 0); absent if they are not encrypted.",
-    ),
-    Metric(
-        "quorate_retention_expected_interval_seconds",
-        "Longest allowed time between two prunes; absent without `backup.retention`.",
-    ),
-    Metric(
-        "quorate_notices_waiting",
-        "Number of notifications that a webhook has not accepted yet; they are discarded after a day.",
-        ("receiver",),
-    ),
-    Metric(
-        "quorate_audit_chain_ok", "Whether all sealed audit trails in the state directory are unchanged (1, 0).", ()
-    ),
-    Metric(
-        "quorate_audit_trails", "Number of audit trails in the state directory: sealed or still open.", ("state",)
-    ),
-    Metric("quorate_audit_last_seal_timestamp_seconds", "Time when an audit trail was last sealed; 0 if never.", ()),
-)
-
 ALERTED_KINDS = ("backup", "verify", "prune")  # alerts compare their outcomes, and need the zeros
 FENCED_OUTCOME = "fenced"  # by the daemon: a returned node that a restore had left out
-BACKUP_STATES = ("verified", "degraded", "suspect", "quarantined", "doubted", "damaged")
 
 
 @cache

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from functools import cache
 from typing import Any
 
+from deploy.tables.commands import list_named_commands
 from tests.support.repository import ROOT
 
 ROW = re.compile(r"\| `([^`]+)` \| (.+?) \| (.+) \|")
@@ -35,15 +36,6 @@ def read_sections(page: str) -> dict[str, str]:
     """Return the text below each heading of the third level."""
     parts = [each.partition("\n") for each in (ROOT / "docs/reference" / page).read_text().split("\n### ")[1:]]
     return {heading: text.partition("\n## ")[0] for heading, _, text in parts}
-
-
-def list_named_commands(heading: str) -> list[str]:
-    """`quorate keys new, rotate` names `quorate keys new` and `quorate keys rotate`."""
-    if not heading.startswith("quorate "):
-        return []
-    first, *others = heading.split(", ")
-    same = ["quorate"] if first == "quorate status" else []
-    return [first, *same, *(f"{first.rpartition(' ')[0]} {other}" for other in others)]
 
 
 def documented_exit_codes() -> dict[str, list[int]]:

@@ -16,7 +16,8 @@ from typer.main import get_command
 
 from quorate.errors import list_error_kinds
 from quorate.inventory.models import Inventory
-from quorate.monitoring.metrics import METRICS, list_outcomes
+from quorate.monitoring.metric_definitions import METRICS
+from quorate.monitoring.metrics import list_outcomes
 from quorate.restore import gates, replace_gates
 from quorate.scenario.fields import Scenario
 from tests.support.documented_answers import documented_exit_codes, documented_rows

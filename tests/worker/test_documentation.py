@@ -6,11 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.errors import list_error_kinds
-from quorate.inventory.file_schema import MainFile
 from quorate.inventory.parser import parse_inventory
 from quorate.runbooks import get_runbook, list_runbooks
-from tests.support.configuration_tables import sections
 from tests.support.documented_answers import documented_rows, read_sections, undocumented
 from tests.support.documented_commands import FENCE, commands, every_flag, unknown_words
 from tests.support.interface import commands as every_command
@@ -20,7 +17,6 @@ from tests.support.repository import ROOT
 from worker.cli import (
     preflight,
 )
-from worker.service.exit_codes import FINDINGS
 from worker.service.json import backups, defrag, drills, keys, plans, reports, schedules
 from worker.service.kit.wheels import list_pages
 from worker.service.page_index import read_page_index
@@ -129,22 +125,10 @@ class TestUnknownWords:
         assert unknown_words(line) == unknown
 
 
-class TestConfiguration:
+def test_example_in_configuration_page_is_valid() -> None:
     text = (ROOT / "docs/reference/configuration.md").read_text()
-
-    def test_configuration_page_lists_every_field_with_type_and_default(self) -> None:
-        listed = {
-            part.partition("\n")[0]: {
-                name: (kind, default)
-                for name, kind, default in re.findall(r"^\| `(\w+)` \| (.+?) \| (.+?) \|", part, re.MULTILINE)
-            }
-            for part in self.text.split("\n## ")[1:]
-        }
-        assert listed == sections(MainFile.model_json_schema())
-
-    def test_example_in_configuration_page_is_valid(self) -> None:
-        (example,) = re.findall(r"^```yaml\n(.*?)^```$", self.text, re.MULTILINE | re.DOTALL)
-        assert list(parse_inventory(example, "configuration.md").clusters) == ["prod"]
+    (example,) = re.findall(r"^```yaml\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
+    assert list(parse_inventory(example, "configuration.md").clusters) == ["prod"]
 
 
 class TestCommands:
@@ -158,11 +142,6 @@ class TestCommands:
     def test_every_command_has_an_example_in_cli_page(self) -> None:
         sections = [part.partition("\n") for part in re.split(r"^### ", self.text, flags=re.MULTILINE)[1:]]
         assert [heading for heading, _, text in sections if not list(commands(text))] == []
-
-    def test_exit_code_page_lists_every_code_once(self) -> None:
-        table = (ROOT / "docs/reference/exit-codes.md").read_text()
-        codes = [int(code) for code in re.findall(r"^\| (\d+) \|", table, re.MULTILINE)]
-        assert codes == sorted({0, FINDINGS, *(kind.exit_code for kind in list_error_kinds())})
 
     @pytest.mark.parametrize(
         ("command", "fields"),

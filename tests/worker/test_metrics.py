@@ -31,9 +31,8 @@ from quorate.errors import BadInput, Unreachable
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.machines import Kubernetes
 from quorate.inventory.parser import parse_inventory
+from quorate.monitoring.metric_definitions import BACKUP_STATES, METRICS
 from quorate.monitoring.metrics import (
-    BACKUP_STATES,
-    METRICS,
     MetricSample,
     list_outcomes,
     sample_active_operations,

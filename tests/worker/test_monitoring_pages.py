@@ -1,13 +1,10 @@
 """docs/reference/metrics.md and docs/reference/notifications.md list what the daemon exports and sends."""
 
 import re
-from pathlib import Path
 from typing import get_args
 
 import pytest
-from prometheus_client.parser import text_string_to_metric_families
 
-from quorate.monitoring.metrics import BACKUP_STATES, METRICS
 from quorate.monitoring.notifications import (
     RESOLVED_OUTCOME,
     SEVERITY_BY_OUTCOME,
@@ -15,8 +12,8 @@ from quorate.monitoring.notifications import (
     WebhookForm,
     build_webhook_body,
 )
-from tests.support.daemon_metrics import OBJECTIVES_AND_WEBHOOK, MonitoredCluster, backup_manifest
 from tests.support.repository import ROOT
+from worker.daemon.monitoring.metrics_server import build_registry
 
 METRICS_PAGE = (ROOT / "docs/reference/metrics.md").read_text()
 NOTIFICATIONS_PAGE = (ROOT / "docs/reference/notifications.md").read_text()
@@ -28,27 +25,17 @@ def list_rows(page: str, heading: str) -> list[tuple[str, str]]:
     return re.findall(r"^\| `([\w.-]+)` \| (.+?) \|", section, re.MULTILINE)
 
 
-def test_metrics_page_lists_every_exported_metric_with_type_and_labels(tmp_path: Path) -> None:
-    site = MonitoredCluster(tmp_path, OBJECTIVES_AND_WEBHOOK)
-    site.keep(backup_manifest())
-    exporter = site.exporter()
-    exporter.look()
-    defined = {each.name: each.labels for each in METRICS}  # for metrics that have no sample now
+def test_metrics_page_lists_every_metric_of_the_process_with_type_and_labels() -> None:
+    """The Prometheus library defines these metrics, so their table is not generated."""
     exported = [
-        (
-            family.name + "_total" * (family.type == "counter"),
-            family.type,
-            sorted(family.samples[0].labels if family.samples else defined[family.name]),
-        )
-        for family in text_string_to_metric_families(exporter.text)
+        (sample.name, family.type, sorted(sample.labels))
+        for family in build_registry(None).collect()
+        for sample in family.samples
     ]
-    rows = re.findall(r"^\| `(\w+)` \| (gauge|counter) \| (.+?) \| .+\. \|$", METRICS_PAGE, re.MULTILINE)
+    section = METRICS_PAGE.partition("## The process\n")[2]
+    rows = re.findall(r"^\| `(\w+)` \| (gauge|counter) \| (.+?) \| .+\. \|$", section, re.MULTILINE)
     listed = [(name, kind, sorted(re.findall(r"`(\w+)`", labels))) for name, kind, labels in rows]
     assert sorted(listed) == sorted(exported)
-
-
-def test_metrics_page_explains_every_state_of_a_backup() -> None:
-    assert [state for state, _ in list_rows(METRICS_PAGE, "States of a backup")] == ["state", *BACKUP_STATES]
 
 
 def test_notifications_page_lists_every_event_with_its_severity() -> None:

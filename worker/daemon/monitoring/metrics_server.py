@@ -24,7 +24,8 @@ from prometheus_client.registry import Collector
 
 from quorate.backup.catalogue import Manifest
 from quorate.errors import Unreachable
-from quorate.monitoring.metrics import METRICS, MetricSample
+from quorate.monitoring.metric_definitions import METRICS
+from quorate.monitoring.metrics import MetricSample
 from worker.daemon.process.health import DaemonReadiness, add_health_paths
 from worker.runtime import temporal_server
 
@@ -67,7 +68,7 @@ class MetricBoard(Collector):
         """Yield each metric in the text format of Prometheus."""
         samples_by_name, escape = self._group_samples(), cache(lambda label: label.translate(LABEL_ESCAPES))
         for metric in METRICS:
-            name = f"{metric.name}_total" if metric.kind == "counter" else metric.name
+            name = metric.exported_name
             labels = ",".join(f'{label}="%s"' for label in metric.labels)
             line = f"{name}{{{labels}}} %r\n" if labels else f"{name} %r\n"
             samples = samples_by_name.get(metric.name, ())
