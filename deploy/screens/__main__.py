@@ -85,7 +85,6 @@ def record_first_day(workstation: Workstation) -> dict[str, str]:
         "backup": "quorate backup prod",
         "snapshots": "quorate snapshots ls prod",
         "overview": "quorate",
-        "help": "quorate --help",
     }
     return {name: workstation.capture_screen(command) for name, command in commands.items()}
 

@@ -146,7 +146,8 @@ class Continuous(StrictModel):
     """The settings of the change log."""
 
     every: Annotated[Duration, Field(ge=FLUSH_S_MIN, le=FLUSH_S_MAX)] = 1.0
-    """A write is stored within this time, which may be from 100ms to 1h. Heartbeats alone wait up to 60 s."""
+    """The daemon tries to store each write within this time, which may be from 100ms to 1h. Heartbeats alone wait up
+    to 60 s."""
     keep: Annotated[Period, Field(le=INTERVAL_S_MAX)] = 7 * 86400.0
     """Each moment can be restored for this long. It must be at least 1h."""
     spool_mib: int = Field(default=1024, ge=1)
@@ -196,7 +197,7 @@ class Backup(StrictModel):
     the store has none of this cluster."""
     default_source: Literal["moment", "backup"] | None = Field(default=None, exclude_if=is_unset)
     """With `moment` and `continuous`, a restore that names no source takes [the newest
-    moment](docs/incident/restore-to-a-moment.md#a-restore-without-a-source). Otherwise it takes the newest backup."""
+    moment](runbooks/variants/restore-moment.md#a-restore-without-a-source). Otherwise it takes the newest backup."""
     restore_from: ResourceName | None = Field(default=None, exclude_if=not_)
     """It names the lost cluster that this one replaces; `quorate init --from` writes it. While the machines are blank
     and the cluster has no backup of its own, `quorate`, `quorate inspect` and `quorate up --detach` advise [the
@@ -216,7 +217,7 @@ class Backup(StrictModel):
     rate_mib_s: int | None = Field(default=None, ge=1)
     """A member sends its snapshot with at most this many MiB a second."""
     recipients: tuple[Recipient, ...] = ()
-    """Quorate [encrypts](docs/backup.md#encryption) each backup for these age or SSH public keys. Without them,
+    """Quorate [encrypts](runbooks/backup.md#encryption) each backup for these age or SSH public keys. Without them,
     backups are not encrypted."""
     identities: tuple[Reference, ...] = ()
     """They hold the private keys with which this machine decrypts backups."""

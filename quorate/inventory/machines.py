@@ -409,5 +409,5 @@ class Kubernetes(StrictModel):
     """With `true`, `quorate maintain` [disconnects the API servers](runbooks/steps/maintain.md#the-drain) from a
     member before it defragments that member."""
     undelete: Literal["exact", "through-api"] | None = Field(default=None, exclude_if=is_unset)
-    """This is [the way](docs/undelete.md#the-two-ways) that `quorate undelete` takes by default. Without the field,
-    it goes through the API."""
+    """This is [the way](runbooks/undelete.md#the-two-ways) that `quorate undelete` takes by default. Without the
+    field, it goes through the API."""

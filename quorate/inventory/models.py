@@ -86,14 +86,14 @@ def explain_unknown_layout(distribution: Distribution, etcd: EtcdSettings) -> st
 
 class Cluster(StrictModel):
     environment: Literal["production", "staging"] = "production"
-    """In `production`, a [drill](docs/drills.md#where-faults-are-permitted) with a fault needs `--in-production`, and
-    a drill that restores the cluster is refused."""
+    """In `production`, a [drill](runbooks/drill.md#where-faults-are-permitted) with a fault needs `--in-production`,
+    and a drill that restores the cluster is refused."""
     labels: Labels = Field(default_factory=dict, exclude_if=not_)
     """They let you filter the clusters, as in `labels: {region: eu, team: payments}`. A name has letters, digits and
     `_ . - /`. A value has up to 63 characters, without a comma or `=`."""
     distribution: DistributionId | None = None
-    """It names a [distribution that starts etcd itself](docs/reference/kubernetes.md#distributions). Quorate backs up
-    all four, and restores all but OpenShift."""
+    """It names a [distribution that starts etcd itself](runbooks/guides/distributions.md). Quorate backs up all four,
+    and restores all but OpenShift."""
     ssh: SharedSsh
     """It says how Quorate logs in to the nodes."""
     etcd: EtcdSettings
@@ -124,7 +124,7 @@ class Cluster(StrictModel):
     lock_dir: AbsolutePath = "/var/lib/quorate"
     """Quorate keeps its claims and plans in this directory on each node."""
     keep: Period = 30 * 86400.0
-    """[`quorate tidy`](docs/tidy.md) removes replaced data only when it is older than this."""
+    """[`quorate tidy`](runbooks/tidy.md) removes replaced data only when it is older than this."""
     sandbox: Annotated[
         Sandbox | None, BeforeValidator(expand_sandbox, json_schema_input_type=Sandbox | Literal["member"] | None)
     ] = None
