@@ -45,10 +45,9 @@ class MainFile(Inventory):
     model_config = ConfigDict(defer_build=True, title="Inventory")
 
     include: tuple[IncludePattern, ...] = ()
-    """It names [further files with clusters](docs/reference/large-inventories.md#include), such as
-    `clusters/*.yaml`."""
+    """It names [further files with clusters](docs/reference/large-fleets.md#include), such as `clusters/*.yaml`."""
     defaults: Cluster | None = None
-    """It has [the settings that clusters share](docs/reference/large-inventories.md#defaults): any field of a cluster
+    """It has [the settings that clusters share](docs/reference/large-fleets.md#defaults): any field of a cluster
     except `members`."""
 
 

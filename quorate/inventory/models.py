@@ -252,7 +252,7 @@ class Inventory(StrictModel):
     """It names the version of this format."""
     id: ResourceName | None = None
     """It keeps the schedules and operations of this inventory apart from others. You need it only if [several
-    inventories](docs/reference/several-inventories.md) share a Temporal namespace."""
+    inventories](docs/reference/large-fleets.md#several-inventories) share a Temporal namespace."""
     state_dir: AbsolutePath
     """Quorate keeps its records, audit trails, signing key and embedded Temporal server in [this
     directory](docs/reference/formats.md#the-state-directory)."""
