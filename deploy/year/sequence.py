@@ -40,7 +40,7 @@ class SequenceError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One operation or fault. docs/contributing/year.md says what the argument of each kind means."""
+    """One operation or fault. docs/contributing/labs.md says what the argument of each kind means."""
 
     kind: str
     argument: str = ""
