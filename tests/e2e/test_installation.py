@@ -10,7 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from deploy.lab.lab import Lab
+from deploy.lab.lab import Lab, wreck
+from deploy.lab.load import encode_base64
+from deploy.lab.ready import connect_etcd
 from tests.support.e2e.new_machine import set_up_machine
 from tests.support.e2e.quorate_cli import install_for_one_member
 from tests.support.etcd_processes import EtcdCluster
@@ -77,27 +79,31 @@ def test_readme_first_screen_installs_and_takes_first_backup(clone: Path, tmp_pa
     assert "The first backup of prod is verified" in output
 
 
-@pytest.mark.server
+@pytest.mark.lab
 @pytest.mark.long
 @pytest.mark.parametrize("form", ["wheel", "git"])
-def test_quorate_installed_from_wheel_or_git_takes_backup(
-    clone: Path, tmp_path: Path, etcd: EtcdCluster, form: str
+def test_quorate_installed_from_wheel_or_git_takes_and_restores_a_backup(
+    clone: Path, tmp_path: Path, alone_lab: Lab, form: str
 ) -> None:
-    home = install_for_one_member(tmp_path / "prod", etcd.first.target.url, {}).config.parent
-    what = {
+    requirement = {
         "wheel": f"$(ls {tmp_path}/dist/quorate-*.whl)[server]",
-        "git": f"git+file://{clone}#egg=quorate[server]",
+        "git": f"quorate[server] @ git+file://localhost{clone}",
     }[form]
-    output = type_in(
-        home,
+    type_in(
+        tmp_path,
         "python3.11 -m venv .venv",
-        f"{PYTHON} -m pip wheel --quiet --no-deps --wheel-dir {tmp_path}/dist {clone}" if form == "wheel" else "",
-        f'{PYTHON} -m pip install --quiet "{what}"',
-        ".venv/bin/quorate up --detach",
-        ".venv/bin/quorate backup prod",
-        ".venv/bin/quorate down",
+        f"{PYTHON} -m pip wheel --quiet --no-deps --wheel-dir dist {clone}" if form == "wheel" else "",
+        f'{PYTHON} -m pip install --quiet "{requirement}"',
     )
-    assert "verified" in output
+    key, url = {"key": encode_base64(form.encode())}, alone_lab.nodes[0].client_url
+    connect_etcd(alone_lab, url).call("POST", "/v3/kv/put", key)
+    with set_up_machine(alone_lab, tmp_path / "home") as machine:
+        environment = machine.environment | machine.aws_variables | {"PATH": f"{tmp_path}/.venv/bin:/usr/bin:/bin"}
+        init = f"quorate init {machine.node} --cluster prod --store s3://{alone_lab.s3.bucket}/{form}"
+        type_in(machine.home, init, "quorate up --detach", environment=environment)
+        wreck(alone_lab, "wipe", alone_lab.nodes[0].name)
+        type_in(machine.home, "quorate restore prod --snapshot latest --confirm prod", environment=environment)
+    assert connect_etcd(alone_lab, url).call("POST", "/v3/kv/range", key)["count"] == "1"
 
 
 @pytest.mark.server
