@@ -153,7 +153,7 @@ class RestoreSurveyor(ClusterSurveyor):
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
         ways = find_recovery_options(exclude_left_out_nodes(case))
         ways = offer_moment_before_shrink(request.cluster, seen.restore.moment_survey or None, ways)
-        plan = replace(plan_restore(request, seen), ways=ways)
+        plan = replace(plan_restore(request, seen, case.now.timestamp()), ways=ways)
         return add_leave_gate(plan, self, context, self.fold_directory)
 
     def add_moment_survey(

@@ -322,8 +322,11 @@ class RestoreContext:
         return BundleRef(backup.bundle.key, backup.bundle.sha256, backup.bundle.stored_sha256)
 
 
-def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState) -> Plan:
-    """Plan one request on an observed cluster. The digest leaves out what was only measured."""
+def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState, now: float = 0.0) -> Plan:
+    """Plan one request on an observed cluster. The digest leaves out what was only measured.
+
+    The loss is described as of `now`, or else of the survey.
+    """
     distribution_notes.require_no_other_servers(request.settings)
     aim = build_restore_context(request, seen)
     chosen = approve_restore_plan(aim)
@@ -334,7 +337,7 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState) 
         chosen=chosen,
         refusals=refusals,
         overridden=overridden,
-        losses=(*describe_restore_costs(aim), *list_return_risks(aim.settings, aim.gone, open_nodes)),
+        losses=(*describe_restore_costs(aim, now), *list_return_risks(aim.settings, aim.gone, open_nodes)),
         seen=tuple(describe_members(aim.seen)),
         high_water=aim.seen.high_water(),
         had_quorum=aim.seen.has_quorum,
@@ -475,9 +478,9 @@ def compute_restore_bump(aim: RestoreContext) -> int:
     return compute_revision_bump(0 if aim.source else aim.origin.revision, aim.seen.high_water())
 
 
-def describe_restore_costs(aim: RestoreContext) -> Iterator[str]:
+def describe_restore_costs(aim: RestoreContext, now: float) -> Iterator[str]:
     """Describe what will be lost and what may go wrong."""
-    yield from describe_losses(aim.origin, aim.source, aim.seen)
+    yield from describe_losses(aim.origin, aim.source, aim.seen, now)
     yield from (f"warning: {each}" for each in moments.warn_of_deletions(aim.request.cluster, aim.source, aim.seen))
     yield from describe_v2_loss(aim)
     yield from distribution_notes.describe_unit_risks(aim.settings, aim.source, aim.seen)
@@ -588,7 +591,9 @@ def account_restore_loss(origin: RestoreOrigin, seen: ClusterState) -> LossAccou
     )
 
 
-def describe_losses(origin: RestoreOrigin, source: MemberSource | None, seen: ClusterState) -> tuple[str, ...]:
+def describe_losses(
+    origin: RestoreOrigin, source: MemberSource | None, seen: ClusterState, now: float = 0.0
+) -> tuple[str, ...]:
     if source and source.operation:
         return tuple(describe_kept_data_losses(source, seen))
     if isinstance(origin, MemberHoldings) and source:
@@ -596,7 +601,7 @@ def describe_losses(origin: RestoreOrigin, source: MemberSource | None, seen: Cl
     assert isinstance(origin, Manifest), "what is no member's is a backup"
     survey = seen.restore.moment_survey
     point = describe_moment_in_utc(survey.moment) if survey else ""
-    since_backup, *others = describe_backup_losses(origin, seen, point=point)
+    since_backup, *others = describe_backup_losses(origin, seen, now, point=point)
     details = moments.describe_lost_writes(survey, seen) if survey else moments.describe_saved_writes(origin, seen)
     return (since_backup, *details, *others)
 

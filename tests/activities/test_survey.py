@@ -34,6 +34,7 @@ from tests.fakes.etcd import FakeCluster
 from tests.fakes.machine import FakeHosts, Unit
 from tests.fakes.memory import PlainMemory
 from tests.fakes.store import MemoryStores
+from tests.support.clock import ManualClock
 from tests.support.demo_cluster import LIVE, SNAPSHOT_BYTES, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.signing import SIGNING_KEY
@@ -47,6 +48,23 @@ HALF = ("/usr/bin/etcd", "--quota-backend-bytes=4294967296", "--initial-cluster-
 
 def test_unchanged_cluster_closes_no_restore_gate(surveyed: SurveyedCluster) -> None:
     assert surveyed.plan().refusals == ()
+
+
+def test_plan_and_its_ways_give_the_same_loss_after_a_slow_survey(tmp_path: Path) -> None:
+    def check_kubeconfig_slowly(_: str) -> str:
+        time.sleep(1)  # the loss is printed in whole seconds
+        return ""
+
+    surveyed = SurveyedCluster(tmp_path, clock=ManualClock(time.time() - 5))
+    whole = inventory(surveyed.root)
+    kubernetes = Kubernetes(kubeconfig="file:/there", api_urls=("https://127.0.0.1:6443",))
+    demo = whole.clusters["demo"].model_copy(update={"kubernetes": kubernetes})
+    surveyed.backup_run.cluster.silent = {"a", "b", "c"}
+    surveyor = replace(surveyed.surveyor(), explain_unusable_kubeconfig=check_kubeconfig_slowly)
+    plan = surveyor.plan(OperationRequest("restore-1", "demo", demo, whole.stores["here"], "ann", RestoreOptions()))
+    (way,) = (each for each in plan.ways if each.id == "backup")
+    assert plan.losses[0].endswith(" s of writes")
+    assert way.loses.startswith(plan.losses[0])
 
 
 def test_changed_etcd_flag_refuses_restore_without_override(surveyed: SurveyedCluster) -> None:

@@ -15,6 +15,7 @@ from tests.fakes.machine import FakeHosts, Unit
 from tests.fakes.memory import unremembered
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.backup_steps import AGE_CIPHER, BackupRun, filled_cluster
+from tests.support.clock import ManualClock
 from tests.support.demo_cluster import inventory
 from tests.support.signing import SIGNING_KEY
 
@@ -27,9 +28,10 @@ class SurveyedCluster:
 
     root: Path
     store: MemoryStore = field(default_factory=MemoryStore)
+    clock: ManualClock = field(default_factory=ManualClock)  # dates the backup
 
     def __post_init__(self) -> None:
-        self.backup_run = BackupRun(filled_cluster(), self.store, name="demo")
+        self.backup_run = BackupRun(filled_cluster(), self.store, name="demo", clock=self.clock)
         self.runs(ETCD_ARGV)
         self.backup_run.carry_out()
 
