@@ -32,6 +32,8 @@ def offered(cli: InProcessCli, capsys: Capture, monkeypatch: pytest.MonkeyPatch,
     ("words", "names"),
     [
         (("inspect", "de"), ["demo"]),
+        (("rollb",), ["rollback"]),
+        (("--help-all", "rollb"), ["rollback"]),
         (("doctor", ""), ["demo"]),
         (("snapshots", "ls", "de"), ["demo"]),
         (("operations", "show", ""), [NEW, OLD]),
