@@ -1,7 +1,7 @@
 """The runbook `upgrade`: another version of etcd, one member after another.
 
 While one member runs the old minor version the cluster keeps that version, and the old programs may return. So the
-restart of the last member is the point of no return. Between patches there is none.
+restart of the last member is the point of no return. Between patches, every restart can be undone.
 """
 
 from collections.abc import Iterator

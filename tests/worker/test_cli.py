@@ -401,7 +401,7 @@ class TestCommandsWithoutDaemon:
         for part in (
             whole.chosen.digest(),
             "what happens on each host",
-            "point of no return for a rollback",
+            "point of no return: from here on, a failure waits for your decision",
             "and any other person",
         ):
             assert part in output
@@ -415,7 +415,7 @@ class TestCommandsWithoutDaemon:
             whole.chosen.digest(),
             "REPLACE MEMBER a of demo",
             "2 of 3 voters",
-            "point of no return for a rollback",
+            "point of no return: from here on, a failure waits for your decision, and no rollback is possible",
         ):
             assert part in output
 

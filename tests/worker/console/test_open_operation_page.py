@@ -77,7 +77,9 @@ async def test_one_page_follows_a_restore_from_the_approval_to_its_end(restore, 
     await expect(page.locator("[aria-labelledby=ways] .callout")).to_contain_text("restore demo --from-member c")
 
     await approve(handle, GivenApproval(awaiting.digest, "kim"))
-    await expect_face("running", "Step", "b 12.0 MiB sent", "From here on, a failure waits for your decision")
+    await expect_face(
+        "running", "Step", "b 12.0 MiB sent", "Point of no return: from here on, a failure waits for your decision"
+    )
     restore.may_continue.set()
     await expect_face("held", "Held at step", "the members elect no leader", "address already in use")
     restore.cluster.wrong.clear()

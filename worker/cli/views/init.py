@@ -57,7 +57,10 @@ def describe_protection(plan: ProtectionPlan, protection: Protection) -> Iterato
     )
     yield "backups", ("not scheduled" if protection.why_unscheduled else "every hour") + ", encrypted and signed"
     if not protection.why_unscheduled:
-        yield "continuous", "on: every write is stored within 1 s, and kept for 7 days"
+        yield (
+            "continuous",
+            "on: writes are stored within 2 s (heartbeats and events wait up to 60 s), and kept for 7 days",
+        )
     yield "trust", describe_trust(protection)
     if plan.has_backups:
         yield "retention", "none, because the store has backups; to remove old ones, turn on `retention` in the file"

@@ -16,6 +16,8 @@ from worker.service.operations.plans import get_replaced_member
 
 NAMES_SHOWN = 3  # of objects that are left out for the same reason
 HOSTS_HEADING = "what happens on each host"
+POINT_OF_NO_RETURN = "point of no return: from here on, a failure waits for your decision"
+NO_ROLLBACK = "no rollback is possible"
 
 
 @dataclass(frozen=True, slots=True)
@@ -243,13 +245,16 @@ def group_by_reason(omissions: Iterable[Omission]) -> Iterator[str]:
 
 
 def mark_undo_limits(plan: Plan) -> dict[str, str]:
-    """Return by key a remark for the first step that is held, and for the first that cannot be rolled back."""
-    steps = plan.chosen.steps
-    limits = (
-        (next(filter(plan.list_hold_choices, steps), None), "from here on, a failure waits for your decision"),
-        (next(filter(plan.is_final, steps), None), "point of no return for a rollback"),
-    )
-    return {step.key: remark for step, remark in limits if step}
+    """Return by step key a remark for the point of no return, and for the end of rollback. One step can be both."""
+    point = next(filter(plan.list_hold_choices, plan.chosen.steps), None)
+    if point is None:
+        return {}
+    remarks = {point.key: POINT_OF_NO_RETURN}
+    if end := next(filter(plan.is_final, plan.chosen.steps), None):
+        remarks[end.key] = (
+            f"{POINT_OF_NO_RETURN}, and {NO_ROLLBACK}" if end is point else f"from here on, {NO_ROLLBACK}"
+        )
+    return remarks
 
 
 def describe_undo(plan: Plan) -> str:

@@ -101,7 +101,7 @@ def list_operation_remarks(result: "OperationResult") -> Iterator[Fact]:
     yield from (("decided", mark_decision(each)) for each in result.decisions)
     yield from (("data", each) for each in result.where)
     if is_restore(result.operation) and result.next == str(advise("backup", result.snapshot.partition("/")[0])):
-        yield "backup", "The newest backup is degraded, because one member alone gave it. Take a new one."
+        yield "backup", "The newest backup is degraded: no other member could confirm its data. Take a new one."
 
 
 def describe_previous_id(result: "OperationResult") -> str:
