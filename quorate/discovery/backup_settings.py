@@ -13,7 +13,7 @@ RETENTION_TEXT = "one backup of each of the last 24 hours, 14 days and 8 weeks"
 SANDBOX_ENTRY = InventoryEntry(
     "sandbox",
     "member",
-    source="Open backups on a follower's node. For a spare machine, write {host: ADDRESS}. See `quorate page prove`.",
+    source="Open backups on a member's node. For a spare machine, write {host: ADDRESS}. See `quorate page prove`.",
     commented_out=True,
 )
 # The servers of a distribution have no etcd and no kube-apiserver that a sandbox could start by themselves.

@@ -158,7 +158,7 @@ def check_sandbox(case: UpgradeContext) -> str:
     elif case.settings.sandbox is None:
         return (
             "the inventory has no `sandbox`, so the new version cannot be tried on a backup first; "
-            "with --on-member, it is tried on the node of a follower"
+            "with --on-member, it is tried on the node of a member that is not the leader"
         )
     return (
         "the store cannot be read, so there is no backup to try the new version on" if case.seen.store_error else ""

@@ -6,5 +6,8 @@ import typer
 
 OnMemberOption = Annotated[
     bool,
-    typer.Option("--on-member", help="Use the node of a follower as the sandbox, with limits on what it may use."),
+    typer.Option(
+        "--on-member",
+        help="Run the sandbox on the node of a member that is not the leader, with limits on what it may use.",
+    ),
 ]

@@ -25,7 +25,7 @@ def complete_advice(advice: Advice, load_inventory: Callable[[], "Inventory"], t
     If `typed_command` has failed for lack of a sandbox, it takes the place of the page about the sandbox.
     """
     if advice.with_comment("") in SANDBOX_PAGES and needs_member(typed_command, load_inventory):
-        advice = typed_command.with_comment("uses the node of a follower as the sandbox")
+        advice = typed_command.with_comment("runs the sandbox on a member that is not the leader")
     if advice.then:
         advice = replace(advice, then=complete_advice(advice.then, load_inventory, typed_command))
     if not needs_member(advice, load_inventory):
