@@ -27,7 +27,7 @@ BIN := .venv/bin
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help setup tools check lint types fast test test-long test-turn demo bench robustness year soak lab-up lab-down screens picture runbooks clean
+.PHONY: help setup tools check lint types fast test test-long test-turn demo bench robustness year soak lab-up lab-down screens picture runbooks tables docs clean
 
 help:  ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*##/\t/' | expand -t 14
@@ -103,3 +103,12 @@ picture: setup  ## wreck a lab, and take docs/console.png from its console
 
 runbooks: setup  ## rewrite the console blocks of runbooks/
 	@$(BIN)/python -m tests.runbooks
+
+tables: setup  ## rewrite the tables of commands, fields, metrics and exit codes in docs/reference/
+	@$(BIN)/python -m deploy.tables
+
+# Each build begins anew: Sphinx would not check the links of a page that has not changed.
+docs: setup  ## build the manual as a site in site/html; a dead link or anchor fails
+	@rm -rf site
+	@$(BIN)/python -m sphinx -M html . site --conf-dir deploy/site --fail-on-warning --quiet
+	@echo "To read the site, run: $(BIN)/python -m http.server --bind 127.0.0.1 --directory site/html"

@@ -1,4 +1,4 @@
-# Each change gets the linters and `make test`. Each night, all parts of `make test-long` run.
+# Each change gets the linters, `make docs` and `make test`. Each night, all parts of `make test-long` run.
 name: test
 
 on:
@@ -26,7 +26,7 @@ jobs:
       matrix:
         targets: >-
           ${{ fromJSON((github.event_name == 'push' || github.event_name == 'pull_request')
-            && '["lint types test"]'
+            && '["lint types docs test"]'
             || '["test-long PART=1/6", "test-long PART=2/6", "test-long PART=3/6",
                  "test-long PART=4/6", "test-long PART=5/6", "test-long PART=6/6"]') }}
     env:
