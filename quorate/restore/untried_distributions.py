@@ -33,9 +33,7 @@ class UntriedCase:
 
     @property
     def warning(self) -> str:
-        return (
-            f"{self.distribution.title} is not tried on the real thing: Quorate's own tests run on a stand-in for it"
-        )
+        return f"{self.distribution.title} is not tested on real installations: Quorate's tests run on a stand-in"
 
 
 def check_tried(case: UntriedCase) -> str:

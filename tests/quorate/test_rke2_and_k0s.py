@@ -144,7 +144,7 @@ class TestUntriedGate:
         assert (refused(plan), [gate.id for gate in plan.overridden]) == ([], [UNTRIED_GATE])
 
     def test_plan_still_warns_after_a_drill(self) -> None:
-        assert "not tried on the real thing" in build_gated_plan("rke2", ("rke2",)).losses[-1]
+        assert "not tested on real installations" in build_gated_plan("rke2", ("rke2",)).losses[-1]
 
     @pytest.mark.parametrize("distribution", [None, "k3s"])
     def test_plans_of_other_clusters_are_unchanged(self, distribution: str | None) -> None:

@@ -22,6 +22,7 @@ from worker.service.kit.wheels import list_pages
 from worker.service.page_index import read_page_index
 
 DOCS = sorted((ROOT / "docs").rglob("*.md"))
+INDEX = ROOT / "docs/README.md"
 RUNBOOKS = sorted((ROOT / "runbooks").rglob("*.md"))
 FOR_USERS = [page for page in DOCS if "contributing" not in page.parts and page.stem != "performance"]
 PAGES = [ROOT / "README.md", *DOCS, *RUNBOOKS]
@@ -82,17 +83,16 @@ def test_explained_flags_exist(page: Path) -> None:
     assert flags - every_flag() - FLAGS_OF_ETCD == set()
 
 
-def test_every_documentation_page_is_listed_in_a_table() -> None:
+def test_every_documentation_page_is_listed_in_the_index() -> None:
     """Pages of alerts are named by the alerts, those of the other folders by `quorate page`."""
     named = {
-        (page.parent / link.partition("#")[0]).resolve()
-        for page in [ROOT / "README.md", *DOCS]
-        for line in page.read_text().splitlines()
+        (INDEX.parent / link.partition("#")[0]).resolve()
+        for line in INDEX.read_text().splitlines()
         if line.startswith("|")
         for link in LINK.findall(line)
     }
     pages = {page for page in [*DOCS, *RUNBOOKS] if page.parent.name not in {"alerts", *LISTED_FOLDERS}}
-    assert sorted(str(page.relative_to(ROOT)) for page in pages - named) == []
+    assert sorted(str(page.relative_to(ROOT)) for page in pages - named - {INDEX}) == []
 
 
 def test_documents_contain_no_local_paths() -> None:
@@ -104,7 +104,7 @@ def test_nothing_installs_quorate_by_its_bare_name() -> None:
     """That name on PyPI belongs to an unrelated program."""
     sources = [path for package in ("quorate", "activities", "worker") for path in (ROOT / package).rglob("*.py")]
     files = (*ROOT.glob("*.md"), *DOCS, *RUNBOOKS, *sources, ROOT / "deploy/quorate.service")
-    by_name = re.compile(r"(pipx?|uv tool) (install|download)[^`|\n]* ['\"]?quorate(\[|=|['\"`\s])")
+    by_name = re.compile(r"(pipx?|uv tool) (install|download)[^`|\n]* ['\"]?quorate(\[(?!\w+\] @ )|=|['\"`\s])")
     assert [path for path in files if by_name.search(path.read_text())] == []
 
 

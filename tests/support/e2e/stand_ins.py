@@ -76,7 +76,7 @@ class StandInTests:
         Caller(lab.nodes[0].api_url, api_identity(lab)).call("DELETE", f"{SECRETS}/{secret}")
         done = quorate.run("undelete", quorate.cluster, *options, "--confirm", quorate.cluster)
         assert (done.returncode, list_readable(lab, secret)) == (0, [secret]), done.stdout + done.stderr
-        assert "not tried on the real thing" in done.stdout
+        assert "not tested on real installations" in done.stdout
 
     def test_cancel_during_swap_puts_the_previous_data_back(self, quorate: QuorateCli) -> None:
         lab = quorate.lab

@@ -189,7 +189,10 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
         ("Print it as Markdown, for a ticket.", "quorate report latest -f md"),
     ),
     "report verify": (
-        ("Check a report with the public key of its signer.", "quorate report verify report.html --key signing.pub"),
+        (
+            "Check a report with the fingerprint of its signer.",
+            "quorate report verify report.html --key SHA256:FINGERPRINT",
+        ),
     ),
     "report trend": (("Compare the operations of the cluster prod.", "quorate report trend prod"),),
     "page": (
