@@ -17,6 +17,7 @@ from tests.support.restore_request import restore_request
 from tests.support.stopped_clusters import CLUSTER_DOWN
 from worker.cli.views.open_operation import format_approval
 from worker.service.json.open_operation import approval_json
+from worker.service.text.audit import build_audit_rows
 
 BOB = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIsQmMWxMv0pPNGx7PaSZuBqMZ0eeXWm2yRQhzNlDkmz"
 CAM = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIsQmMWxMv0pPNGx7PaSZuBqMZ0eeXWm2yRQhzNlDkm0"
@@ -197,3 +198,9 @@ class TestMessagesWhileWaiting:
             "reason": None,
             "command": f"quorate approve restore-1 --digest {DIGEST} --key FILE",
         }
+
+
+def test_audit_table_names_the_signer_and_not_the_account_that_sent_the_approval() -> None:
+    sent = {"chain": "a", "seq": 1, "time": "2026-01-01T00:00:00", "event": "intent", "actor": "root"}
+    rows = build_audit_rows([sent, sent | {"signed_approval": {"principal": "kim"}}])
+    assert [row.actor for row in rows] == ["root (not proved)", "kim"]

@@ -46,11 +46,10 @@ def build_audit_rows(records: list[dict[str, Any]], command_width: int = 0) -> l
         duration = (
             format_seconds(outcome["duration_s"]) if "duration_s" in outcome else format_action_time(each, outcome)
         )
-        actor = format_actor(str(each.get("actor", "")), str(each.get("login", "")))
         rows.append(
             AuditRow(
                 each["time"][:23],
-                actor if "signed_approval" in each else mark_unproved(actor),
+                format_person(each),
                 str(each.get("place", "")),
                 str(each.get("step", "")),
                 format_exit(each, outcome),
@@ -59,6 +58,14 @@ def build_audit_rows(records: list[dict[str, Any]], command_width: int = 0) -> l
             )
         )
     return rows
+
+
+def format_person(record: dict[str, Any]) -> str:
+    """Name who has acted. A signature proves the owner of its key, and not the name under which it was sent."""
+    signed, login = record.get("signed_approval"), str(record.get("login", ""))
+    if isinstance(signed, dict):
+        return format_actor(str(signed.get("principal", "")), login)
+    return mark_unproved(format_actor(str(record.get("actor", "")), login))
 
 
 def format_exit(record: dict[str, Any], outcome: dict[str, Any]) -> str:
