@@ -471,6 +471,15 @@ def test_worker_that_has_survived_is_told_the_new_endpoint(survey):
     assert "10.9.0.100 in place of 10.0.0.100" in workers
 
 
+@pytest.mark.parametrize("missing_count", [0, 2])
+def test_plan_and_result_name_the_old_members_whose_files_the_backup_lacks(bundle, missing_count):
+    names = list(bundle.nodes)
+    survey = build_survey(replace(bundle, nodes={name: bundle.nodes[name] for name in names[missing_count:]}))
+    plan = plan_site_restore(build_request(survey), survey)
+    message = f"has no files of {', '.join(names[:missing_count])}"
+    assert [message in str(each) for each in (plan.changes, plan.afterwards)] == [bool(missing_count)] * 2
+
+
 def test_virtual_ip_does_not_start_on_machines_that_its_peers_do_not_know(bundle):
     hosts = {f"n{number}": f"10.9.0.{number}" for number in range(1, 6)}
     survey = build_survey(add_kube_vip(bundle, "10.0.0.100"), hosts, manifest="/etc/kubernetes/manifests/etcd.yaml")
