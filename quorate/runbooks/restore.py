@@ -367,7 +367,7 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState, 
             *environment_gates.list_certificate_renewals(aim.settings, aim.seen),
         ),
         loss=account_restore_loss(aim.origin, aim.seen),
-        surveyed_at=seen.asked_at,
+        surveyed_at=now or seen.asked_at,
         incident=request.incident,
         reason=request.reason,
     )
