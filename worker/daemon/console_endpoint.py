@@ -104,6 +104,8 @@ class ConsoleEndpoint(ExitStack):
         console = self.operations.settings.inventory.console
         if (wanted := console and (console.listen, console.tls)) == self.served:
             return
+        if self.served:  # closing takes a moment, in which no command may get a link to the closed port
+            self._publish_status("", "")
         self.close()
         self.served = None
         try:
