@@ -62,14 +62,20 @@ class SiteMove:
         return next(each for each in self.new if each.name == name)
 
     def find_successor(self, old: SiteMachine, own: SiteMachine) -> SiteMachine:
-        """Return the machine that takes the place of an old one in the files of `own`; `own` if none does."""
-        return next((each for each in (own, *self.new) if each.template == old.name), own)
+        """Return the machine that takes the place of an old one in the files of `own`; `own` if none does.
+
+        If the backup lacks the files of some old machines, several new ones have the same template. The further ones
+        take the places of those old machines.
+        """
+        successors = {each.template: each for each in reversed((own, *self.new))}
+        further = [each for each in self.new if each not in successors.values()]
+        vacant = [each.name for each in self.old if each.name not in successors]
+        return (successors | dict(zip(vacant, further, strict=False))).get(old.name, own)
 
     def list_added_machines(self) -> tuple[SiteMachine, ...]:
         """List the new machines that take the place of no old one in the files of the others."""
-        return tuple(
-            new for at, new in enumerate(self.new) if any(each.template == new.template for each in self.new[:at])
-        )
+        successors = [self.find_successor(old, self.new[0]) for old in self.old]
+        return tuple(each for each in self.new if each not in successors)
 
     def list_former_names(self) -> tuple[str, ...]:
         """List the names and addresses that only the old machines have."""

@@ -14,18 +14,9 @@ from quorate.site.endpoint import find_old_endpoint, list_endpoint_pods
 from quorate.site.gates import SiteSurvey, has_control_plane
 
 
-def describe_partial_bundle(survey: SiteSurvey) -> str:
-    """Name the old members without files, or return "". The last backup may have run while the site was failing."""
-    names = ", ".join(each.name for each in survey.move.old if each.name not in survey.bundle.nodes)
-    return names and (
-        f"{survey.manifest.id} has no files of {names}, so settings that list the machines, such as those of a load "
-        "balancer, may lack some new ones"
-    )
-
-
 def describe_site_changes(survey: SiteSurvey) -> Iterator[str]:
-    if partial := describe_partial_bundle(survey):
-        yield f"warning: {partial}. If an earlier backup is verified, name it with --snapshot ID"
+    if names := ", ".join(each.name for each in survey.move.old if each.name not in survey.bundle.nodes):
+        yield f"warning: {survey.manifest.id} has no files of {names}, so what only these machines had is missing"
     pods = ", ".join(list_endpoint_pods(survey.settings, survey.nodes[0].template))
     if pods and survey.answers:
         yield f"warning: {pods} are not started while the old site answers, so the endpoint does not lead here"
@@ -57,8 +48,6 @@ def list_followups(cluster: str, survey: SiteSurvey, shares: tuple[NodePlan, ...
     else:
         endpoint = "".join(f"{each} and " for each in survey.move.endpoint[1:])
         yield f"load balancer and DNS: point {endpoint}every name and address that led to {old} to {hosts}"
-    if partial := describe_partial_bundle(survey):
-        yield f"files: {partial}; check these settings on each machine"
     if has_control_plane(settings):
         yield "volumes: the backup has no data of volumes on the old machines' own disks, such as those of local-path"
     if settings.backup.continuous:

@@ -129,8 +129,8 @@ def test_lost_cluster_serves_on_new_machines_and_controllers_wait_for_a_thaw(
         quorate.down()
 
 
-def write_after_backup(lab: Lab) -> int:
-    """Create a Secret that only the change log has, and return a revision that contains it."""
+def write_after_backup(lab: Lab) -> tuple[str, int]:
+    """Create a Secret that only the change log has. Return the first of two backups, and a revision with it."""
     change_backup_policy(lab, continuous={"every": "1s"}, bundle={"ca_keys": True})
     quorate = QuorateCli(lab, Path(lab.config))
     inventory = yaml.safe_load(quorate.config.read_text())
@@ -138,20 +138,22 @@ def write_after_backup(lab: Lab) -> int:
     quorate.config.write_text(yaml.safe_dump(inventory))
     try:
         quorate.up()
+        earlier = quorate.backup()["snapshot"]
+        put_key(quorate, "/between")
         quorate.backup()
         assert run_kubectl(lab, lab.nodes[0], "create", "secret", "generic", "late", "--from-literal=a=b")
         revision = find_highest_revision(quorate)
         put_key(quorate, "/later")
         verify = ("snapshots", "verify", lab.name, "--revision", str(revision + 1))
         wait_until(lambda: quorate.run(*verify).returncode == 0, poll_s=1)
-        return revision
+        return earlier, revision
     finally:
         quorate.down()
 
 
 @pytest.mark.parametrize("lab", ["systemd-1-1"], indirect=True)
 def test_writes_after_the_backup_come_back_from_the_change_log_of_the_lost_cluster(lab: Lab) -> None:
-    revision = write_after_backup(lab)
+    earlier, revision = write_after_backup(lab)
     wreck(lab, "stop-node", lab.nodes[0].name)
     quorate, restore = install_at_new_site(lab), ("restore", NEW, "--snapshot", f"{lab.name}/latest")
     try:
@@ -160,7 +162,8 @@ def test_writes_after_the_backup_come_back_from_the_change_log_of_the_lost_clust
         assert "log continues" in "".join(quorate.json("plan", *restore, "--revision", str(revision))["losses"])
         beyond = quorate.run("plan", *restore, "--revision", str(revision + 10**6))
         assert (beyond.returncode, f"{' '.join(restore)} --revision" in beyond.stderr) == (2, True), beyond.stderr
-        result = quorate.json(*restore, "--at", "latest", "--confirm", NEW)
+        result = quorate.json("restore", NEW, "--snapshot", earlier, "--at", "latest", "--confirm", NEW)
+        assert result["moment"]["backup"] == earlier
         assert (result["outcome"], result["moment"]["revision"] > revision) == ("restored", True)
         assert result["moment"]["chain"], "the moment is no plain backup"
         assert run_kubectl(lab, lab.spares[0], "get", "secret", "late", "-o", "jsonpath={.data.a}") == "Yg=="

@@ -5,8 +5,11 @@ import json
 import pytest
 
 from deploy.lab.node_access import run_checked
+from deploy.lab.virtual_ip import HAPROXY_CONFIG
+from deploy.soak.outages import KILL_OWNERS
 from deploy.year.run import begin_run
 from deploy.year.sequence import Step
+from deploy.year.site_loss import lose_site
 from quorate.ports import CRI_SOCKET_ANNOTATION
 from tests.support.e2e.labs import run_lab
 
@@ -15,8 +18,10 @@ KUBECTL, SOCKET = ("kubectl", "--kubeconfig=/etc/kubernetes/admin.conf"), "unix:
 
 
 @pytest.fixture
-def year():
-    for lab in run_lab("vip", members=1, etcd="3.5", control_plane="static-pods", variant="virtual-ip"):
+def year(request):
+    for lab in run_lab(
+        "vip", members=getattr(request, "param", 1), etcd="3.5", control_plane="static-pods", variant="virtual-ip"
+    ):
         run = begin_run(lab)
         yield run
         run.site.product.down()
@@ -36,3 +41,19 @@ def test_new_worker_runs_a_pod_behind_the_new_endpoint(year):
     assert lab.virtual_ip in run_checked(lab, lab.agents[0], "grep", "server:", "/etc/kubernetes/kubelet.conf")
     node = json.loads(run_checked(lab, lab.nodes[0], *KUBECTL, "get", "node", lab.nodes[0].name, "-o", "json"))
     assert node["metadata"]["annotations"][CRI_SOCKET_ANNOTATION] == SOCKET  # kubeadm before 1.34 needs it
+
+
+@pytest.mark.parametrize("year", [3], indirect=True)
+def test_load_balancer_gets_all_new_machines_from_a_backup_with_the_files_of_one(year):
+    site = year.site
+    assert year.check_quorate(), site.flaws
+    for node in site.lab.nodes[:2]:
+        run_checked(site.lab, node, "sh", "-c", f"systemctl stop ssh; ss -Hptn 'sport = :22' | {KILL_OWNERS}")
+    _, partial = site.ask("backup", site.cluster)
+    lose_site(site, "")
+    assert (partial["outcome"], site.last_result["snapshot"]) == ("degraded", partial["snapshot"])
+    year.check_cluster()
+    assert site.flaws == []
+    for node in site.lab.nodes:
+        config = run_checked(site.lab, node, "sh", "-c", f"pidof keepalived && pidof haproxy && cat {HAPROXY_CONFIG}")
+        assert [config.count(f"{each.address}:6443") for each in site.lab.nodes] == [1, 1, 1]
