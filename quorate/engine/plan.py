@@ -71,16 +71,16 @@ class Plan:
     added_members: tuple[str, ...] = ()  # members of the inventory that the snapshot does not know
     former_hosts: tuple[str, ...] = ()  # names and addresses of the snapshot's members that are none any more
     untouched: Untouched | None = None  # the objects that an undelete does not create
-    loss: LossAccount | None = None  # of a restore; `losses` describe it as of `surveyed_at`
+    loss: LossAccount | None = None  # of a restore; the first of `losses` describes it as of `surveyed_at`
     surveyed_at: float = 0.0
     listed_revision: int = 0  # at which the step `list` has saved the key names; 0 if unknown
 
     def age_losses(self, now: float) -> "Plan":
         """Return the plan as an approver has to read it later: a cluster that takes writes loses more by then."""
-        if self.loss is None or not self.surveyed_at:
+        if not (self.loss and self.loss.began_after and self.surveyed_at):
             return self
-        planned, present = (self.loss.estimate(each).describe() for each in (self.surveyed_at, now))
-        return replace(self, losses=tuple(each.replace(planned, present) for each in self.losses), surveyed_at=now)
+        first, *others = self.losses
+        return replace(self, losses=(self.loss.estimate(now).restate(first), *others), surveyed_at=now)
 
     def list_source_options(self) -> tuple[str, ...]:
         """Return options that name the source of a restore, because `latest` may be another backup tomorrow."""

@@ -709,7 +709,7 @@ def describe_backup_losses(
     now = now or seen.asked_at or seen.now
     account = account_restore_loss(manifest, seen) if point else account_backup_loss(seen, manifest)
     until = f": {account.estimate(now).describe()}" if now else ""
-    if until and seen.has_quorum:
+    if until and not account.ended_before:
         until += " so far"
     point = point or f"{manifest.created_at:%Y-%m-%d %H:%M:%S}Z (revision {manifest.revision})"
     losses = [f"every write after {point}{until}"]

@@ -63,7 +63,7 @@ def test_plan_and_its_ways_give_the_same_loss_after_a_slow_survey(tmp_path: Path
     surveyor = replace(surveyed.surveyor(), explain_unusable_kubeconfig=check_kubeconfig_slowly)
     plan = surveyor.plan(OperationRequest("restore-1", "demo", demo, whole.stores["here"], "ann", RestoreOptions()))
     (way,) = (each for each in plan.ways if each.id == "backup")
-    assert plan.losses[0].endswith(" s of writes")
+    assert plan.losses[0].endswith(" s of writes so far")
     assert way.loses.startswith(plan.losses[0])
     assert "at most 11 min" in plan.age_losses(plan.surveyed_at + 600).losses[0]  # the bound is rounded up
 

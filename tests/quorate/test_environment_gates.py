@@ -191,6 +191,6 @@ def test_restore_plan_shows_time_span_of_lost_writes(tmp_path: Path) -> None:
     whole = inventory(tmp_path)
     request = OperationRequest("r", "demo", whole.clusters["demo"], whole.stores["here"], "ann", RestoreOptions())
     later = replace(DOWN, nodes=dict.fromkeys("abc", replace(SOUND, now=NOW + 3 * 3600 + 300)))
-    text = "every write after 2026-11-21 10:45:00Z (revision 41): at most 3 h 5 min of writes"
+    text = "every write after 2026-11-21 10:45:00Z (revision 41): at most 3 h 5 min of writes so far"
     assert plan_restore(request, later).losses[0] == text
     assert plan_restore(request, later).chosen.digest() == plan_restore(request, DOWN).chosen.digest()

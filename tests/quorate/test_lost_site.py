@@ -472,12 +472,29 @@ def test_worker_that_has_survived_is_told_the_new_endpoint(survey):
 
 
 @pytest.mark.parametrize("missing_count", [0, 2])
-def test_plan_and_result_name_the_old_members_whose_files_the_backup_lacks(bundle, missing_count):
+def test_plan_names_the_old_members_whose_files_the_backup_lacks(bundle, missing_count):
     names = list(bundle.nodes)
     survey = build_survey(replace(bundle, nodes={name: bundle.nodes[name] for name in names[missing_count:]}))
     plan = plan_site_restore(build_request(survey), survey)
     message = f"has no files of {', '.join(names[:missing_count])}"
-    assert [message in str(each) for each in (plan.changes, plan.afterwards)] == [bool(missing_count)] * 2
+    assert (message in str(plan.changes)) == bool(missing_count)
+
+
+@pytest.mark.parametrize("new_names", ["abc", "xyz", "xcz"])
+@pytest.mark.parametrize("with_files", ["a", "b", "c", "ab", "ac", "bc", "abc"])
+def test_load_balancer_gets_every_new_machine_whichever_files_the_backup_has(bundle, with_files, new_names):
+    hosts = dict(zip(new_names, NEW.values(), strict=True))
+    partial = replace(bundle, nodes={name: bundle.nodes[name] for name in with_files})
+    move = build_site_move(Cluster.model_validate(build_entry(hosts)), partial, {name: name for name in hosts})
+    for own in move.new:
+        backends = {name: AddressRewrite(move, own).rewrite_text(host) for name, host in OLD.items()}
+        assert (sorted(backends.values()), backends[own.template]) == (sorted(hosts.values()), own.host)
+    assert move.list_added_machines() == ()
+
+
+def test_plan_says_that_the_loss_still_grows_because_nobody_saw_the_old_site_stop(survey):
+    survey = replace(survey, seen=replace(survey.seen, asked_at=MANIFEST.created_at.timestamp() + 50))
+    assert plan_site_restore(build_request(survey), survey).losses[0].endswith("at most 50 s of writes so far")
 
 
 def test_virtual_ip_does_not_start_on_machines_that_its_peers_do_not_know(bundle):

@@ -82,7 +82,7 @@ def test_offer_of_degraded_backup_says_so_and_gives_one_time_for_age_and_loss(tm
     way = offer_backup_restore(build_case(tmp_path, build_state(nodes={}, etcd={}, manifests=(DEGRADED,))))
     assert way
     assert way.what.endswith("the newest usable backup (degraded), 1 min 20 s old")
-    assert way.loses.endswith("at most 1 min 20 s of writes")
+    assert way.loses.endswith("at most 1 min 20 s of writes so far")
 
 
 def test_plan_for_serving_cluster_says_that_later_writes_are_lost_too() -> None:
