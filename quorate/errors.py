@@ -216,6 +216,10 @@ class NoAnswer:
         return self.reason
 
     @property
+    def has_untrusted_host_key(self) -> bool:
+        return self.kind in {HostKeyChanged.kind, HostKeyUnknown.kind}
+
+    @property
     def is_refused(self) -> bool:
         """Whether the machine has answered that nothing listens on the port."""
         return "connection refused" in self.reason.lower()

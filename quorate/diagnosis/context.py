@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from datetime import datetime
 
-from quorate.advice import Advice
+from quorate.advice import Advice, advise
 from quorate.backup.catalogue import Manifest, find_newest_backup
 from quorate.cluster.outage_causes import OutageCause, find_outage_causes
 from quorate.cluster.state import ClusterState
@@ -136,6 +136,11 @@ class DiagnosisContext:
 
     def has_data(self, node: NodeState) -> bool:
         return node.has_database(self.settings.etcd.data_dir)
+
+    def advise_on_silent_node(self, name: str) -> Advice:
+        if self.seen.unreachable[name].has_untrusted_host_key:
+            return advise("hosts ls", self.name, comment=f"shows how to trust the host key of {name}")
+        return advise("doctor", self.name)
 
     def advise_on_node(self, name: str, command: str, *, comment: str = "", terminal: bool = False) -> Advice:
         """Advise a command that runs as root on a member's node. An editor needs a terminal."""

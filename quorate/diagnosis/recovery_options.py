@@ -101,7 +101,7 @@ def offer_member_repair(case: DiagnosisContext) -> Iterator[RecoveryOption]:
     for name in sorted({*case.gone, *apart} - slow):
         if name in case.seen.unreachable:
             yield build_option(
-                "reach", f"find out why {name} does not answer", NO_LOSS, advise("doctor", case.name), name
+                "reach", f"find out why {name} does not answer", NO_LOSS, case.advise_on_silent_node(name), name
             )
         elif causes := [cause for cause in case.causes if cause.member == name]:
             yield build_option("remove-cause", f"remove the cause: {causes[0]}", NO_LOSS, causes[0].advice, name)

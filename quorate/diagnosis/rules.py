@@ -81,7 +81,7 @@ def diagnose_silent_nodes(case: DiagnosisContext) -> Iterator[Finding]:
     for name, silence in sorted(case.seen.unreachable.items()):
         if name not in case.gone and name not in undecided:
             message = f"{name} cannot be inspected, although its etcd answers"
-            yield Finding("node-unreachable", "WARN", message, silence.reason, advise("doctor", case.name))
+            yield Finding("node-unreachable", "WARN", message, silence.reason, case.advise_on_silent_node(name))
 
 
 def diagnose_quota(case: DiagnosisContext) -> Iterator[Finding]:

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.advice import Advice, advise
+from quorate.backup.catalogue import ManifestBundle
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.diagnosis.rules import collect_advice, collect_findings
@@ -26,7 +27,7 @@ from quorate.node.facts.probe import NodeState, PathState, UnitState, parse_prob
 from tests.support.demo_cluster import SSH
 from tests.support.distribution_clusters import build_inventory
 from tests.support.manifests import BACKUP_TIME, manifest
-from tests.support.state_changes import build_state
+from tests.support.state_changes import build_state, change_state
 from tests.support.visited_nodes import listed_status, node_address, unreachable_node
 
 ANSWERS = json.loads((Path(__file__).parents[1] / "support/k3s_server_answers.json").read_text())
@@ -140,6 +141,17 @@ def diagnose_servers(**silent: NodeState) -> DiagnosisContext:
 def test_settings_that_k3s_writes_give_no_advice_about_flags() -> None:
     ids = {each.id for each in collect_advice(diagnose_servers())}
     assert ids.isdisjoint({"flag-ignored", "flag-ending", "election-timeout", "member-moved"})
+
+
+def test_advice_for_a_blank_machine_is_the_page_that_prepares_it() -> None:
+    case = diagnose_servers(**{"k3s-2": NodeState(units={"k3s.service": UnitState("k3s.service")})})
+    files = {"/etc/systemd/system/k3s.service": NAMES}
+    bundle = ManifestBundle(
+        key="b", size_bytes=1, stored_bytes=1, files=files, sha256="0" * 64, stored_sha256="0" * 64
+    )
+    seen = change_state(case.seen, manifests=(case.seen.manifests[0].model_copy(update={"bundle": bundle}),))
+    (lost,) = (each for each in collect_findings(replace(case, seen=seen)) if each.id == "member-lost")
+    assert str(lost.advice) == "quorate page replace-member  # prepare k3s-2 as a new machine"
 
 
 def test_stopped_server_is_started_by_its_own_unit() -> None:

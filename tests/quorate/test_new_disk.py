@@ -92,6 +92,11 @@ def planned(request_: OperationRequest, node: NodeState, there: NodeState | None
 
 
 class TestAdvice:
+    @pytest.mark.parametrize("answers", [False, True])
+    def test_advice_for_a_new_host_key_is_to_compare_the_keys(self, cluster: Cluster, answers: bool) -> None:
+        whole = seen(NoAnswer("another key", "host-key-changed"), answers=answers)
+        assert advised(cluster, whole).advice.format_command() == "quorate hosts ls demo"
+
     def test_advice_for_lost_files_is_lay(self, cluster: Cluster) -> None:
         """A kubelet without its kubeconfig does not start: that too comes of the files."""
         dead = UnitState(KUBELET_UNIT, "loaded", "activating", "auto-restart")

@@ -34,8 +34,7 @@ from quorate.text.quantities import format_size
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, advise_editing_inventory, build_warning, run_check
 
-KEY_KINDS = {"host-key-changed", "host-key-unknown"}
-SSH_KINDS = {"unreachable", "denied", *KEY_KINDS}
+SSH_KINDS = {"unreachable", "denied", "host-key-changed", "host-key-unknown"}
 SKEW_S_MAX = 30.0
 
 
@@ -56,11 +55,7 @@ def check_node(
     name, node_state = node.name, survey.nodes[node.name]
     if isinstance(node_state, NoAnswer):
         if node_state.kind in SSH_KINDS:
-            remedy = (
-                advise("hosts ls", node.cluster)
-                if node_state.kind in KEY_KINDS
-                else advise_on_silent_node(node, survey)
-            )
+            remedy = advise_on_silent_node(node, survey)
             yield DoctorCheck(
                 "ssh", name, ok=False, evidence=node_state.reason, advice=jump_remedy or remedy, is_unreachable=True
             )
@@ -265,6 +260,8 @@ def check_node_disk_space(cluster: Cluster, name: str, survey: ClusterState) -> 
 
 def advise_on_silent_node(node: Node, survey: ClusterState) -> Advice:
     """Advise the next command for a node that does not answer over SSH: after a time-out, a longer look."""
+    if survey.unreachable[node.name].has_untrusted_host_key:
+        return advise("hosts ls", node.cluster)
     is_late = survey.unreachable[node.name].late
     if is_late and not has_waited_long(survey):
         return advise_longer_look("doctor", node.cluster)
