@@ -106,9 +106,7 @@ def open_snapshot(
     check_fold_room(directory, backup.size_bytes)
     log = open_log_for_reading(store, backup.cluster, cipher, signers, identities)
     read_transactions = log.build_reader(moment, backup.revision)
-    with open_fold(
-        stored.read_chunks(), read_transactions, moment.revision, directory=directory, tick=tick, is_checked=True
-    ) as fold:
+    with open_fold(stored.read_chunks(), read_transactions, moment.revision, directory=directory, tick=tick) as fold:
         yield FoldedSnapshot(backup, fold)
 
 

@@ -138,7 +138,7 @@ def open_state_fold(
     chunks = read_snapshot(log.store, log.cipher, manifest, log.identities)
     reader = log.build_reader(moment, manifest.revision) if moment else lambda: iter(())
     revision = (moment or manifest).revision
-    with open_fold(chunks, reader, revision, directory=directory, tick=tick, is_checked=True) as fold:
+    with open_fold(chunks, reader, revision, directory=directory, tick=tick) as fold:
         yield fold
 
 

@@ -9,8 +9,8 @@ from random import Random
 
 import pytest
 
-from activities.continuous.fold import check_fold_room, fold_snapshot, open_fold
-from activities.continuous.fold_file import open_backup_copy, open_value_cache
+from activities.continuous.fold import check_fold_room, open_fold
+from activities.continuous.fold_file import open_backup_copy, open_database_copy, open_value_cache
 from activities.continuous.fold_proof import prove_log
 from quorate.continuous.changes import Change
 from quorate.continuous.fold import Fold
@@ -38,8 +38,9 @@ def list_open_files(directory: Path) -> list[Path]:
     return found
 
 
-def fold_chunks(chunks: list[bytes], directory: Path) -> bytes:
-    return b"".join(fold_snapshot(chunks, lambda: iter(LOG), 4, directory=directory, tick=ignore_progress))
+def copy_backup(chunks: list[bytes], directory: Path) -> None:
+    with open_backup_copy(chunks, directory, ignore_progress):
+        pass
 
 
 def test_copy_is_encrypted_has_no_name_and_is_gone_afterwards(tmp_path) -> None:
@@ -95,7 +96,7 @@ def test_copy_that_the_disk_has_changed_fails_and_does_not_blame_the_backup(tmp_
 )
 def test_damaged_backup_is_corrupt_and_leaves_no_file(chunks, tmp_path) -> None:
     with pytest.raises(Corrupt):
-        fold_chunks(chunks, tmp_path)
+        copy_backup(chunks, tmp_path)
     assert list_open_files(tmp_path) == []
 
 
@@ -106,17 +107,18 @@ def test_room_is_tested_without_creating_the_directory(tmp_path) -> None:
     assert (raised.value.advice.format_command(), list(tmp_path.iterdir())) == (f"df -h {tmp_path}", [])
 
 
-def test_backup_that_is_larger_than_the_disk_is_refused_at_its_first_chunk(tmp_path) -> None:
+@pytest.mark.parametrize("open_copy", [open_backup_copy, open_database_copy])
+def test_backup_that_is_larger_than_the_disk_is_refused_at_its_first_chunk(open_copy, tmp_path) -> None:
     if shutil.disk_usage(tmp_path).free > 1 << 40:
         pytest.skip("the disk has room for the largest database")
-    with pytest.raises(NoSpace):
-        fold_chunks([database.meta(0, 3, 1 << 28, 1)], tmp_path)
+    with pytest.raises(NoSpace), open_copy([database.meta(0, 3, 1 << 28, 1)], tmp_path, ignore_progress):
+        pass
 
 
 def test_directory_that_cannot_be_made_is_named(tmp_path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(Failed, match=f"cannot write a temporary file for folding in {tmp_path}/file/folds"):
-        fold_chunks([BACKUP], tmp_path / "file" / "folds")
+        copy_backup([BACKUP], tmp_path / "file" / "folds")
 
 
 def test_later_backup_proves_the_right_log_and_names_the_key_of_a_wrong_one(tmp_path) -> None:
@@ -148,8 +150,8 @@ def test_memory_of_a_fold_does_not_follow_the_size_of_the_values(tmp_path) -> No
     tracemalloc.start()
     try:
         pieces = (backup[at : at + (1 << 20)] for at in range(0, len(backup), 1 << 20))
-        chunks = fold_snapshot(pieces, read_transactions, 321, directory=tmp_path, tick=ignore_progress)
-        size_bytes, peak_bytes = sum(map(len, chunks)), tracemalloc.get_traced_memory()[1]
+        with open_fold(pieces, read_transactions, 321, directory=tmp_path, tick=ignore_progress) as fold:
+            size_bytes, peak_bytes = sum(map(len, fold.read_chunks())), tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()
     assert size_bytes > 80 << 20

@@ -16,7 +16,7 @@ from urllib.error import HTTPError
 import pytest
 
 from activities.adapters.etcd.watch import GrpcWatchedMembers
-from activities.continuous.fold import fold_snapshot
+from activities.continuous.fold import open_fold
 from activities.continuous.fold_proof import prove_log
 from deploy.lab.process import poll_until
 from quorate.continuous.changes import Transaction
@@ -115,10 +115,10 @@ class FollowedCluster:
         return self.log.read_transactions(self.position.chain, after=self.backup_revision)
 
     def fold_revision(self, revision: int) -> bytes:
-        chunks = fold_snapshot(
+        with open_fold(
             [self.backup], self.read_transactions, revision, directory=self.folder, tick=ignore_progress
-        )
-        snapshot = b"".join(chunks)
+        ) as fold:
+            snapshot = b"".join(fold.read_chunks())
         assert check_snapshot(snapshot) == revision
         return snapshot
 
