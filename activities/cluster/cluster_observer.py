@@ -132,7 +132,7 @@ class ClusterObserver:
         if settings.kubernetes is None:
             return Look()
         if not ready_urls:
-            return Look(gaps=(Gap(OBJECT_KINDS, "", "no API server was ready to show Nodes and kubeadm's record"),))
+            return Look(gaps=(Gap(OBJECT_KINDS, "", "no API server was ready to show the objects of Kubernetes"),))
         recorded = any(each.kind is Kind.KUBEADM for each in earlier or ())
         images = kubernetes_observations.find_running_images(states)
         readers: dict[str, Callable[[ApiServerClient], Look]] = {

@@ -237,9 +237,9 @@ class BurstCollector:
             cause = local if local and self._has_recent_target(local, SLOW_DELETION_S) else None
         else:
             cause = last if last and self._may_follow(last, raw_key, key) else None
-        return None if cause is None or self._is_newer_than(raw_key, cause) or self._is_undone(cause) else cause
+        return None if cause is None or self._is_newer_than(raw_key, cause) or self._was_undeleted(cause) else cause
 
-    def _is_undone(self, deletion: Burst) -> bool:
+    def _was_undeleted(self, deletion: Burst) -> bool:
         """Tell whether all its objects were brought back. An operator's quick replacement does not count."""
         return bool(deletion.recreated) and all(
             key in deletion.recreated and self._is_newer_than(key, deletion) for key in deletion.targets

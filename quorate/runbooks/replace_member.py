@@ -378,7 +378,7 @@ RUNBOOK = Runbook(
             "replaced",
             0,
             Judgement.PASSED,
-            "The member votes again and has the same data as the others. Its previous data is kept beside it.",
+            "The member votes again and has the same data as the others. Any previous data is kept beside it.",
         ),
         *PLANNED_ENDINGS,
     ),

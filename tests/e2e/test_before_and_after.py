@@ -86,7 +86,7 @@ def test_freeze_announces_its_stops_and_the_restore_after_it_says_what_is_unknow
     assert (frozen["worse"], frozen["next"].endswith(f"inspect {units.cluster}")) == ([], True)
     result = units.restore("--from-member", list_members(units)[0].name)
     assert (result["worse"], result["undiffered"]) == ([], "etcd was stopped before the restore")
-    assert result["not_compared"] == ["before: no API server was ready to show Nodes and kubeadm's record"]
+    assert result["not_compared"] == ["before: no API server was ready to show the objects of Kubernetes"]
 
 
 @pytest.fixture(scope="module")

@@ -55,7 +55,7 @@ def browse(
 
     With --at or --revision, name a cluster in place of the snapshot, and read that moment of its change log.
 
-    To get a namespace as files for `kubectl apply`, use `quorate snapshots extract`. To get etcd's snapshot file, use
+    To get a namespace as files for `kubectl`, use `quorate snapshots extract`. To get etcd's snapshot file, use
     `quorate snapshots pull`.
     """
     from worker.service.backups.browse import browse_backup

@@ -1,4 +1,4 @@
-"""`quorate snapshots extract`: write one namespace of a backup as files for `kubectl apply`."""
+"""`quorate snapshots extract`: write one namespace of a backup as files for `kubectl`."""
 
 from functools import partial
 from pathlib import Path
@@ -55,7 +55,7 @@ def extract(
 ) -> int:
     """Get the objects of one namespace out of a backup or a moment.
 
-    An API server in the sandbox reads the objects, and Quorate writes them as files for `kubectl apply`. The command
+    An API server in the sandbox reads the objects, and Quorate writes them as files for `kubectl`. The command
     changes nothing in the cluster and needs no daemon. The exit code is 3 if some objects could not be read.
 
     To let Quorate write into the cluster, use `quorate undelete` for deleted objects, or `quorate revert` for changed

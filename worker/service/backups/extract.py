@@ -1,4 +1,4 @@
-"""Write one namespace of a backup as files for `kubectl apply`. An API server in the sandbox reads the objects."""
+"""Write one namespace of a backup as files for `kubectl`. An API server in the sandbox reads the objects."""
 
 import os
 import shutil
