@@ -1,6 +1,7 @@
 """`quorate operations ls`: when it began, who asked for it, how long it took, and what it waits for."""
 
 import json
+import re
 import time
 from dataclasses import replace
 from pathlib import Path
@@ -108,6 +109,17 @@ def test_stalled_step_is_named_after_ten_seconds(since_s: float, text: str, mess
     lines = list(format_waiting(running(operation("backup"), progress=progress, activities=(heard,)), str))
     assert len(lines) == message
     assert all("Stream it into the store: not" in line and "quorate doctor demo" in line for line in lines)
+
+
+@pytest.mark.parametrize(
+    ("usual_s", "since_s", "limits"), [(15, 25, []), (15, 31, ["30 s"]), (1, 9, []), (1, 11, ["10 s"])]
+)
+def test_step_is_not_called_slow_within_twice_its_usual_duration(usual_s, since_s, limits) -> None:
+    step = StepRecord("verify-api", "cluster", "running")
+    progress = OperationProgress("restore-1", "running", "Verify", (step,), {step.id: "Verify Kubernetes"})
+    heard = ActivityStatus("cluster", "", 1, None, started_at=time.time() - since_s)
+    status = running(operation("restore"), progress=progress, activities=(heard,), expected_s={step.id: usual_s})
+    assert re.findall(r"not finished after (\d+ s)", "".join(format_waiting(status, str))) == limits
 
 
 def test_failing_step_shows_attempt_last_error_and_next_try() -> None:

@@ -1,7 +1,7 @@
 """The content of an operation's page. It is the same for every person, so that open pages can share it."""
 
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from quorate.advice import NO_ADVICE, Advice, decode_advice
@@ -100,7 +100,8 @@ def build_page_view(detail: OperationDetail) -> OperationPageView:
     progress = (status and status.progress) or build_recorded_progress(detail.plan, records, decisions)
     attempts = count_attempts(read_recorded_acts(detail.record.chains)) if detail.record else {}
     measure = ByteRates().measure_activities
-    slow_steps = list_slow_steps(status) if status else []
+    expected_s = {step.key: step.expected_s for step in detail.plan.chosen.steps} if detail.plan else None
+    slow_steps = list_slow_steps(replace(status, expected_s=expected_s)) if status else []
     return OperationPageView(
         detail=detail,
         title=format_operation_title(detail.kind, detail.cluster),

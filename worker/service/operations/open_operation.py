@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 APPROVAL, CHOICE = "approval", "choice"
 SLOW_MEMBER_S = 60.0  # a step of one member begins when all have served for a while
 SLOW_S = 10.0  # a step that has moved no bytes for this long may wait for a node or store that does not answer
+SLOW_FACTOR = 2  # a step is not slow before it has taken this many times its usual duration
 BYTE_COUNT = re.compile(r"^(\d+) (bytes|MiB) ")
 
 
@@ -89,15 +90,17 @@ def list_slow_steps(status: "OperationStatus") -> list[SlowStep]:
     hosts: dict[str, list[str]] = {}
     for each in status.activities:
         step, is_stalled = find_running_step(status, each), not (parse_byte_count(each.text) or each.failure)
-        if step and is_stalled and each.started_at and time.time() - each.started_at >= get_slow_limit_s(step):
+        running_s = time.time() - each.started_at if each.started_at else 0.0
+        if step and is_stalled and running_s >= compute_slow_limit_s(status, step):
             hosts.setdefault(step, []).append(each.place)
     advice = advise("doctor", status.run.cluster)
-    return [SlowStep(step, tuple(names), get_slow_limit_s(step), advice) for step, names in hosts.items()]
+    return [SlowStep(step, tuple(names), compute_slow_limit_s(status, step), advice) for step, names in hosts.items()]
 
 
-def get_slow_limit_s(step: str) -> float:
+def compute_slow_limit_s(status: "OperationStatus", step: str) -> float:
     """Return when a step counts as slow. Those of one member are named `defrag:etcd-1`."""
-    return SLOW_MEMBER_S if ":" in step else SLOW_S
+    usual_s = (status.expected_s or {}).get(step, 0.0)
+    return max(SLOW_MEMBER_S if ":" in step else SLOW_S, SLOW_FACTOR * usual_s)
 
 
 def parse_byte_count(text: str) -> int | None:
