@@ -38,7 +38,6 @@ from tests.support.prove_workflow import API_SERVER_REQUEST, ProveActivities
 from tests.support.queues import STEPS_QUEUE
 from tests.support.recorded_plans import ON_RECORDED_PLANS
 from tests.support.restore_on_fakes import RestoreOnFakes, approve, resolve_hold, wait_for_hold
-from tests.support.undelete_endings import UNDELETE_ENDINGS
 from worker.service.schedules.wanted_schedules import list_wanted_schedules
 from workflows.backup import Backup
 from workflows.drill import Drill
@@ -243,7 +242,6 @@ DUE: dict[str, Ending] = {  # with workers of their own
     "drill/night": night,
     **WITH_WORKERS,
     **ON_RECORDED_PLANS,
-    **UNDELETE_ENDINGS,
 }
 
 

@@ -304,11 +304,19 @@ class ClosedStore(MemoryStore):
         raise Denied(f"list {prefix}: access denied")
 
 
+def deny_snapshots(key: str, data: bytes) -> bytes:
+    if key.endswith(".zst"):
+        raise Denied(f"get {key}: not allowed")
+    return data
+
+
 async def in_vault(kind: str, outcome: str, fakes: RestoreOnFakes) -> Handle:
     """Two backups are verified, or all but the newest are pruned."""
     backups = TwoBackups()
     if outcome == "unsound":
         backups.break_(backups.second)
+    if outcome == "degraded":
+        backups.store.gives_back = deny_snapshots
     if outcome == "incomplete":
         backups.store.hide(backups.index.manifests[0].key)
     verifying = backups.verifying
@@ -443,6 +451,7 @@ WITH_WORKERS: dict[str, Ending] = {
     "due/maintenance-due": maintenance_due,
     "verify/sound": partial(in_vault, "verify", "sound"),
     "verify/unsound": partial(in_vault, "verify", "unsound"),
+    "verify/degraded": partial(in_vault, "verify", "degraded"),
     "verify/failed": partial(in_vault, "verify", "failed"),
     "prune/pruned": partial(in_vault, "prune", "pruned"),
     "prune/incomplete": partial(in_vault, "prune", "incomplete"),

@@ -18,25 +18,34 @@ from temporalio.exceptions import ApplicationError
 
 from quorate.converge import Receipt
 from quorate.engine.approval import ApprovalVerdict
-from quorate.engine.operation import OperationRequest
+from quorate.engine.operation import GivenApproval, OperationRequest
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import HoldChoice, Plan
+from quorate.engine.undeletion import Omission, UndeletedObjects
 from quorate.operation_ids import format_operation_id
 from quorate.runbooks import find_runbook
+from quorate.runbooks.undelete import CREATE_STEP, encode_undeleted_objects
 from tests.support.endings import Ending, Handle, decided, ended
 from tests.support.queues import STEPS_QUEUE
 from tests.support.released import HISTORIES, RELEASED, read_json
-from tests.support.restore_on_fakes import RestoreOnFakes
+from tests.support.restore_on_fakes import RestoreOnFakes, approve
 from tests.support.temporal_worker import build_worker
 from worker.daemon.temporal.registry import WORKFLOWS
 
 SUCCESSES = {
     "migrate": "migrated",
+    "revert": "reverted",
     "rotate-authority": "rotated",
     "scale": "scaled",
     "start-member": "started",
+    "undelete": "undeleted",
     "update-member": "updated",
     "upgrade": "upgraded",
+}
+USUAL_ENDINGS = ("refused", "undone", "aborted")
+OTHER_ENDINGS = {
+    "revert": ("refused", "cancelled", "aborted"),  # its only step is the point of no return
+    "undelete": (*USUAL_ENDINGS, "incomplete"),
 }
 
 
@@ -44,8 +53,18 @@ def read_request_and_plan(runbook: str) -> tuple[OperationRequest, Plan]:
     path = max(RELEASED.glob(f"*/histories/{runbook}/{SUCCESSES[runbook]}.json.gz"))
     events = json.loads(read_json(path))["events"]
     request = events[0]["workflowExecutionStartedEventAttributes"]["input"]
-    plan = next(filter(None, (each.get("activityTaskCompletedEventAttributes") for each in events)))["result"]
-    return decode_payload(request, OperationRequest), decode_payload(plan, Plan)
+    plan = find_plan(events)
+    assert plan, f"{path} has no plan"
+    return decode_payload(request, OperationRequest), plan
+
+
+def find_plan(events: list[dict[str, Any]]) -> Plan | None:
+    """Return the first plan that an activity has returned."""
+    for event in events:
+        result = event.get("activityTaskCompletedEventAttributes", {}).get("result")
+        if result and b'"chosen":' in base64.b64decode(result["payloads"][0].get("data", "")):
+            return decode_payload(result, Plan)
+    return None
 
 
 def decode_payload(encoded: dict[str, Any], kind: type) -> Any:
@@ -53,47 +72,70 @@ def decode_payload(encoded: dict[str, Any], kind: type) -> Any:
 
 
 async def end_recorded_plan(runbook: str, ending: str, fakes: RestoreOnFakes) -> Handle:
-    """`refused`: another plan was approved. `undone`: the first step fails once. `aborted`: its undo fails too."""
+    """Reach one of these endings.
+
+    `refused`: another plan was approved. `undone`: the first step fails once. `aborted`: its undo fails too, or the
+    point of no return fails. `cancelled`: a person approves, and cancels before the first step. `incomplete`: the
+    cluster rejects the last object of an undelete.
+    """
     request, plan = read_request_and_plan(runbook)
-    first = plan.chosen.steps[0]
-    failing = {"refused": (), "undone": (first.verb,), "aborted": (first.verb, first.undo)}[ending]
+    answers = {f"plan.{runbook}": plan, "approvals.check": ApprovalVerdict(request.actor)}
+    if ending == "incomplete":
+        answers[CREATE_STEP.verb] = reject_last_object(plan)
+    failing, workflow_id = list_failing_verbs(plan, ending), f"quorate/{uuid4()}/op"
 
     @activity.defn(dynamic=True)
-    async def answer_step(_: Sequence[RawValue]) -> Any:
+    async def answer_step(arguments: Sequence[RawValue]) -> Any:
         name = activity.info().activity_type
         if name in failing:
-            raise ApplicationError("the disk is read-only", type="failed", non_retryable=True)
-        return {f"plan.{runbook}": plan, "approvals.check": ApprovalVerdict(request.actor)}.get(name, Receipt())
+            raise ApplicationError("the step was told to fail", type="failed", non_retryable=True)
+        if ending == "cancelled" and b"plan-again.json" in arguments[0].payload.data:
+            await fakes.client.get_workflow_handle(workflow_id).execute_update("cancel", "ann")
+        return answers.get(name, Receipt())
 
-    approved = "0" * 64 if ending == "refused" else plan.chosen.digest()
+    approved = {"refused": "0" * 64, "cancelled": ""}.get(ending, plan.chosen.digest())
     async with build_worker(
         fakes.client, task_queue=STEPS_QUEUE, workflows=WORKFLOWS, activities=[answer_step], max_cached_workflows=0
     ):
         handle = await fakes.client.start_workflow(
-            runbook, replace(request, approved=approved), id=f"quorate/{uuid4()}/op", task_queue=STEPS_QUEUE
+            runbook, replace(request, approved=approved), id=workflow_id, task_queue=STEPS_QUEUE
         )
+        if ending == "cancelled":
+            await approve(handle, GivenApproval(plan.chosen.digest(), request.actor))
         if ending == "aborted":
             await decided(handle, HoldChoice.ABORT)
         await ended(handle)
     return handle
 
 
+def list_failing_verbs(plan: Plan, ending: str) -> tuple[str, ...]:
+    first = plan.chosen.steps[0]
+    if ending != "aborted":
+        return (first.verb,) if ending == "undone" else ()
+    return (
+        (first.verb, first.undo) if first.undo else (next(step.verb for step in plan.chosen.steps if step.commits),)
+    )
+
+
+def reject_last_object(plan: Plan) -> Receipt:
+    *created, rejected = plan.chosen.undeletion.creates
+    failed = (Omission(str(rejected), "exceeded quota"),)
+    done = UndeletedObjects(plan.chosen.undeletion.namespace, tuple(created), failed=failed)
+    return Receipt(facts=encode_undeleted_objects(done))
+
+
 ON_RECORDED_PLANS: dict[str, Ending] = {
     f"{runbook}/{ending}": partial(end_recorded_plan, runbook, ending)
     for runbook in SUCCESSES
-    for ending in ("refused", "undone", "aborted")
+    for ending in OTHER_ENDINGS.get(runbook, USUAL_ENDINGS)
 }
 
 
 def list_recorded_operations() -> Iterator[tuple[Plan | None, dict[str, Any]]]:
     """The plan and the result of every recorded history that has a result, each with a new id."""
     for number, path in enumerate(HISTORIES):
-        events, plan = json.loads(read_json(path))["events"], None
-        for event in events:
-            result = event.get("activityTaskCompletedEventAttributes", {}).get("result")
-            if result and b'"chosen":' in base64.b64decode(result["payloads"][0].get("data", "")):
-                plan = decode_payload(result, Plan)
-                break
+        events = json.loads(read_json(path))["events"]
+        plan = find_plan(events)
         result = events[-1].get("workflowExecutionCompletedEventAttributes", {}).get("result")
         outcome = json.loads(base64.b64decode(result["payloads"][0].get("data", "")) or "null") if result else None
         if isinstance(outcome, dict) and outcome.get("operation") and find_runbook(path.parent.name):

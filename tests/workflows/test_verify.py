@@ -17,13 +17,14 @@ from activities.engine.registration import collect_activities
 from quorate.backup.catalogue import LATEST, find_backup, load_backup_index
 from quorate.backup.marks import Mark, MarkKind, write_mark
 from quorate.engine.operation_records import RecordFile
-from quorate.errors import BadInput, Denied
+from quorate.errors import BadInput
 from quorate.inventory.backup_policy import Retention
 from quorate.runbooks.backup_shrink_check import find_backup_baseline
 from quorate.runbooks.prune import PruneRequest, PruneResult
 from quorate.runbooks.verify import VerifyRequest, VerifyResult, find_due_verifications
 from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import STORE_SETTINGS
+from tests.support.endings import deny_snapshots
 from tests.support.manifests import BACKUP_TIME, prod_manifest
 from tests.support.queues import STEPS_QUEUE, STREAMS_QUEUE
 from tests.support.signing import SIGNING_KEY
@@ -90,12 +91,7 @@ def test_quarantined_backup_is_released_after_successful_verify(backups: TwoBack
 
 
 def test_unreadable_backup_is_reported_but_not_quarantined(backups: TwoBackups) -> None:
-    def refuse(key: str, data: bytes) -> bytes:
-        if key.endswith(".zst"):
-            raise Denied(f"get {key}: not allowed")
-        return data
-
-    backups.store.gives_back = refuse
+    backups.store.gives_back = deny_snapshots
     result = backups.run()
     assert (result.outcome, result.quarantined, result.verified) == ("degraded", (), ())
     assert "was not verified" in result.findings[0]
