@@ -37,7 +37,8 @@ def advise_lay(cluster: str, settings: Cluster, seen: ClusterState, name: str) -
     backup = find_fullest_backup(seen.manifests, seen, name, lost) if lost else None
     if not (backup and list_files_in_backup(backup, name, lost)):
         return NO_ADVICE
-    if settings.etcd.process in lost and settings.is_managed("replace-member") and not settings.is_managed("lay"):
+    is_replaced_without_lay = settings.is_managed("replace-member") and not settings.is_managed("lay")
+    if seen.has_quorum and settings.etcd.process in lost and is_replaced_without_lay:
         return advise("page", "replace-member", comment=f"prepare {name} as a new machine")
     if find_foreign_address(backup, settings.member(name, cluster), seen.reachable[name]):
         return advise_new_address(cluster, seen, name)

@@ -143,15 +143,24 @@ def test_settings_that_k3s_writes_give_no_advice_about_flags() -> None:
     assert ids.isdisjoint({"flag-ignored", "flag-ending", "election-timeout", "member-moved"})
 
 
-def test_advice_for_a_blank_machine_is_the_page_that_prepares_it() -> None:
-    case = diagnose_servers(**{"k3s-2": NodeState(units={"k3s.service": UnitState("k3s.service")})})
+def diagnose_blank_machines(*names: str) -> DiagnosisContext:
+    case = diagnose_servers(**dict.fromkeys(names, NodeState(units={"k3s.service": UnitState("k3s.service")})))
     files = {"/etc/systemd/system/k3s.service": NAMES}
     bundle = ManifestBundle(
         key="b", size_bytes=1, stored_bytes=1, files=files, sha256="0" * 64, stored_sha256="0" * 64
     )
     seen = change_state(case.seen, manifests=(case.seen.manifests[0].model_copy(update={"bundle": bundle}),))
-    (lost,) = (each for each in collect_findings(replace(case, seen=seen)) if each.id == "member-lost")
+    return replace(case, seen=seen)
+
+
+def test_advice_for_a_blank_machine_is_the_page_that_prepares_it() -> None:
+    (lost,) = (each for each in collect_findings(diagnose_blank_machines("k3s-2")) if each.id == "member-lost")
     assert str(lost.advice) == "quorate page replace-member  # prepare k3s-2 as a new machine"
+
+
+def test_advice_for_blank_machines_without_a_quorum_is_not_to_replace_a_member() -> None:
+    (lost,) = (each for each in collect_findings(diagnose_blank_machines(*NAMES)) if each.id == "quorum-lost")
+    assert lost.advice.format_command() == "quorate page distributions"
 
 
 def test_stopped_server_is_started_by_its_own_unit() -> None:
