@@ -112,13 +112,16 @@ def test_stalled_step_is_named_after_ten_seconds(since_s: float, text: str, mess
 
 
 @pytest.mark.parametrize(
-    ("usual_s", "since_s", "limits"), [(15, 25, []), (15, 31, ["30 s"]), (1, 9, []), (1, 11, ["10 s"])]
+    ("planned_s", "since_s", "limits"),
+    [(20, 35, []), (20, 41, ["40 s"]), (1, 5, []), (1, 11, ["10 s"]), (None, 25, []), (None, 31, ["30 s"])],
 )
-def test_step_is_not_called_slow_within_twice_its_usual_duration(usual_s, since_s, limits) -> None:
+def test_step_is_not_called_slow_within_twice_its_usual_duration(planned_s, since_s, limits) -> None:
+    """Without the plan at hand, the duration is that of the runbook, which is 15 s for this step."""
     step = StepRecord("verify-api", "cluster", "running")
     progress = OperationProgress("restore-1", "running", "Verify", (step,), {step.id: "Verify Kubernetes"})
     heard = ActivityStatus("cluster", "", 1, None, started_at=time.time() - since_s)
-    status = running(operation("restore"), progress=progress, activities=(heard,), expected_s={step.id: usual_s})
+    expected_s = planned_s and {step.id: planned_s}
+    status = running(operation("restore"), progress=progress, activities=(heard,), expected_s=expected_s)
     assert re.findall(r"not finished after (\d+ s)", "".join(format_waiting(status, str))) == limits
 
 

@@ -99,7 +99,8 @@ def list_slow_steps(status: "OperationStatus") -> list[SlowStep]:
 
 def compute_slow_limit_s(status: "OperationStatus", step: str) -> float:
     """Return when a step counts as slow. Those of one member are named `defrag:etcd-1`."""
-    usual_s = (status.expected_s or {}).get(step, 0.0)
+    usual_steps = status.run.runbook.steps if status.run.runbook else ()
+    usual_s = (status.expected_s or {each.key: each.expected_s for each in usual_steps}).get(step, 0.0)
     return max(SLOW_MEMBER_S if ":" in step else SLOW_S, SLOW_FACTOR * usual_s)
 
 
