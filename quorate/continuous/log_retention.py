@@ -21,7 +21,10 @@ MERGED_BYTES_MAX = 16 << 20  # a reader holds a whole segment in memory
 
 
 def plan_merges(chain: Chain, now: float) -> Iterator[tuple[SegmentName, ...]]:
-    """Group the segments of each hour that ended more than an hour ago. No group spans a hole or a jump of the clock."""
+    """Group the segments of each hour that ended more than an hour ago.
+
+    No group spans a hole or a jump of the clock.
+    """
     group: list[SegmentName] = []
     size_bytes = 0
     for each in chain.cover:
