@@ -51,7 +51,8 @@ def test_every_ending_of_every_runbook_shows_its_plan_and_result(console):
             (directory / "plan.json").write_text(encode_plan(plan))
             expected += [plan.chosen.digest()[12:], *plan.losses, *plan.changes, *plan.quorum, *plan.afterwards]
         text = html.unescape(console.get(f"/operations/{directory.name}").text)
-        assert [each for each in expected if each not in text] == [], directory.name
+        with_backticks = re.sub(r"</?code>", "`", text)
+        assert [each for each in expected if each not in with_backticks] == [], directory.name
         kinds.add(directory.name.rpartition("-")[0])
         links.update(re.findall(r'href="(/runbooks/[^"]+)', text))
     assert {console.get(f"{each}.json").status for each in links} == {200}
