@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from quorate.advice import Advice, advise
+from quorate.cluster.late_answers import advise_longer_look, list_undecided
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.finding import Finding
 from quorate.inventory.models import Cluster
@@ -12,7 +13,10 @@ from quorate.runbooks import find_runbook
 
 
 def advise_step_before_restore(settings: Cluster, seen: ClusterState, advice: Advice) -> Advice:
-    """If a gate would refuse the advised restore, advise the page of that gate first."""
+    """If a gate would refuse the advised restore, advise the page of that gate first.
+
+    A node that may only be slow refuses nothing yet, because the restore waits longer for it.
+    """
     if advice.command != advise("restore").command:
         return advice
     if not (gate := find_refusing_node_gate(settings, seen)):
@@ -20,6 +24,8 @@ def advise_step_before_restore(settings: Cluster, seen: ClusterState, advice: Ad
         return advise_fetch(advice.arguments[0], then=advice) if is_tool_missing else advice
     if gate == "node-unreachable":
         names = sorted(seen.unreachable.keys() - seen.absences.left_out)
+        if slow := [name for name in names if name in list_undecided(settings, seen)]:
+            return advise_longer_look("inspect", advice.arguments[0], comment=f"{', '.join(slow)} may only be slow")
         without = advice.with_arguments(*(word for name in names for word in ("--without", name)))
         comment = f"first try to reach {', '.join(names)}, whose data may still count"
         if seen.answering.keys().isdisjoint(names):

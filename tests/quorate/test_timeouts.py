@@ -91,6 +91,15 @@ def test_lost_quorum_with_evidence_is_told_at_the_first_look(seen: ClusterState)
     assert get_quorum_state(build_case(seen)) == "lost"
 
 
+@pytest.mark.parametrize("slow", ["a", "c"], ids=["the survivor", "a lost member"])
+def test_slow_node_is_awaited_before_a_restore_is_called_refused(slow: str) -> None:
+    seen = without_reads(WIPED | {slow: LATE}, a=LEADERLESS, b=NO_ANSWER, c=NO_ANSWER)
+    finding = get_first_finding(seen)
+    assert (finding.id, finding.advice.format_command()) == ("quorum-lost", LONGER_LOOK)
+    waited = get_first_finding(replace(seen, timeout_s=LONGER_LOOK_S))
+    assert waited.advice.format_command() == "quorate page node-unreachable"
+
+
 @pytest.mark.parametrize(("node", "command"), [(NO_ANSWER, "quorate doctor demo"), (LATE, LONGER_LOOK)])
 def test_silent_majority_is_awaited_longer_only_if_it_accepts_connections(node: NoAnswer, command: str) -> None:
     finding = get_first_finding(without_reads(dict.fromkeys("bc", node), a=LEADERLESS, b=LATE, c=LATE))
