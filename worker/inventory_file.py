@@ -96,7 +96,13 @@ class Settings:
 def find_inventory_path(config_option: Path | None) -> Path:
     """Return the first that exists of --config, QUORATE_CONFIG, ./quorate.yaml and /etc/quorate/quorate.yaml."""
     given_path = config_option or (Path(value) if (value := os.environ.get("QUORATE_CONFIG")) else None)
-    path = given_path or next((Path(place) for place in CONFIG_PLACES if Path(place).is_file()), None)
+    try:
+        path = given_path or next((Path(place) for place in CONFIG_PLACES if Path(place).is_file()), None)
+    except OSError as error:  # the next place could have the inventory of other clusters
+        raise BadInput(
+            f"cannot look for the inventory at {error.filename}: {error.strerror}. Run the command as root, or name "
+            "an inventory with --config FILE or QUORATE_CONFIG"
+        ) from error
     if path is None:
         raise BadInput(
             f"no inventory found: neither {' nor '.join(CONFIG_PLACES)} exists. If you have one in another place, "

@@ -162,6 +162,12 @@ def test_other_account_cannot_use_the_daemon(started: Machine) -> None:
     started.run("runuser", "-u", "alice", "--", "ls", "/var/lib/quorate/state/temporal.sock", exit_code=2)
 
 
+def test_closed_directory_is_named_in_place_of_a_crash(machine: Machine) -> None:
+    command = "cd /root && runuser -u quorate -- /opt/quorate/.venv/bin/quorate"
+    message = machine.run("sh", "-c", command, exit_code=2)
+    assert "cannot look for the inventory at quorate.yaml: Permission denied" in message
+
+
 def test_commands_of_root_keep_file_owner_in_state_directory(started: Machine) -> None:
     quorate = ("/opt/quorate/.venv/bin/quorate", "--config", "/etc/quorate/quorate.yaml")
     started.run(*quorate, "operations", "ls")
