@@ -128,6 +128,8 @@ def test_firewall_between_running_members_is_located(bare: QuorateCli) -> None:
     for number in range(3):
         on_node(bare.lab, f"nft '{SHUT}'", number)
     try:
+        # The rule drops one direction only, so open connections still deliver messages for a moment.
+        wait_until(lambda: bare.run("inspect", bare.cluster).returncode == 3)
         inspected = bare.json("inspect", bare.cluster, exit_code=3)  # its reads wait for longer than an election
     finally:
         for number in range(3):
