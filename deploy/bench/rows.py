@@ -76,16 +76,23 @@ def restore_rows(figures: Figures, ours: Restored, script: Restored) -> Iterator
     ratio = get_limit(figures, OUTAGE_RATIO)
     yield compare_times("outage of etcd from the first stop", ratio, ours.from_stop_s, script.from_stop_s)
     yield compare_times("as a client sees it", None, ours.outage_s, script.outage_s)
-    own = f"own start {figures.etcd_start_s:.2f} s"
-    rest = ours.from_stop_s - figures.etcd_start_s
-    yield Row("from the first stop, without etcd's own start", REST_S, " s", rest, own)
+    has_pods = figures.shape.control_plane == "static-pods"
+    if not has_pods:  # the start of a pod includes the kubelet's delay, so a restore can be faster than that start
+        yield from own_start_rows(figures, ours)
     if ours.api_outage_s is not None and script.api_outage_s is not None:
-        api_ratio = ratio if figures.shape.control_plane == "static-pods" else None
-        yield compare_times("outage of the API", api_ratio, ours.api_outage_s, script.api_outage_s)
+        yield compare_times("outage of the API", ratio if has_pods else None, ours.api_outage_s, script.api_outage_s)
+    yield compare_times("whole restore", get_limit(figures, WHOLE_RATIO), ours.whole_s, script.whole_s)
+
+
+def own_start_rows(figures: Figures, ours: Restored) -> Iterator[Row]:
+    """Judge what remains of each outage without the time that the processes need to start."""
+    rest = ours.from_stop_s - figures.etcd_start_s
+    own = f"own start {figures.etcd_start_s:.2f} s"
+    yield Row("from the first stop, without etcd's own start", REST_S, " s", rest, own)
+    if ours.api_outage_s is not None:
         starts = figures.etcd_start_s + figures.api_start_s
         rest = ours.api_outage_s - starts
         yield Row("outage of the API without both starts", REST_API_S, " s", rest, f"starts {starts:.2f} s")
-    yield compare_times("whole restore", get_limit(figures, WHOLE_RATIO), ours.whole_s, script.whole_s)
 
 
 def get_limit(figures: Figures, ratio: float) -> float | None:

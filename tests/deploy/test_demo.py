@@ -116,6 +116,15 @@ def test_bench_judges_outage_of_api_under_static_pods(control_plane, api_limit):
     assert (limits["outage of etcd from the first stop"], limits["outage of the API"]) == (0.25, api_limit)
 
 
+@pytest.mark.parametrize(("control_plane", "remainders_s"), [("static-pods", []), ("systemd", [5.0, 18.0])])
+def test_bench_subtracts_own_starts_only_without_kubelet(control_plane, remainders_s):
+    ours, script = Restored(8.0, 7.0, 21.0, 76.0, ""), Restored(28.0, 28.0, 70.0, 120.0, "")
+    figures = Figures(
+        Shape(700, control_plane), restore=ours, usual_restore=script, etcd_start_s=2.0, api_start_s=1.0
+    )
+    assert [row.seen for row in list_rows(figures) if "without" in row.what] == remainders_s
+
+
 def test_bench_takes_five_rounds_of_shapes_with_median_targets():
     assert [count_rounds(shape, "") for shape in ALL] == [5, 5, 1, 1, 5]
     assert count_rounds(Shape(100), "ssh") == 1
