@@ -170,6 +170,7 @@ def test_probe_script_reads_settings_of_stopped_unit(tmp_path: Path) -> None:
     """A start script that reads a file of variables and names a file of settings."""
     texts = {
         "systemctl": SYSTEMCTL,
+        "pidof": "#!/bin/sh\nexit 1\n",  # the etcd of another test can end while the script reads it
         "start.sh": f"#!/bin/sh\n. {tmp_path}/more.env\nexec /usr/bin/etcd --config-file=$SETTINGS\n",
         "more.env": f"SETTINGS=/nowhere\nSETTINGS={tmp_path}/e.yaml\n",
         "etcd.conf": "ETCD_NAME=kim\n",
@@ -177,7 +178,8 @@ def test_probe_script_reads_settings_of_stopped_unit(tmp_path: Path) -> None:
     }
     for name, text in texts.items():
         (tmp_path / name).write_text(text)
-    (tmp_path / "systemctl").chmod(0o755)
+    for program in ("systemctl", "pidof"):
+        (tmp_path / program).chmod(0o755)
     environment = {"PATH": f"{tmp_path}:/usr/bin:/bin", "HERE": str(tmp_path)}
     done = subprocess.run(
         ["sh", "-c", build_flags_script(("etcd.service",))],
