@@ -16,6 +16,7 @@ from quorate.node.facts.effective_flags import (
     parse_unit_files,
 )
 from quorate.node.facts.probe import parse_probe_output
+from tests.support.local_node import run_with_systemctl
 
 pytestmark = pytest.mark.slow
 
@@ -156,7 +157,7 @@ def test_probe_script_reads_settings_of_running_process(tmp_path: Path) -> None:
     assert not any("OTHER" in line for line in done.stdout.splitlines())
 
 
-SYSTEMCTL = """#!/bin/sh
+SYSTEMCTL = """HERE=${0%/*}
 case "$*" in
   *MainPID*) echo 0 ;;
   *EnvironmentFiles*) printf '%s (ignore_errors=yes)\\n' "$HERE/etcd.conf" "$HERE/none" ;;
@@ -169,8 +170,6 @@ esac
 def test_probe_script_reads_settings_of_stopped_unit(tmp_path: Path) -> None:
     """A start script that reads a file of variables and names a file of settings."""
     texts = {
-        "systemctl": SYSTEMCTL,
-        "pidof": "#!/bin/sh\nexit 1\n",  # the etcd of another test can end while the script reads it
         "start.sh": f"#!/bin/sh\n. {tmp_path}/more.env\nexec /usr/bin/etcd --config-file=$SETTINGS\n",
         "more.env": f"SETTINGS=/nowhere\nSETTINGS={tmp_path}/e.yaml\n",
         "etcd.conf": "ETCD_NAME=kim\n",
@@ -178,16 +177,7 @@ def test_probe_script_reads_settings_of_stopped_unit(tmp_path: Path) -> None:
     }
     for name, text in texts.items():
         (tmp_path / name).write_text(text)
-    for program in ("systemctl", "pidof"):
-        (tmp_path / program).chmod(0o755)
-    environment = {"PATH": f"{tmp_path}:/usr/bin:/bin", "HERE": str(tmp_path)}
-    done = subprocess.run(
-        ["sh", "-c", build_flags_script(("etcd.service",))],
-        capture_output=True,
-        text=True,
-        check=False,
-        env=environment,
-    )
+    done = run_with_systemctl(tmp_path, SYSTEMCTL, build_flags_script(("etcd.service",)))
     found = parse_unit_files([line.split("\t") for line in done.stdout.splitlines()])["etcd.service"]
     started = found.started((f"{tmp_path}/start.sh", "-x"), ("etcd",))
     assert found.environment == {"ETCD_NAME": "kim", "OTHER": "a b"}

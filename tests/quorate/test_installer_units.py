@@ -1,7 +1,5 @@
 """Units as installers write them: paths relative to a directory, and etcd in a container."""
 
-import os
-import subprocess
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,6 +17,7 @@ from quorate.node.facts.tls_files import list_certificate_files
 from quorate.node.join.member_join import build_joining_etcd
 from quorate.node.programs.temporary_etcd import build_temporary_etcd
 from quorate.restore.node_plans import build_node_plan
+from tests.support.local_node import run_with_systemctl
 from tests.support.rolling_states import ETCD_UNIT, etcd_node, observe, request, settings
 
 RELATIVE = (
@@ -27,15 +26,6 @@ RELATIVE = (
     *("--peer-client-cert-file=ssl/dial.crt", "--peer-client-key-file=ssl/dial.key"),
 )
 CLUSTER = settings()
-
-
-def run_with_systemctl(folder: Path, systemctl: str, script: str) -> str:
-    """Run a script on a machine that has only this systemctl, and no process of a cluster."""
-    for name, text in (("systemctl", systemctl), ("pidof", "exit 1")):
-        (folder / name).write_text(f"#!/bin/sh\n{text}\n")
-        (folder / name).chmod(0o755)
-    environment = {"PATH": f"{folder}:{os.environ['PATH']}"}
-    return subprocess.check_output(("sh", "-c", f"{script}\ntrue"), env=environment, text=True)
 
 
 def test_relative_paths_are_those_of_the_working_directory_everywhere() -> None:
@@ -58,7 +48,7 @@ def test_configuration_file_of_a_stopped_unit_is_read_at_its_relative_path(tmp_p
     shown = "ExecStart={ path=x ; argv[]=/bin/etcd --config-file etcd.yml ; ignore_errors=no }"
     answers = f"*MainPID*) echo 0;; *ExecStart*) echo '{shown}';; *WorkingDirectory*) echo {tmp_path};;"
     (tmp_path / "etcd.yml").write_text("peer-transport-security:\n  cert-file: peer.crt\n")
-    printed = run_with_systemctl(tmp_path, f'case "$*" in {answers} esac', build_flags_script((ETCD_UNIT,)))
+    printed = run_with_systemctl(tmp_path, f'case "$*" in {answers} esac', build_flags_script((ETCD_UNIT,))).stdout
     unit = parse_probe_output(f"{printed}Id={ETCD_UNIT}\n{shown}\n").units[ETCD_UNIT]
     assert list_certificate_files(unit) == (f"{tmp_path}/peer.crt",)
 
@@ -83,7 +73,7 @@ def test_bundle_takes_the_files_of_the_member_and_not_those_of_a_second_etcd() -
 def test_container_is_recognised_in_command_or_script(tmp_path: Path, command, script, runtime) -> None:
     (tmp_path / "etcd").write_text(f"#!/bin/bash\n{script}\n")
     shown = f"{{ path=x ; argv[]={command.replace('SCRIPT', str(tmp_path / 'etcd'))} ; ignore_errors=no }}"
-    printed = run_with_systemctl(tmp_path, f"echo '{shown}'", build_runtime_script((ETCD_UNIT,)))
+    printed = run_with_systemctl(tmp_path, f"echo '{shown}'", build_runtime_script((ETCD_UNIT,))).stdout
     assert parse_probe_output(printed).runtimes.get(ETCD_UNIT) == runtime
 
 

@@ -69,3 +69,17 @@ class LocalNode:
 def look_here(look: Probe) -> NodeState:
     script = build_probe_script(look)
     return parse_probe_output(subprocess.run(["sh", "-c", script], capture_output=True, check=False).stdout.decode())
+
+
+def run_with_systemctl(folder: Path, systemctl: str, script: str) -> subprocess.CompletedProcess[str]:
+    """Run a script on a machine that has only this systemctl, and no process of a cluster.
+
+    The real `pidof` would find the etcd of another test, which can end while the script reads it.
+    """
+    for name, text in (("systemctl", systemctl), ("pidof", "exit 1")):
+        (folder / name).write_text(f"#!/bin/sh\n{text}\n")
+        (folder / name).chmod(0o755)
+    environment = {"PATH": f"{folder}:/usr/bin:/bin"}
+    return subprocess.run(
+        ("sh", "-c", f"{script}\ntrue"), env=environment, capture_output=True, text=True, check=True
+    )
