@@ -1,7 +1,6 @@
 """`python -m deploy.soak --runs 2000`: compare the daemon after the last run with itself after an early one."""
 
 import argparse
-import json
 import os
 import signal
 import sys
@@ -14,7 +13,7 @@ from deploy.bench.rows import Row, format_table
 from deploy.demo.narration import StoryError
 from deploy.lab.lab import Lab, LabError, LabSpec
 from deploy.soak.old_records import IDLE_PERCENT, measure_year_of_records
-from deploy.soak.runs import ScheduleDriver, prepare_inventory, read_daemon_status
+from deploy.soak.runs import ScheduleDriver, prepare_inventory, read_daemon_status, read_server_pid
 from deploy.soak.usage import IdleUsage, measure_idle_usage, measure_size_mib
 
 EARLY_RUN = 100
@@ -71,11 +70,12 @@ def measure_runs(lab: Lab, runs: int, idle_s: float) -> Iterator[Row]:
     early = min(EARLY_RUN, runs // 2)
     driver, pid = ScheduleDriver(lab, min(OUTAGE_EVERY, early // 4 + 1)), read_daemon_status(lab)["pid"]
     state = lab.folder / "state"
-    server_pid = json.loads((state / "temporal.json").read_text())["pid"]
+    server_pids = {read_server_pid(lab)}
     usages, server_usages, began = [], [], time.monotonic()
     for stop in sorted({*range(PROGRESS_EVERY, runs, PROGRESS_EVERY), early, runs}):
         driver.run_until(stop)
         usage = measure_idle_usage(pid, idle_s if stop in {early, runs} else 1.0)
+        server_pids.add(server_pid := read_server_pid(lab))
         server_usages.append(measure_idle_usage(server_pid, 1.0))
         say(
             f"soak: run {stop}, {time.monotonic() - began:.0f} s, {dict(driver.outcomes)}: "
@@ -88,6 +88,7 @@ def measure_runs(lab: Lab, runs: int, idle_s: float) -> Iterator[Row]:
     yield Row("runs that were not verified while nothing was away", 0, "", len(driver.unexplained))
     yield from compare_usages(*usages, compared=f"run {runs} against run {early}")
     yield from judge_server_usages(server_usages)
+    yield Row("Temporal server: restarts", None, "", len(server_pids) - 1)
     yield Row("state directory", None, " MiB", measure_size_mib(state))
     yield Row("of it: database of Temporal", None, " MiB", measure_size_mib(state, "temporal-*.db*"))
     yield Row("of it: logs", None, " MiB", measure_size_mib(state, "*.log*"))

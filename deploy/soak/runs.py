@@ -17,15 +17,17 @@ from deploy.lab.lab import Lab
 from deploy.lab.load import encode_base64
 from deploy.lab.ready import etcd_identity
 from deploy.soak.outages import OUTAGES, freeze_store_server
+from quorate.errors import Unreachable
 from quorate.etcd.disk_latency import FSYNCS_MIN
 from quorate.schedule.due_runs import DueResult
-from worker.inventory_file import load_settings
+from worker.inventory_file import Settings, load_settings
 from worker.runtime.namespace_ownership import read_ownership
 from worker.runtime.operations_client import connect_client
 from worker.service.schedules.schedule_status import ScheduleRun, read_schedule_status
 from worker.service.schedules.wanted_schedules import list_wanted_schedules
 
 RUN_S = 900.0  # the longest time of a run, also of one that fails
+SERVER_START_S = 60.0
 POLL_S = 0.1
 SHORT_OUTAGE_S = 1.0  # the run's retries outlast it
 LONG_OUTAGE_EVERY = 4  # every fourth outage lasts until its run has failed
@@ -44,6 +46,11 @@ def read_daemon_status(lab: Lab) -> dict[str, Any]:
     return dict(json.loads((lab.folder / "state" / "daemon.json").read_text()))
 
 
+def read_server_pid(lab: Lab) -> int:
+    """The pid can change: the daemon restarts a Temporal server whose write-ahead log keeps growing."""
+    return int(json.loads((lab.folder / "state" / "temporal.json").read_text())["pid"])
+
+
 @dataclass(slots=True)
 class ScheduleDriver:
     """Runs the schedule. During every run whose number is a multiple of `outage_every`, something is away."""
@@ -60,7 +67,7 @@ class ScheduleDriver:
     async def _run_until(self, last: int) -> None:
         settings = load_settings(Path(self.lab.config))
         (schedule,) = list_wanted_schedules(settings, read_ownership(settings))
-        client = await connect_client(settings)
+        client = await connect_when_ready(settings)
         write_as_client(self.lab)
         while self.done < last:
             self.done += 1
@@ -82,6 +89,18 @@ class ScheduleDriver:
             running = asyncio.create_task(run_schedule(client, schedule))
             await asyncio.wait({running}, timeout=RUN_S if is_long else SHORT_OUTAGE_S)
         return await running
+
+
+async def connect_when_ready(settings: Settings) -> Client:
+    """Wait for a Temporal server that the daemon is just restarting."""
+    deadline = time.monotonic() + SERVER_START_S
+    while True:
+        try:
+            return await connect_client(settings)
+        except Unreachable:
+            if time.monotonic() > deadline:
+                raise
+            await asyncio.sleep(POLL_S)
 
 
 def write_as_client(lab: Lab) -> None:
