@@ -23,6 +23,7 @@ from quorate.schedule.due_runs import DueResult
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.namespace_ownership import read_ownership
 from worker.runtime.operations_client import connect_client
+from worker.runtime.temporal_server import read_last_server
 from worker.service.schedules.schedule_status import ScheduleRun, read_schedule_status
 from worker.service.schedules.wanted_schedules import list_wanted_schedules
 
@@ -48,7 +49,9 @@ def read_daemon_status(lab: Lab) -> dict[str, Any]:
 
 def read_server_pid(lab: Lab) -> int:
     """The pid can change: the daemon restarts a Temporal server whose write-ahead log keeps growing."""
-    return int(json.loads((lab.folder / "state" / "temporal.json").read_text())["pid"])
+    if not (server := read_last_server(lab.folder / "state")):
+        raise LabError("the daemon has no embedded Temporal server")
+    return server.pid
 
 
 @dataclass(slots=True)
