@@ -73,14 +73,14 @@ test-turn: setup tools  ## 15 minutes of the long tests, other ones with each co
 	@$(BIN)/python -m tests.support.suite turn --within-s $(WITHIN_S)
 
 robustness: setup  ## restores with a fault or two each, judged by the cluster alone: RUNS=20 SEED=1 ONLY= AT= FAULTS=1 WITH=none (or systemd, k3s) LOST=
-	@$(BIN)/python -m deploy.robustness --runs $(RUNS) --seed $(SEED) --faults $(FAULTS) --control-plane $(WITH) \
+	@$(BIN)/python -m tests.tools.robustness --runs $(RUNS) --seed $(SEED) --faults $(FAULTS) --control-plane $(WITH) \
 		$(if $(ONLY),--only $(ONLY)) $(if $(AT),--at $(AT)) $(if $(LOST),--lost)
 
 year: setup  ## 17 operations and faults in a row, each judged by the cluster alone: ON=kubeadm (or systemd, kubespray, cfssl, k3s) SEED=1 SEQUENCE=
-	@$(BIN)/python -m deploy.year --lab $(ON) --seed $(SEED) $(if $(SEQUENCE),--sequence $(SEQUENCE))
+	@$(BIN)/python -m tests.tools.year --lab $(ON) --seed $(SEED) $(if $(SEQUENCE),--sequence $(SEQUENCE))
 
 soak: setup  ## scheduled runs back to back through one daemon, then a year of records: RUNS=2000
-	@$(BIN)/python -m deploy.soak $(if $(filter file,$(origin RUNS)),,--runs $(RUNS))
+	@$(BIN)/python -m tests.tools.soak $(if $(filter file,$(origin RUNS)),,--runs $(RUNS))
 
 lab-up: setup  ## a real cluster: LAB=demo MEMBERS=3 ETCD=3.6 CONTROL_PLANE=systemd (or static-pods, external, none) SHAPE=plain (or kubeadm, hardened, debian, centos, moved, kubespray, cfssl, k3s) SANDBOX= SPARES=0 NEXT_ETCD= VARIANT= (virtual-ip, moved, sqlite)
 	@$(BIN)/python -m deploy.lab up $(LAB) --members $(MEMBERS) --etcd $(ETCD) --shape $(SHAPE) --spares $(SPARES) $(if $(VARIANT),--variant $(VARIANT)) \
@@ -93,10 +93,10 @@ demo: setup  ## a real cluster is backed up, wrecked, restored and proven; CONSO
 	@$(BIN)/python -m deploy.demo
 
 bench: setup  ## the figures of docs/reference/performance.md, beside a shell script
-	@$(BIN)/python -m deploy.bench
+	@$(BIN)/python -m tests.tools.bench
 
 screens: setup  ## type commands on a lab, and rewrite the screens in README.md and docs/
-	@$(BIN)/python -m deploy.screens
+	@$(BIN)/python -m docs.tools.screens
 
 picture: setup  ## wreck a lab, and take docs/console.png from its console
 	@$(BIN)/python -m deploy.demo.picture
@@ -105,10 +105,10 @@ runbooks: setup  ## rewrite the console blocks of runbooks/
 	@$(BIN)/python -m tests.runbooks
 
 tables: setup  ## rewrite the tables of commands, fields, metrics and exit codes in docs/reference/
-	@$(BIN)/python -m deploy.tables
+	@$(BIN)/python -m docs.tools.tables
 
 # Each build begins anew: Sphinx would not check the links of a page that has not changed.
 docs: setup  ## build the manual as a site in site/html; a dead link or anchor fails
 	@rm -rf site
-	@$(BIN)/python -m sphinx -M html . site --conf-dir deploy/site --fail-on-warning --quiet
+	@$(BIN)/python -m sphinx -M html . site --conf-dir docs/tools/site --fail-on-warning --quiet
 	@echo "To read the site, run: $(BIN)/python -m http.server --bind 127.0.0.1 --directory site/html"

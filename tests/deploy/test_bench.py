@@ -4,11 +4,11 @@ from collections import Counter
 
 import pytest
 
-from deploy.bench.command import Quorate
-from deploy.bench.missed_backups import match_backups
-from deploy.bench.open_pages import WatchedRestore, compare_outages
-from deploy.bench.simulation.fleet import FleetSize, simulate_fleet
 from quorate.schedule.due_runs import compute_schedule_offset_s
+from tests.tools.bench.command import Quorate
+from tests.tools.bench.missed_backups import match_backups
+from tests.tools.bench.open_pages import WatchedRestore, compare_outages
+from tests.tools.bench.simulation.fleet import FleetSize, simulate_fleet
 
 HOUR_S = 3600
 DUE_AT = 500_000 * HOUR_S + compute_schedule_offset_s("prod", HOUR_S)

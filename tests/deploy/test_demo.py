@@ -2,14 +2,14 @@
 
 import pytest
 
-from deploy.bench.__main__ import ALL, build_parser, count_rounds, list_shapes
-from deploy.bench.backup_and_restore import Figures, Restored, Shape
-from deploy.bench.prober import Probes
-from deploy.bench.rows import HEAD, Row, compare_times, format_table, list_rows
-from deploy.bench.step_times import act_spans, describe_moments
-from deploy.bench.usual import describe_stages
-from deploy.bench.write_latency import Waits, summarize_times, typical_waits
 from deploy.demo.narration import StoryError, Teller
+from tests.tools.bench.__main__ import ALL, build_parser, count_rounds, list_shapes
+from tests.tools.bench.backup_and_restore import Figures, Restored, Shape
+from tests.tools.bench.prober import Probes
+from tests.tools.bench.rows import HEAD, Row, compare_times, format_table, list_rows
+from tests.tools.bench.step_times import act_spans, describe_moments
+from tests.tools.bench.usual import describe_stages
+from tests.tools.bench.write_latency import Waits, summarize_times, typical_waits
 
 
 def test_failed_demo_check_shows_expected_and_actual_value():

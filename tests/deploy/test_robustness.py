@@ -8,14 +8,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from deploy.robustness.acknowledged import hash_value, value_of
-from deploy.robustness.checker import BEFORE, FAILED, HELD, NEW, Verdict, judge_ending
-from deploy.robustness.fault_injection import Blow
-from deploy.robustness.faults import ARRIVED, FAULTS, Fault
-from deploy.robustness.lab_reader import node_reading, verify_output
-from deploy.robustness.moments import NOTING, OF_SHAPE, STEPS, Moment, Trail
-from deploy.robustness.product import parse_result
-from deploy.robustness.readings import (
+from tests.tools.robustness.acknowledged import hash_value, value_of
+from tests.tools.robustness.checker import BEFORE, FAILED, HELD, NEW, Verdict, judge_ending
+from tests.tools.robustness.fault_injection import Blow
+from tests.tools.robustness.faults import ARRIVED, FAULTS, Fault
+from tests.tools.robustness.lab_reader import node_reading, verify_output
+from tests.tools.robustness.moments import NOTING, OF_SHAPE, STEPS, Moment, Trail
+from tests.tools.robustness.product import parse_result
+from tests.tools.robustness.readings import (
     LIVE,
     NOTHING,
     Evidence,
@@ -28,9 +28,9 @@ from deploy.robustness.readings import (
     Told,
     Write,
 )
-from deploy.robustness.run import Ran
-from deploy.robustness.run_report import HEAD, build_entry, format_run, format_summary, judge_series, list_errors
-from deploy.robustness.seeded_cases import Strike, draw_case, list_cases
+from tests.tools.robustness.run import Ran
+from tests.tools.robustness.run_report import HEAD, build_entry, format_run, format_summary, judge_series, list_errors
+from tests.tools.robustness.seeded_cases import Strike, draw_case, list_cases
 
 OP = "restore-01M"
 KEPT = f"{LIVE}.before-{OP}"
@@ -342,7 +342,7 @@ def test_robustness_fault_moment_can_be_selected_by_name():
     assert len(asked) == 2 * 2 * len(every)
     moments = [each.strikes[0].moment for each in asked]
     assert {(each.when, each.step) for each in moments} == set(product(("in", "after"), every))
-    assert asked[0].command == "python -m deploy.robustness --seed 7 --runs 1 --only kill-daemon --at in:claim"
+    assert asked[0].command == "python -m tests.tools.robustness --seed 7 --runs 1 --only kill-daemon --at in:claim"
     assert next(list_cases(7, 1, "kill-daemon", "in:claim")) == asked[0]
     assert list(list_cases(7, 2, "cut")) == [draw_case(7, "cut"), draw_case(8, "cut")]
 
@@ -350,7 +350,7 @@ def test_robustness_fault_moment_can_be_selected_by_name():
 def test_robustness_fault_can_be_set_at_numbered_command_or_rename():
     asked = list(list_cases(7, 1, "drop-ssh", "called:3-5"))
     assert [str(each.strikes[0].moment) for each in asked] == ["called 3", "called 4", "called 5"]
-    assert asked[2].command == "python -m deploy.robustness --seed 7 --runs 1 --only drop-ssh --at called:5"
+    assert asked[2].command == "python -m tests.tools.robustness --seed 7 --runs 1 --only drop-ssh --at called:5"
     assert [str(each.strikes[0].moment) for each in list_cases(7, 1, "reboot", "rename:12")] == ["rename 12"]
     assert str(draw_case(9, "flip-arrived").strikes[0].moment) == ARRIVED.replace(":", " ")
 
@@ -520,7 +520,7 @@ def test_robustness_failure_names_seed_and_repeating_command():
     failed = Ran(draw_case(17, "kill-daemon"), True, (FAILED,), ("b: missing: /w/early",), 9.0, OP, "")
     text = "\n".join([format_run(failed), *list_errors(failed)])
     assert all(part in text for part in ("seed 17", "kill-daemon", "b: missing: /w/early", OP))
-    assert "again: python -m deploy.robustness --seed 17 --runs 1 --only kill-daemon" in text
+    assert "again: python -m tests.tools.robustness --seed 17 --runs 1 --only kill-daemon" in text
 
 
 def test_robustness_table_counts_runs_by_fault_and_ending():
@@ -541,7 +541,7 @@ def test_robustness_table_counts_runs_by_fault_and_ending():
         "1",
         "1",
         "1",
-        "`python -m deploy.robustness --seed 6 --runs 1 --only cut`",
+        "`python -m tests.tools.robustness --seed 6 --runs 1 --only cut`",
     ]
     assert len(cells) == len(HEAD)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from deploy.screens.pages import SCREEN_BLOCK, excerpt_screen, insert_screens, list_pages
+from docs.tools.screens.pages import SCREEN_BLOCK, excerpt_screen, insert_screens, list_pages
 
 SCREEN = "$ quorate\nCLUSTER\n\n1. FAIL\n   why\n   more\n   next: quorate restore prod\n"
 

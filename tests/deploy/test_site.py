@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from deploy.site.navigation import group_pages
+from docs.tools.site.navigation import group_pages
 from tests.support.repository import ROOT
 
 INDEX = "# The manual\n\n## In an incident\n\n| page |\n|---|\n| [Restore](../runbooks/restore.md) |\n"
@@ -21,7 +21,8 @@ def make_docs(root: Path, links: list[str]) -> subprocess.CompletedProcess[str]:
     for name, text in pages.items():
         (root / name).parent.mkdir(exist_ok=True)
         (root / name).write_text(text)
-    (root / "deploy").symlink_to(ROOT / "deploy")
+    for folder in ("deploy", "docs/tools"):
+        (root / folder).symlink_to(ROOT / folder)
     command = ["make", "-f", ROOT / "Makefile", "--old-file=setup", "docs", f"BIN={Path(sys.executable).parent}"]
     return subprocess.run(command, cwd=root, capture_output=True, text=True, check=False)
 

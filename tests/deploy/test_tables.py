@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 from pydantic import BaseModel
 
-from deploy.tables.fields import list_field_rows
-from deploy.tables.markdown import format_block, format_table, replace_blocks
-from deploy.tables.pages import TABLES_BY_PAGE, render_page
+from docs.tools.tables.fields import list_field_rows
+from docs.tools.tables.markdown import format_block, format_table, replace_blocks
+from docs.tools.tables.pages import TABLES_BY_PAGE, render_page
 from quorate.inventory.file_schema import build_schema
 
 
@@ -20,7 +20,7 @@ class HalfExplained(BaseModel):
 @pytest.mark.parametrize("page", TABLES_BY_PAGE, ids=lambda page: page.name)
 def test_generated_tables_are_current(page: Path) -> None:
     assert page.read_text().splitlines() == render_page(page).splitlines(), (
-        f"{page.name} differs from the code. Make your edit in the code, and run `python -m deploy.tables`."
+        f"{page.name} differs from the code. Make your edit in the code, and run `python -m docs.tools.tables`."
     )
 
 

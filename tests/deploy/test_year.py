@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 
 from deploy.lab.spec import Node
-from deploy.robustness.readings import Listed, MemberReading, NodeReading, Reading
-from deploy.year.checker import judge_cluster, judge_overview
-from deploy.year.lab_spec import build_spec
-from deploy.year.labs import LABS
-from deploy.year.observations import Certificate, Data, Expected, KubeadmState, Machine, Observation, Server
-from deploy.year.sequence import KINDS, SequenceError, draw_sequence, format_sequence, parse_sequence
-from deploy.year.steps import STEPS
 from tests.support.repository import ROOT
+from tests.tools.robustness.readings import Listed, MemberReading, NodeReading, Reading
+from tests.tools.year.checker import judge_cluster, judge_overview
+from tests.tools.year.lab_spec import build_spec
+from tests.tools.year.labs import LABS
+from tests.tools.year.observations import Certificate, Data, Expected, KubeadmState, Machine, Observation, Server
+from tests.tools.year.sequence import KINDS, SequenceError, draw_sequence, format_sequence, parse_sequence
+from tests.tools.year.steps import STEPS
 
 NODE = Node("a", "10.0.0.1", "container-a")
 KEY, CERT, NAMES = "/quorate-year/latest", "/etc/etcd/pki/server.crt", frozenset({"a"})
@@ -84,7 +84,9 @@ def test_whole_sequence_on_kubeadm_gets_three_members_spares_and_two_versions() 
 
 
 def test_year_imports_nothing_of_the_product() -> None:
-    nodes = [node for path in (ROOT / "deploy/year").glob("*.py") for node in ast.walk(ast.parse(path.read_text()))]
+    nodes = [
+        node for path in (ROOT / "tests/tools/year").glob("*.py") for node in ast.walk(ast.parse(path.read_text()))
+    ]
     modules = {node.module or "" for node in nodes if isinstance(node, ast.ImportFrom)}
     modules |= {alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names}
     assert not {name.partition(".")[0] for name in modules} & {"quorate", "activities", "workflows", "worker"}

@@ -9,7 +9,6 @@ from deploy.lab.k3s_program import ETCD_VERSION
 from deploy.lab.lab import wreck
 from deploy.lab.virtual_ip import SECOND_HOST, get_virtual_ip
 from deploy.lab.workloads import create_volume
-from deploy.year.installer import ask_installer
 from tests.support.e2e.backup_policy import find_stored_objects
 from tests.support.e2e.journey import begin_journey, move_console
 from tests.support.e2e.k3s_lab import HEALTHY, K3S_MARKS
@@ -18,6 +17,7 @@ from tests.support.e2e.labs import run_lab
 from tests.support.e2e.new_machine import set_up_machine
 from tests.support.e2e.quorate_cli import run_on_node
 from tests.support.etcd_mirror import serve_etcd_release
+from tests.tools.year.installer import ask_installer
 
 pytestmark = K3S_MARKS
 

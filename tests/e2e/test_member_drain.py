@@ -5,8 +5,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from deploy.bench.maintenance import leave_old_revisions
-from deploy.bench.prober import write_config_map
 from deploy.lab.https import Caller
 from deploy.lab.lab import Node, load
 from deploy.lab.ready import api_identity
@@ -23,6 +21,8 @@ from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.e2e.replaced_member import read_status
 from tests.support.e2e.rolling_work import on_node
 from tests.support.waiting import wait_until
+from tests.tools.bench.maintenance import leave_old_revisions
+from tests.tools.bench.prober import write_config_map
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 DATA_MIB = 48

@@ -10,13 +10,13 @@ from deploy.lab.lab import node_exec, wreck
 from deploy.lab.load import encode_base64
 from deploy.lab.process import poll_until
 from deploy.lab.ready import etcd_identity
-from deploy.robustness.__main__ import prepare_lab, remove_lab
-from deploy.robustness.checker import BEFORE, FAILED, NEW
-from deploy.robustness.restore import Restore, World
-from deploy.robustness.run import run_case, run_restore
-from deploy.robustness.run_report import format_run, list_errors
-from deploy.robustness.seeded_cases import draw_case, list_cases
-from deploy.robustness.writers import delete_earlier_writes, run_writers
+from tests.tools.robustness.__main__ import prepare_lab, remove_lab
+from tests.tools.robustness.checker import BEFORE, FAILED, NEW
+from tests.tools.robustness.restore import Restore, World
+from tests.tools.robustness.run import run_case, run_restore
+from tests.tools.robustness.run_report import format_run, list_errors
+from tests.tools.robustness.seeded_cases import draw_case, list_cases
+from tests.tools.robustness.writers import delete_earlier_writes, run_writers
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

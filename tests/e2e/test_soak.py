@@ -8,10 +8,10 @@ import pytest
 
 from deploy.lab.lab import Lab
 from deploy.lab.process import poll_until
-from deploy.soak import __main__ as soak
-from deploy.soak.runs import ScheduleDriver, prepare_inventory
-from deploy.soak.usage import measure_idle_usage
 from tests.support.e2e.labs import run_daemon
+from tests.tools.soak import __main__ as soak
+from tests.tools.soak.runs import ScheduleDriver, prepare_inventory
+from tests.tools.soak.usage import measure_idle_usage
 from worker.runtime.temporal_server import is_healthy, read_last_server
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

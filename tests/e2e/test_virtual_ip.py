@@ -6,12 +6,12 @@ import pytest
 
 from deploy.lab.node_access import run_checked
 from deploy.lab.virtual_ip import HAPROXY_CONFIG
-from deploy.soak.outages import KILL_OWNERS
-from deploy.year.run import begin_run
-from deploy.year.sequence import Step
-from deploy.year.site_loss import lose_site
 from quorate.ports import CRI_SOCKET_ANNOTATION
 from tests.support.e2e.labs import run_lab
+from tests.tools.soak.outages import KILL_OWNERS
+from tests.tools.year.run import begin_run
+from tests.tools.year.sequence import Step
+from tests.tools.year.site_loss import lose_site
 
 pytestmark = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]
 KUBECTL, SOCKET = ("kubectl", "--kubeconfig=/etc/kubernetes/admin.conf"), "unix:///run/containerd/containerd.sock"

@@ -9,14 +9,14 @@ import pytest
 from deploy.lab import cfssl
 from deploy.lab.lab import up
 from deploy.lab.wreck import run_checked, sign_leaves
-from deploy.robustness.product import remove_lab
-from deploy.year.checker import judge_cluster
-from deploy.year.client_data import PREFIX, write_keys
-from deploy.year.lab_spec import build_spec
-from deploy.year.observer import observe_cluster
-from deploy.year.run import Run, begin_run
-from deploy.year.sequence import parse_sequence
 from tests.support.waiting import wait_until
+from tests.tools.robustness.product import remove_lab
+from tests.tools.year.checker import judge_cluster
+from tests.tools.year.client_data import PREFIX, write_keys
+from tests.tools.year.lab_spec import build_spec
+from tests.tools.year.observer import observe_cluster
+from tests.tools.year.run import Run, begin_run
+from tests.tools.year.sequence import parse_sequence
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 # The restore is of a backup that is older than the certificates and than one of the members.

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import cache
 from typing import Any
 
-from deploy.tables.commands import list_named_commands
+from docs.tools.tables.commands import list_named_commands
 from tests.support.repository import ROOT
 
 ROW = re.compile(r"\| `([^`]+)` \| (.+?) \| (.+) \|")

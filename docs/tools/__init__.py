@@ -1,0 +1,1 @@
+"""Programs that make parts of the manual: `make docs`, `tables` and `screens`."""

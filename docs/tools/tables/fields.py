@@ -1,0 +1,95 @@
+"""The tables of inventory fields. Types and defaults come from the schema, and meanings from docstrings."""
+
+import os
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from pydantic import BaseModel
+
+from docs.tools.tables.markdown import REFERENCE, ROOT, format_names, format_table
+from quorate.inventory.field_meanings import read_field_docstrings, walk_models
+from quorate.inventory.fields import format_setting_duration
+from quorate.inventory.file_schema import MainFile
+
+PAGE = REFERENCE / "configuration.md"
+LINK_PATH = re.compile(r"(?<=\]\()(?:docs|runbooks)/[^)#]+")
+Schema = Mapping[str, Any]
+
+
+def build_field_tables() -> dict[str, str]:
+    return {
+        path or "top level": format_table(("field", "type", "default", "meaning"), list_field_rows(model, schema))
+        for path, model, schema in walk_sections()
+    }
+
+
+def walk_sections() -> Iterator[tuple[str, type[BaseModel], Schema]]:
+    """Yield each model with its schema, once, under its shortest path in an inventory."""
+    root = MainFile.model_json_schema()
+    unseen = {model.__name__: model for model in walk_models(MainFile)}
+    pending: list[tuple[str, type[BaseModel], Schema]] = [("", MainFile, root)]
+    while pending:
+        path, model, schema = pending.pop(0)
+        yield path, model, schema
+        for name, field in schema["properties"].items():
+            for suffix, reference in walk_references(field):
+                if inner := unseen.pop(reference, None):
+                    pending.append((f"{path}.{name}{suffix}".lstrip("."), inner, root["$defs"][reference]))
+
+
+def walk_references(field: Schema, suffix: str = "") -> Iterator[tuple[str, str]]:
+    """Yield the definitions that a field refers to. The suffix is `.NAME` in a mapping, and `[]` in a list."""
+    if "$ref" in field:
+        yield suffix, field["$ref"].rpartition("/")[2]
+    for choice in field.get("anyOf", ()):
+        yield from walk_references(choice, suffix)
+    if isinstance(items := field.get("items"), dict):
+        yield from walk_references(items, f"{suffix}[]")
+    for values in (field.get("additionalProperties"), *field.get("patternProperties", {}).values()):
+        if isinstance(values, dict):
+            yield from walk_references(values, f"{suffix}.NAME")
+
+
+def list_field_rows(model: type[BaseModel], schema: Schema) -> Iterator[tuple[str, ...]]:
+    meanings = read_field_docstrings(model)
+    for attribute, field in model.model_fields.items():
+        if attribute not in meanings:
+            raise ValueError(f"write a docstring below {model.__name__}.{attribute} in {model.__module__}")
+        name = field.alias or attribute
+        part = schema["properties"][name]
+        default = "required" if field.is_required() else format_default(part.get("default"))
+        yield f"`{name}`", format_type(part), default, LINK_PATH.sub(make_relative_link, meanings[attribute])
+
+
+def make_relative_link(path: re.Match[str]) -> str:
+    """A docstring names a page by its path in the repository."""
+    target = ROOT / path[0]
+    return "" if target == PAGE else os.path.relpath(target, REFERENCE)
+
+
+def format_type(field: Schema) -> str:
+    """Name the type as the page does. Every number with a fraction is a duration."""
+    if "anyOf" in field:
+        return " or ".join(dict.fromkeys(format_type(each) for each in field["anyOf"] if each.get("type") != "null"))
+    if "const" in field or "enum" in field:
+        return format_names(field.get("enum", [field.get("const")]))
+    if field.get("type") == "array":
+        return f"list of {format_type(field['items']).replace(' or ', 's or ')}s"
+    if "env:" in field.get("pattern", ""):
+        return "reference"
+    if field.get("additionalProperties") == {"type": "string"}:
+        return "strings by name"
+    names = {"object": "objects by name", "number": "duration"}
+    return "object" if "$ref" in field else names.get(field["type"], str(field["type"]))
+
+
+def format_default(default: object) -> str:
+    """Write the default as a person writes it."""
+    if default in (None, []) or isinstance(default, dict):
+        return "-"
+    if isinstance(default, bool):
+        return str(default).lower()
+    if isinstance(default, float):
+        return format_setting_duration(default) if default else "0"
+    return str(default)

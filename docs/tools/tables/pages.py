@@ -1,0 +1,21 @@
+"""The pages that have generated tables."""
+
+from pathlib import Path
+
+from docs.tools.tables import commands, exit_codes, fields, metrics
+from docs.tools.tables.markdown import replace_blocks
+
+TABLES_BY_PAGE = {
+    commands.PAGE: commands.build_command_tables,
+    fields.PAGE: fields.build_field_tables,
+    metrics.PAGE: metrics.build_metric_tables,
+    exit_codes.PAGE: exit_codes.build_exit_code_tables,
+}
+
+
+def render_page(page: Path) -> str:
+    """Return the text of a page with the tables of the present code."""
+    try:
+        return replace_blocks(page.read_text(), TABLES_BY_PAGE[page]())
+    except ValueError as error:
+        raise ValueError(f"{page.name}: {error}") from None

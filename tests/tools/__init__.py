@@ -1,0 +1,1 @@
+"""Programs that measure and try Quorate on labs: `make bench`, `soak`, `year` and `robustness`."""

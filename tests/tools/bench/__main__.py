@@ -1,0 +1,215 @@
+"""`python -m tests.tools.bench`: every figure of docs/reference/performance.md, measured here and now."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import platform
+import shutil
+import signal
+import sys
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, NoReturn
+
+from docker.errors import DockerException
+
+from deploy.demo.narration import StoryError
+from deploy.lab.cache import get_cache
+from deploy.lab.https import NoAnswerError
+from deploy.lab.lab import LabError
+from tests.tools.bench import (
+    catalogue,
+    change_log,
+    extract,
+    fleet,
+    follower,
+    heartbeats,
+    k3s,
+    lost_site,
+    maintenance,
+    member_sandbox,
+    moment,
+    open_pages,
+    thousand_daemon,
+    thousand_views,
+    undelete,
+    wave,
+    write_gaps,
+)
+from tests.tools.bench.backup_and_restore import KINDS, Figures, Shape, measure_shape
+from tests.tools.bench.rows import HEAD, JUDGED_MIB, format_table, list_rows
+from tests.tools.bench.simulation.fleet import CLUSTERS, DATABASE_MIB, FleetSize
+from tests.tools.bench.sizes import Sizes
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator
+
+    from deploy.lab.process import Say
+    from tests.tools.bench.rows import Row
+
+    Measurement = Callable[[Say], Iterator[Row]]
+
+ALL = (Shape(100), Shape(700), Shape(2048), Shape(700, "systemd"), Shape(700, "static-pods"))
+JUDGED = (Shape(100), Shape(700), Shape(700, "static-pods"))  # their targets are medians
+SIZES = tuple(Shape(mib, members=1) for mib in (700, 2048, 7400))  # the last is as much as etcd's 8 GiB take
+ONLY = ("restore", "backup", "latency", "memory", "ssh", "lost")  # of one lab
+UNDELETE_MIB, ROUNDS = 100, 5
+BY_NAME_ONLY = ("thousand-hours", *(f"thousand-{name}" for name in thousand_views.VIEWS))
+SHORT_MINUTES = 10
+NEEDED = ("ssh", "scp", "zstd")
+
+
+def main() -> int:
+    """0 when everything was measured, reached or not; a missed target is said in its row."""
+    signal.signal(signal.SIGTERM, raise_interrupt)
+    asked = build_parser().parse_args()
+    if absent := [program for program in NEEDED if not shutil.which(program)]:
+        print(f"bench: the script needs {', '.join(absent)}: apt-get install openssh-client zstd", file=sys.stderr)
+        return 2
+    say(describe_machine())
+    separate = separate_measurements(asked)
+    everything = not (asked.only or asked.mib or asked.control_plane)
+    try:
+        for name, (title, measurement) in separate.items():
+            if (everything and name not in BY_NAME_ONLY) or asked.only == name:
+                show_rows(title, measurement(say))
+        if asked.only in separate:
+            return 0
+        for shape in list_shapes(asked):
+            say(f"\nbench: {shape}; load average {load_average()}")
+            print_figures(measure_shape(shape, asked.only, asked.times or count_rounds(shape, asked.only), say))
+    except (LabError, StoryError, NoAnswerError, DockerException) as error:
+        print(f"bench: FAILED: {error}", file=sys.stderr)
+        return 1
+    except KeyboardInterrupt:
+        print("bench: interrupted", file=sys.stderr)
+        return 130
+    return 0
+
+
+def separate_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, Measurement]]:
+    """Title and measurement of what has clusters of its own."""
+    mib = asked.mib[0] if asked.mib else JUDGED_MIB
+    sizes = Sizes(
+        mib, asked.log_mib or mib, asked.times or ROUNDS, asked.seconds, asked.clusters or fleet.CLUSTERS, asked.rate
+    )
+    small = sizes if asked.mib else replace(sizes, mib=UNDELETE_MIB)
+    return {
+        "catalogue": ("ten thousand backups", catalogue.measure_catalogue),
+        "fleet": ("a hundred clusters, one daemon", fleet.measure_fleet),
+        "wave": ("a restore among a hundred backups", wave.measure_wave),
+        "gaps": ("writes during restarts", write_gaps.measure_gaps),
+        "pod-gaps": ("writes during restarts of static pods", write_gaps.measure_pod_gaps),
+        "maintain": (f"maintenance, {mib} MiB", partial(maintenance.measure_defragmentation, mib=mib)),
+        "nospace": (f"a full database, {mib} MiB", partial(maintenance.measure_first_write, mib=mib)),
+        "on-member": (f"a proof on a member, {mib} MiB", partial(member_sandbox.measure_member_sandbox, sizes=sizes)),
+        "extract": (f"one namespace, {mib} MiB", partial(extract.measure_extract, mib=mib)),
+        "follower": ("the follower of a busy cluster", partial(follower.measure_follower, sizes=sizes)),
+        "catch-up": ("a follower that is far behind", partial(change_log.measure_catching_up, sizes=sizes)),
+        "unprotected": (
+            "a silent member, and a restore",
+            partial(change_log.measure_unprotected_writes, sizes=sizes),
+        ),
+        "heartbeats": ("the followers of idle clusters", partial(heartbeats.measure_heartbeats, sizes=sizes)),
+        "moment": (f"a moment, {mib} MiB", partial(moment.measure_moment, sizes=sizes)),
+        "undelete": (f"a deleted namespace, {small.mib} MiB", partial(undelete.measure_undelete, sizes=small)),
+        "undelete-many": (
+            f"a large deleted namespace, {mib} MiB",
+            partial(undelete.measure_undelete, sizes=sizes, objects=undelete.MANY_OBJECTS),
+        ),
+        "k3s": (f"K3s, three servers, {small.mib} MiB", partial(k3s.measure_k3s, sizes=small)),
+        "lost-site": (f"a lost site, {small.mib} MiB", partial(lost_site.measure_lost_site, sizes=small)),
+        "open-pages": (f"open pages, {small.mib} MiB", partial(open_pages.measure_open_pages, sizes=small)),
+        **list_fleet_measurements(asked),
+    }
+
+
+def list_fleet_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, Measurement]]:
+    """Title and measurement of what runs on the simulated fleet."""
+    size = FleetSize(asked.clusters or CLUSTERS, asked.hanging, asked.mib[0] if asked.mib else DATABASE_MIB)
+    title = f"{size.clusters} simulated clusters of {size.mib} MiB, of which {size.hanging} hang"
+    daemon = partial(thousand_daemon.measure_daemon, size=size, samples_path=asked.samples)
+    views = partial(thousand_views.measure_views, size=size, times=asked.times or ROUNDS)
+    return {
+        "thousand-views": (title, partial(views, views=thousand_views.VIEWS.values())),
+        **{f"thousand-{name}": (title, partial(views, views=[view])) for name, view in thousand_views.VIEWS.items()},
+        "thousand-daemon": (title, partial(daemon, minutes=asked.minutes or SHORT_MINUTES)),
+        "thousand-hours": (title, partial(daemon, minutes=asked.minutes or thousand_daemon.JUDGED_MINUTES)),
+    }
+
+
+def build_parser() -> argparse.ArgumentParser:
+    top = argparse.ArgumentParser(prog="python -m tests.tools.bench", description="Figures, beside a shell script.")
+    top.add_argument("--mib", type=int, nargs="+", help="sizes; default: all sizes of docs/reference/performance.md")
+    top.add_argument("--control-plane", nargs="?", const="systemd", choices=KINDS, help="units if not said which")
+    top.add_argument(
+        "--times", type=int, help="rounds, of which the median is shown; default: see docs/reference/performance.md"
+    )
+    top.add_argument("--log-mib", type=int, help="moment: the size of the log; default: that of the database")
+    top.add_argument("--seconds", type=float, default=60, help="follower, heartbeats: the length of a round")
+    top.add_argument("--rate", type=int, default=500, help="follower: writes a second")
+    top.add_argument("--clusters", type=int, help="heartbeats, thousand-*: the number of clusters")
+    top.add_argument("--hanging", type=int, default=0, help="thousand-*: so many of the clusters never answer")
+    top.add_argument("--minutes", type=float, help="thousand-daemon, thousand-hours: the length of the run")
+    samples = get_cache() / "logs" / "bench-samples.jsonl"
+    top.add_argument("--samples", type=Path, default=samples, help="the same: the file for a sample every 30 s")
+    top.add_argument("--only", choices=(*ONLY, *separate_measurements(top.parse_args([]))), default="")
+    return top
+
+
+def list_shapes(asked: argparse.Namespace) -> tuple[Shape, ...]:
+    """One lab each; SSH needs no data."""
+    if asked.only == "ssh":
+        return (Shape(100),)
+    if asked.only == "memory":
+        return tuple(Shape(mib, members=1) for mib in asked.mib) if asked.mib else SIZES
+    if asked.mib or asked.control_plane:
+        return tuple(Shape(mib, asked.control_plane or "none") for mib in asked.mib or (700,))
+    return ALL
+
+
+def count_rounds(shape: Shape, only: str) -> int:
+    """Return the default number of rounds. Memory and SSH are measured in the first round alone."""
+    return ROUNDS if shape in JUDGED and only not in ("memory", "ssh") else 1
+
+
+def print_figures(figures: Figures) -> None:
+    lines = [row.cells for row in list_rows(figures)]
+    say(f"\n{figures.shape} (load average afterwards {load_average()})\n\n{format_table([HEAD, *lines])}")
+
+
+def show_rows(title: str, measured: Iterable[Row]) -> None:
+    """Measure the parts that have no script to compare with. After a failure, the measured rows are still shown."""
+    lines: list[tuple[str, ...]] = []
+    try:
+        lines.extend(row.cells for row in measured)
+    finally:
+        if lines:
+            say(f"\n{title} (load average afterwards {load_average()})\n\n{format_table([HEAD, *lines])}")
+
+
+def describe_machine() -> str:
+    total = next(line.split()[1] for line in Path("/proc/meminfo").read_text().splitlines() if "MemTotal" in line)
+    return (
+        f"bench: {datetime.now(UTC):%Y-%m-%d %H:%M}Z, {os.cpu_count()} cores, {int(total) / 1024**2:.0f} GiB, "
+        f"Linux {platform.release()}, load average {load_average()}"
+    )
+
+
+def load_average() -> str:
+    return " ".join(f"{value:.2f}" for value in os.getloadavg())
+
+
+def raise_interrupt(_signal: int, _frame: object) -> NoReturn:
+    raise KeyboardInterrupt
+
+
+def say(line: str) -> None:
+    print(line, flush=True)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,52 @@
+"""Runs `quorate` with the inventory of a lab, for the benchmark and the soak."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Protocol
+
+from deploy.demo.narration import StoryError
+
+PROGRAM = Path(sys.executable).with_name("quorate")
+TREE = Path(__file__).parents[3]  # a copy of the tree measures its own code
+
+
+class HasInventory(Protocol):
+    @property
+    def config(self) -> str:
+        """The path of the inventory."""
+
+
+@dataclass(frozen=True, slots=True)
+class Quorate:
+    """`quorate`, with the inventory of a lab or of a simulated fleet."""
+
+    site: HasInventory
+
+    def read(self, *words: str, fine: tuple[int, ...] = (0,)) -> dict[str, Any]:
+        """The object that it prints for scripts."""
+        ran = subprocess.run(
+            [PROGRAM, *words, "--output", "json"], env=self.environment, check=False, capture_output=True, text=True
+        )
+        self._fine(ran.returncode, words, fine, ran.stderr + ran.stdout)
+        found = json.loads(ran.stdout)
+        assert isinstance(found, dict)
+        return found
+
+    def down(self) -> None:
+        subprocess.run([PROGRAM, "down"], env=self.environment, check=False, capture_output=True)
+
+    @property
+    def environment(self) -> dict[str, str]:
+        return {**os.environ, "QUORATE_CONFIG": self.site.config, "PYTHONPATH": str(TREE)}
+
+    def _fine(self, code: int, words: tuple[str, ...], fine: tuple[int, ...], said: str = "") -> None:
+        if code not in fine:
+            raise StoryError(
+                f"`quorate {' '.join(words)}` ended with {code}, expected {fine[0]} {said[-1500:]}".strip()
+            )

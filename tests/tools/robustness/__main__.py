@@ -1,0 +1,187 @@
+"""`python -m tests.tools.robustness`: restores with a fault or two each; exit 1 unless all of them pass."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import signal
+import sys
+import time
+from dataclasses import replace
+from itertools import islice
+from pathlib import Path
+from typing import TYPE_CHECKING, NoReturn
+
+from docker.errors import DockerException
+
+from deploy.lab.https import NoAnswerError
+from deploy.lab.lab import LabError, LabSpec, down, up
+from deploy.lab.wreck import run_checked
+from tests.tools.robustness.faults import FAULTS, K3S_FAULTS, LOCKS
+from tests.tools.robustness.moments import COUNTED, OF_SHAPE
+from tests.tools.robustness.product import Product, remove_lab
+from tests.tools.robustness.restore import World
+from tests.tools.robustness.run import run_case
+from tests.tools.robustness.run_report import (
+    append_entries,
+    build_entry,
+    format_run,
+    format_summary,
+    judge_series,
+    list_errors,
+)
+from tests.tools.robustness.seeded_cases import COUNT, at_each, list_cases
+from tests.tools.robustness.writers import load_base_keys
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from tests.tools.robustness.run import Ran
+    from tests.tools.robustness.seeded_cases import Case
+
+ROOM_MIB = 768
+LOCKS_MIB = 2
+MINUTES_PER_RUN = 3
+
+
+def main() -> int:
+    """0 when the fault struck in as many runs as were asked for, and every run ended in a permitted way."""
+    signal.signal(signal.SIGTERM, raise_interrupt)
+    asked = parse_arguments(build_parser())
+    drawn = list(draw_cases(asked, asked.seed))
+    substitutes = iter(()) if asked.at else draw_cases(asked, asked.seed + asked.runs)
+    minutes = asked.minutes or MINUTES_PER_RUN * len(drawn)
+    done: list[Ran] = []
+    try:
+        for ran in run_cases(asked.lab, drawn, substitutes, minutes, keep=asked.keep):
+            done.append(ran)
+            say("\n".join([format_run(ran), *list_errors(ran)]))
+    except (LabError, NoAnswerError, DockerException) as error:
+        say(f"robustness: FAILED: {error}")
+        return 1
+    except KeyboardInterrupt:
+        say("robustness: interrupted")
+        return 130
+    finally:
+        print_summary(done, asked.record)
+        has_passed, verdict = judge_series(done, len(drawn))
+        say(f"robustness: {verdict}")
+    return 0 if has_passed else 1
+
+
+def draw_cases(asked: argparse.Namespace, first_seed: int) -> Iterator[Case]:
+    for case in list_cases(first_seed, asked.runs, asked.only, asked.at, asked.faults, asked.control_plane):
+        yield replace(case, lost=asked.lost)
+
+
+def build_parser() -> argparse.ArgumentParser:
+    top = argparse.ArgumentParser(
+        prog="python -m tests.tools.robustness", description="Restores with a fault or two each."
+    )
+    top.add_argument("--runs", type=int, default=20)
+    top.add_argument("--seed", type=int, default=1, help="of the first run; the next has the next")
+    top.add_argument("--only", choices=FAULTS, default="", metavar="FAULT", help=", ".join(FAULTS))
+    top.add_argument(
+        "--at",
+        default="",
+        metavar="WHEN:STEP",
+        help="in:STEP or after:STEP; `each`: at all of them in turn; call:N, late-call:N, called:N, rename:N or N-M:"
+        " the command or rename of that number on the node waits for the fault",
+    )
+    top.add_argument(
+        "--faults", type=int, choices=(1, 2), default=1, help="in one run; --only and --at name the first"
+    )
+    top.add_argument(
+        "--control-plane", choices=OF_SHAPE, default="none", help="with one its API servers are written to"
+    )
+    top.add_argument("--lost", action="store_true", help="a majority is killed and wiped before each restore")
+    top.add_argument("--minutes", type=float, help="no run begins later; default: 3 for each run")
+    top.add_argument("--record", type=Path, help="append to this file, and sum up everything in it")
+    top.add_argument("--lab", default="robustness", help="its name")
+    top.add_argument("--keep", action="store_true", help="leave the lab as it is where a run fails, and stop there")
+    return top
+
+
+def parse_arguments(top: argparse.ArgumentParser) -> argparse.Namespace:
+    """Parse the arguments; a moment has to be one of its fault."""
+    asked = top.parse_args()
+    if asked.control_plane == "k3s":
+        asked.only = asked.only or K3S_FAULTS[0]
+        if asked.only not in K3S_FAULTS or asked.faults > 1:
+            top.error(f"a run on K3s has one fault, of these: {', '.join(K3S_FAULTS)}")
+    if asked.at and not asked.only:
+        top.error("--at needs --only FAULT")
+    if asked.faults > 1 and asked.only and FAULTS[asked.only].bounded:
+        top.error(f"{asked.only} comes alone: what it fills does not outlive a reboot")
+    there = at_each(FAULTS[asked.only], control_plane=asked.control_plane) if asked.only else ()
+    if asked.at not in {"", "each", *there} and not COUNT.fullmatch(asked.at):
+        top.error(f"--at {asked.at}: for {asked.only} there are each, {', '.join(there)}, {', '.join(COUNTED)}:N")
+    return asked
+
+
+def run_cases(
+    name: str, cases: Iterable[Case], substitutes: Iterator[Case], minutes: float, *, keep: bool = False
+) -> Iterator[Ran]:
+    """Run the cases, and a substitute for each that does not count. Replace the lab when it is no longer usable."""
+    left, limit = sorted(cases, key=lambda each: each.bounded), time.monotonic() + minutes * 60
+    while left and time.monotonic() < limit:
+        kept_up = False
+        try:
+            world = prepare_lab(name, left[0])
+            for ran in in_one_lab(world, left, limit):
+                if not ran.is_counted:
+                    left += islice(substitutes, 1)
+                kept_up = keep and bool(ran.wrong)
+                yield ran
+                if kept_up:
+                    return
+        finally:
+            if not kept_up:
+                remove_lab(name)
+
+
+def in_one_lab(world: World, left: list[Case], limit: float) -> Iterator[Ran]:
+    """Until it is spent, another is needed, or nothing is left."""
+    bounded = left[0].bounded
+    while left and left[0].bounded == bounded and time.monotonic() < limit:
+        ran = run_case(world, left.pop(0))
+        yield ran
+        if ran.spent:
+            say("  a new lab for the next")
+            return
+
+
+def prepare_lab(name: str, case: Case) -> World:
+    """Three members, a few MiB, the daemon."""
+    down(name)
+    if case.control_plane == "k3s":
+        lab = up(LabSpec(name, control_plane="distribution", shape="k3s"), say)
+    else:
+        lab = up(LabSpec(name, 3, "3.6", case.control_plane, ROOM_MIB if case.bounded else None), say)
+    if case.bounded:
+        for node in lab.nodes:
+            run_checked(lab, node, "sh", "-c", f"mkdir -p {LOCKS}; mount -t tmpfs -o size={LOCKS_MIB}m tmpfs {LOCKS}")
+    product = Product(lab)
+    product.up()
+    return World(lab, product, load_base_keys(lab))
+
+
+def print_summary(done: list[Ran], record: Path | None) -> None:
+    entries = [build_entry(ran) for ran in done]
+    if record:
+        append_entries(record, entries)
+        entries = [json.loads(text) for text in record.read_text().splitlines()]
+    if entries:
+        say(f"\n{format_summary(entries)}")
+
+
+def raise_interrupt(_signal: int, _frame: object) -> NoReturn:
+    raise KeyboardInterrupt
+
+
+def say(text: str) -> None:
+    print(text, flush=True)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,112 @@
+"""One whole restore with a fault or two, to its end and its verdict."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from deploy.lab.errors import LabError
+from deploy.lab.lab import node_exec
+from deploy.lab.process import poll_until
+from deploy.lab.ready import await_ready
+from deploy.lab.supervised import get_supervisor
+from tests.tools.robustness.checker import BEFORE, HELD
+from tests.tools.robustness.fault_injection import struck_while
+from tests.tools.robustness.hold_resolution import resolve_hold
+from tests.tools.robustness.readings import NOTHING, RESTORED
+from tests.tools.robustness.restore import about_to_be
+from tests.tools.robustness.writers import delete_earlier_writes, run_writers
+
+if TYPE_CHECKING:
+    from deploy.lab.lab import Lab
+    from tests.tools.robustness.hold_resolution import Ends
+    from tests.tools.robustness.restore import Restore, World
+    from tests.tools.robustness.seeded_cases import Case
+    from tests.tools.robustness.writers import Writers
+
+SERVES_S = 60
+READY_S = 60
+
+
+@dataclass(frozen=True, slots=True)
+class Ran:
+    """What came of one case; it struck if every fault did, for one may come too late."""
+
+    case: Case
+    struck: bool
+    ends: tuple[str, ...]
+    wrong: tuple[str, ...]
+    seconds: float
+    operation: str = ""
+    said: str = ""
+    spent: bool = False  # the lab is of no more use
+
+    @property
+    def is_counted(self) -> bool:
+        """A run whose fault did not strike shows nothing, unless it failed all the same."""
+        return self.struck or bool(self.wrong)
+
+
+def run_case(world: World, case: Case) -> Ran:
+    """Run one case. The cluster serves before and after it."""
+    delete_earlier_writes(world.lab)
+    began = time.monotonic()
+    with run_writers(world.lab, f"{case.seed}-{time.time_ns()}") as writers:
+        restore, struck = run_restore(world, case, writers)
+        seconds = restore.ended - began
+        ends, wrong = resolve_hold(restore, case.way) if restore.told.outcome == HELD else ((), ())
+        serves_after(restore)
+    ends, wrong = add_verdict(restore, ends, wrong)
+    if ends[-1] == BEFORE and restore.told.outcome == NOTHING:
+        with run_writers(world.lab, f"{case.seed}-{time.time_ns()}", restore.writers) as writers:
+            restore = restore.again(writers)
+            serves_after(restore)
+        ends, wrong = add_verdict(restore, ends, wrong)
+    spent = (
+        bool(wrong) or restore.told.outcome == HELD or (case.lost and ends[-1] == BEFORE) or not tidy_lab(world.lab)
+    )
+    return Ran(case, struck, ends, wrong, seconds, restore.trail.operation, restore.told.error, spent)
+
+
+def run_restore(world: World, case: Case, writers: Writers) -> tuple[Restore, bool]:
+    """Restore, with writes before and after the backup."""
+    if not is_serving(writers, 0):
+        raise LabError(f"{world.lab.name} does not serve before anything was done to it")
+    restore = about_to_be(world, writers, lost=case.lost)
+    blows, text = struck_while(case, world, restore.trail)
+    if any(blow.orphaned for blow in blows):
+        restore.adopt()
+    else:
+        restore.conclude(text)
+    return restore, all(blow.struck is not None for blow in blows)
+
+
+def is_serving(writers: Writers, moment: float) -> bool:
+    """Tell whether every member has taken a write after that moment."""
+    return poll_until(lambda: len(writers.since(moment)) == len(writers.lab.nodes), SERVES_S)
+
+
+def serves_after(restore: Restore) -> bool:
+    """Nobody is waited for who is held back, or has no quorum as before."""
+    nobody = restore.told.outcome == HELD or (restore.lost and restore.told.outcome != RESTORED)
+    return nobody or is_serving(restore.writers, restore.ended)
+
+
+def add_verdict(restore: Restore, ends: Ends, wrong: Ends) -> tuple[Ends, Ends]:
+    """Add the verdict on an ended operation; a hold has had its own."""
+    if restore.told.outcome == HELD:
+        return ends, wrong
+    verdict = restore.verdict()
+    return (*ends, verdict.end), (*wrong, *verdict.wrong)
+
+
+def tidy_lab(lab: Lab) -> bool:
+    """Make room for the next run; false if the cluster does not settle."""
+    for node in lab.nodes:
+        node_exec(lab, node, ["sh", "-c", f"rm -rf {get_supervisor(lab.spec).data_dir}.before-*"])
+    try:
+        await_ready(lab, READY_S)
+    except LabError:
+        return False
+    return True

@@ -1,0 +1,117 @@
+"""Run a restore beside a writer, and compare every figure of loss that Quorate prints with the lost writes."""
+
+from __future__ import annotations
+
+import json
+import random
+import re
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass, field, replace
+from itertools import count
+from typing import TYPE_CHECKING, Any
+from urllib.request import urlopen
+
+from deploy.lab.printed_figures import PrintedLoss, judge_report, read_loss
+from deploy.lab.process import poll_until
+from deploy.lab.quorate_yaml import edit_cluster
+from deploy.lab.write_journal import WriteJournal
+from tests.tools.year import administrator
+from tests.tools.year.site import POLL_S
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tests.tools.year.site import Site
+
+LEAST_LOSS_S = 2.0
+KEYS_OF_A_STEP = 10**6
+APPROVAL_DELAYS_S = (0, 0, 25, 40)  # since the command; with 0, no second person is asked
+PLANNING_S = 300
+WRITE_PAUSE_S = 0.1
+RPO_METRIC = re.compile(r'^quorate_rpo_current_seconds\{.*bound="(\w+)".*\} (\S+)', re.MULTILINE)
+
+
+@dataclass(frozen=True, slots=True)
+class JudgedRestore:
+    """One restore, and what Quorate has said about its loss beforehand."""
+
+    site: Site
+    printed: list[PrintedLoss] = field(default_factory=list)
+
+    def note_overview(self) -> None:
+        """Note what the overview and the metric say about the best source in the store."""
+        asked_at = time.monotonic()
+        overview = self.site.ask()[1]["clusters"][0]["rpo_now"]
+        address = json.loads((self.site.product.state / "daemon.json").read_text())["metrics"]
+        with urlopen(f"http://{address}/metrics", timeout=10) as answer:
+            metric = {f"{bound}_s": float(value) for bound, value in RPO_METRIC.findall(answer.read().decode())}
+        for place, bounds in (("the overview", overview), ("the metric", metric)):
+            if bounds:
+                self.printed.append(PrintedLoss(place, **bounds, asked_at=asked_at, read_at=time.monotonic()))
+            else:
+                self.site.flaws.append(f"{place} has no figure of the loss")
+
+    def run(self, *words: str, gates: tuple[str, ...] = ()) -> None:
+        """Read the plan, and restore. For some restores, a second person approves late."""
+        site = self.site
+        is_loss_known = "--from-member" not in words
+        self._note_plan("restore", site.cluster, *words, "--dry-run", is_loss_known=is_loss_known)
+        delay_s = random.Random(f"{site.lab.spec.shape} {site.number}").choice(APPROVAL_DELAYS_S)
+        with require_second_person(site) if delay_s else nullcontext(), ThreadPoolExecutor(1) as pool:
+            result = pool.submit(
+                site.run_operation, "restore", *words, "--as", "ann", outcome="restored", gates=gates
+            )
+            if delay_s:
+                time.sleep(delay_s)  # the delay is the fault
+                poll_until(
+                    lambda: result.done() or self._approve_plan(is_loss_known=is_loss_known), PLANNING_S, POLL_S
+                )
+        advice = result.result()
+        site.expected = replace(site.expected, new_cluster=True)
+        administrator.follow_restore(site.lab, advice)
+
+    def _approve_plan(self, *, is_loss_known: bool) -> bool:
+        cluster: dict[str, Any] = self.site.ask()[1]["clusters"][0]
+        if not (approval := (cluster["now"] or {}).get("approval")):
+            return False
+        self._note_plan("approve", cluster["running"], "--as", "kim", is_loss_known=is_loss_known)
+        self.site.require("approve", cluster["running"], "--digest", approval["digest"], "--as", "kim")
+        return True
+
+    def _note_plan(self, *words: str, is_loss_known: bool) -> None:
+        asked_at = time.monotonic()
+        ran = self.site.product.run(*words)
+        if loss := read_loss(f"`quorate {words[0]}`", ran.stdout + ran.stderr, asked_at):
+            self.printed.append(loss)
+        elif is_loss_known:
+            self.site.flaws.append(f"the plan names no loss: {ran.stdout}{ran.stderr}")
+
+
+@contextmanager
+def require_second_person(site: Site) -> Iterator[None]:
+    with edit_cluster(site.lab) as cluster:
+        cluster["approval"] = {"people": 2}
+    try:
+        yield
+    finally:
+        with edit_cluster(site.lab) as cluster:
+            del cluster["approval"]
+        site.require("reload")  # the daemon takes no weaker rule by itself
+
+
+@contextmanager
+def judge_restore(site: Site, *, has_log: bool, loses_least: bool = False) -> Iterator[JudgedRestore]:
+    """Write during the block. `has_log`: the change log has every write since the source."""
+    journal = WriteJournal(site.lab, numbers=count(site.number * KEYS_OF_A_STEP), pause_s=WRITE_PAUSE_S)
+    restore = JudgedRestore(site)
+    with journal.keep_writing():
+        journal.wait_for_writes()
+        yield restore
+        journal.wait_for_writes()
+    lost, result = journal.take_lost_writes(), site.last_result
+    site.flaws += journal.judge_figures(result, lost, has_log=has_log, printed=restore.printed)
+    site.flaws += judge_report(result, site.product.run("report", result["operation"], "-f", "json").stdout)
+    if loses_least and lost and (span_s := lost[-1].acknowledged_at - lost[0].acknowledged_at) > LEAST_LOSS_S:
+        site.flaws.append(f"the advice has lost {len(lost)} writes of {span_s:.1f} s")

@@ -1,0 +1,145 @@
+"""Sequences of steps: which steps are possible one after another, how a seed draws them, and how they are written."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from tests.tools.year.labs import INSTALLED_LABS, LABS, MEMBERS, SPARES, count_fixed_members
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+LENGTH = 17
+KINDS = (
+    "backup",
+    "maintain",
+    "certificates",
+    "authority",
+    "upgrade",
+    "scale",
+    "migrate",
+    "lose-member",
+    "lose-quorum",
+    "edit",
+    "restart",
+    "restore",
+    "moment",
+    "deletion",
+    "lose-site",
+)
+LEFT_TO_K3S = ("certificates", "authority", "upgrade", "scale", "migrate")  # Quorate refuses them there
+LOG_KINDS = ("moment", "deletion")  # they need continuous backup
+CHOICES = {"edit": ("schedule", "recipient"), "restart": ("stop", "kill")}
+
+
+class SequenceError(ValueError):
+    """A given sequence has a step that does not exist, or is not possible in its place."""
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One operation or fault. docs/contributing/labs.md says what the argument of each kind means."""
+
+    kind: str
+    argument: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.kind}:{self.argument}" if self.argument else self.kind
+
+
+@dataclass(frozen=True, slots=True)
+class Situation:
+    """The state that decides which steps are possible next."""
+
+    lab: str
+    steps_done: int = 0
+    members: int = MEMBERS
+    upgraded: bool = False
+    site_lost_at: int = 0  # the number of that step; earlier backups are those of another cluster
+
+    def list_steps(self, kind: str) -> list[Step]:
+        """List the steps of one kind that are possible now."""
+        return [Step(kind, str(argument)) for argument in self._list_arguments(kind)]
+
+    def _list_arguments(self, kind: str) -> Iterable[object]:
+        if kind not in list_kinds(self.lab):
+            return ()
+        positions, fixed = range(1, self.members + 1), count_fixed_members(LABS[self.lab][1])
+        by_kind: dict[str, Iterable[object]] = {
+            **CHOICES,
+            "upgrade": () if self.upgraded else ("",),
+            "scale": [size for size in (self.members - 2, self.members + 2) if 1 <= size <= MEMBERS + SPARES],
+            "migrate": positions[fixed:] if self.members < MEMBERS + SPARES else (),
+            "lose-member": positions if self.members > 1 else (),
+            "lose-quorum": ("backup", "member") if self.members > 1 else ("backup",),
+            "restore": range(self.site_lost_at, self.steps_done + 1),
+            "lose-site": () if self.site_lost_at else ("",),
+            "deletion": ("",) if self.members >= MEMBERS else (),
+        }
+        return by_kind.get(kind, ("",))
+
+    def apply_step(self, step: Step) -> Situation:
+        return replace(
+            self,
+            steps_done=self.steps_done + 1,
+            members=int(step.argument) if step.kind == "scale" else self.members,
+            upgraded=self.upgraded or step.kind == "upgrade",
+            site_lost_at=self.steps_done + 1 if step.kind == "lose-site" else self.site_lost_at,
+        )
+
+
+def list_kinds(lab: str) -> tuple[str, ...]:
+    """List the kinds of a lab. A deletion is undone on a member's node, which needs an API server there."""
+    if lab == "k3s":
+        return tuple(kind for kind in KINDS if kind not in LEFT_TO_K3S)
+    is_possible = {"deletion": LABS[lab][1] in ("static-pods", "systemd"), "lose-site": lab in INSTALLED_LABS}
+    return tuple(kind for kind in KINDS if is_possible.get(kind, True))
+
+
+def draw_sequence(lab: str, seed: int, length: int = LENGTH) -> tuple[Step, ...]:
+    """Draw steps that are possible one after another. A sequence of 15 or more has every kind of its lab."""
+    chance = random.Random(f"{lab} {seed}")
+    while len(steps := tuple(draw_steps(lab, draw_kinds(list_kinds(lab), chance, length), chance))) < length:
+        continue
+    return steps
+
+
+def draw_kinds(possible: tuple[str, ...], chance: random.Random, length: int) -> list[str]:
+    """Draw every kind once, then a second restore and a second scaling, since those depend most on the past."""
+    if length <= len(possible):
+        return chance.sample(possible, length)
+    repeatable = [kind for kind in possible if kind not in {"upgrade", "lose-site"}]
+    second = [kind for kind in ("restore", "scale") if kind in possible]
+    kinds = [*possible, *second, *chance.choices(repeatable, k=length)][:length]
+    return chance.sample(kinds, length)
+
+
+def draw_steps(lab: str, kinds: Iterable[str], chance: random.Random) -> Iterator[Step]:
+    """Draw a step of each kind, up to the first kind that is not possible in its place."""
+    situation = Situation(lab)
+    for kind in kinds:
+        if not (possible := situation.list_steps(kind)):
+            return
+        yield (step := chance.choice(possible))
+        situation = situation.apply_step(step)
+
+
+def format_sequence(steps: Iterable[Step]) -> str:
+    return ",".join(map(str, steps))
+
+
+def parse_sequence(lab: str, text: str) -> tuple[Step, ...]:
+    """Parse what `format_sequence` writes. SequenceError names the first step that is not possible."""
+    situation, steps = Situation(lab), []
+    for number, word in enumerate(text.split(","), 1):
+        kind, _, argument = word.strip().partition(":")
+        if kind not in KINDS:
+            raise SequenceError(f"step {number}, {word!r}, is of no known kind; there are {', '.join(KINDS)}")
+        if (step := Step(kind, argument)) not in (possible := situation.list_steps(kind)):
+            instead = f"possible are {', '.join(map(str, possible))}" if possible else f"no {kind} is"
+            raise SequenceError(f"step {number}, {step}, is not possible in its place; {instead}")
+        steps.append(step)
+        situation = situation.apply_step(step)
+    return tuple(steps)
