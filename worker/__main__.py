@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 
 from quorate.advice import Advice, advise
 from quorate.errors import BadInput, Detached, QuorateError, Unreachable
-from worker.fast_start import tune_for_command
 
 if TYPE_CHECKING:
     from worker.cli.common.context import CliContext
@@ -32,6 +31,7 @@ warnings.filterwarnings("ignore", "Parsed a (negative )?serial number")
 DEFECT_EXIT = 1
 DETACHED_EXIT = 130
 DAEMON_GC_OBJECTS = 50_000  # new objects between two garbage collections; Python's 700 would slow down the imports
+COMMAND_GC_OBJECTS = 500_000  # more than the imports of any command create; none of those is garbage
 
 
 def main() -> None:
@@ -39,10 +39,7 @@ def main() -> None:
 
     The cleanup sometimes aborts if threads of grpc or Temporal are alive.
     """
-    if "up" in sys.argv:
-        gc.set_threshold(DAEMON_GC_OBJECTS)
-    else:
-        tune_for_command()
+    gc.set_threshold(DAEMON_GC_OBJECTS if "up" in sys.argv else COMMAND_GC_OBJECTS)
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")  # for an ASCII locale, as under some cron daemons
     code = run_command_line(sys.argv[1:])

@@ -64,23 +64,3 @@ def test_command_loads_no_needless_module(tmp_path: Path, command: str, needed: 
     )
     loaded = set(output.splitlines()[-1].split())
     assert loaded & {needed, *needless, *DAEMON_MODULES, "rich"} == {needed}
-
-
-def test_dataclasses_of_a_command_behave_as_usual() -> None:
-    program = """
-import copy, dataclasses, inspect, pickle
-@dataclasses.dataclass(frozen=True, slots=True, order=True)
-class Member:
-    name: str
-    key: str = dataclasses.field(default="secret", repr=False, compare=False)
-first, second = Member("a"), Member("b")
-print(first, first < second, first == second, len({first, Member("a", "other")}), inspect.signature(Member))
-print(copy.copy(first), pickle.loads(pickle.dumps(first)), dataclasses.replace(first, name="c"))
-for change in (lambda: setattr(first, "name", "c"), lambda: delattr(first, "name")):
-    try:
-        change()
-    except dataclasses.FrozenInstanceError as error:
-        print(error)
-"""
-    tuned = run_python(f"from worker.fast_start import tune_for_command; tune_for_command(){program}")
-    assert tuned == run_python(program)
