@@ -9,6 +9,8 @@ as an HTTP proxy does (CONNECT), and relays them to PORT on the loopback device 
 written to DESCRIPTOR. If this machine permits no namespace, there is no SOCKET, nothing is written, and PROGRAM is
 reachable on the machine's own loopback device. Without arguments the program only tests this: exit 0 if a namespace
 is available, else 1.
+
+A client may also begin with HTTP/2 instead of CONNECT, because grpc cannot use a proxy on a Unix socket.
 """
 
 import contextlib
@@ -27,6 +29,7 @@ CLONE_NEWNET = 0x40000000
 PR_SET_PDEATHSIG = 1  # prctl.h
 SIOCGIFFLAGS, SIOCSIFFLAGS, IFF_UP = 0x8913, 0x8914, 1  # if.h
 PRIVATE_REPLY = b"private"
+HTTP2_START = b"PRI * HTTP/2.0\r\n\r\n"
 REQUEST_BYTES = 8192
 CHUNK_BYTES = 65536
 libc = ctypes.CDLL(None, use_errno=True)
@@ -119,12 +122,14 @@ def connect_client_socket(client: socket.socket, port: int) -> None:
                 if not chunk or len(request) > REQUEST_BYTES:
                     return
                 request += chunk
-            if server.connect_ex(("127.0.0.1", port)) != 0 or not request.startswith(b"CONNECT "):
+            if server.connect_ex(("127.0.0.1", port)) != 0 or not request.startswith((b"CONNECT ", HTTP2_START)):
                 client.sendall(b"HTTP/1.1 502 Bad Gateway\r\n\r\n")
                 return
             server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            client.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
-            server.sendall(request.partition(b"\r\n\r\n")[2])
+            if not request.startswith(HTTP2_START):
+                client.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
+                request = request.partition(b"\r\n\r\n")[2]
+            server.sendall(request)
             reply_thread = Thread(target=copy_bytes, args=(server, client), daemon=True)
             reply_thread.start()
             copy_bytes(client, server)

@@ -20,8 +20,9 @@ from quorate.errors import Busy, DidNotConverge, Held
 from tests.support.demo_cluster import inventory
 from tests.support.operations_on_fakes import OperationsOnFakes
 from worker.inventory_file import Settings
+from worker.runtime.store_wiring import CLI_CHAIN
 from worker.runtime.temporal_connection import DATA_CONVERTER
-from worker.runtime.wiring import CLI_CHAIN, Wiring
+from worker.runtime.wiring import Wiring
 from worker.service.json.plans import plan_json
 from worker.service.operations.plan_and_run import plan_operation, run_planned_operation
 from worker.service.operations.requests import build_request

@@ -1,5 +1,6 @@
 """The Temporal server that `quorate up` starts: its binary and its database."""
 
+import asyncio
 import os
 import subprocess
 import sys
@@ -8,16 +9,21 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
+from temporalio.client import WorkflowExecutionStatus
 
 from quorate.backup.recovery_kit import TEMPORAL_PACKAGE
 from quorate.errors import BadInput, NoDaemon
 from tests.support.demo_cluster import INVENTORY
+from tests.support.loaded_modules import list_loaded_modules
 from tests.support.repository import ROOT
 from worker.daemon.state_guard import StateGuard
 from worker.daemon.temporal.server_connection import connect_to_server
 from worker.inventory_file import Settings, load_settings
+from worker.runtime import daemon_status
+from worker.runtime.operations_client import OperationsClient
+from worker.runtime.run_index import RUN_STATES, list_runs_if_idle
 from worker.runtime.temporal_connection import read_retention_s
-from worker.runtime.temporal_server import SERVER_PACKAGE, find_binary, find_database
+from worker.runtime.temporal_server import SERVER_PACKAGE, find_binary, find_database, read_last_server, stop_server
 
 
 @pytest.fixture
@@ -81,6 +87,42 @@ async def test_embedded_server_keeps_closed_workflows_as_the_inventory_says(sett
     async with AsyncExitStack() as stack:
         client = await connect_to_server(settings, stack, StateGuard(lambda: settings))
         assert await read_retention_s(settings, client) == days * 86400
+
+
+async def wait_for_indexed_states(operations, *states):
+    async with asyncio.timeout(30):
+        while tuple(each.state for each in await operations.list_recent_runs()) != states:  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+
+
+@pytest.mark.server
+async def test_idle_embedded_server_lists_the_same_runs_without_the_sdk(settings):
+    settings.state.mkdir(mode=0o700)
+    async with AsyncExitStack() as stack:
+        stack.enter_context(daemon_status.lock_state_directory(settings))
+        daemon_status.write_ready(settings)
+        client = await connect_to_server(settings, stack, StateGuard(lambda: settings))
+        operations = OperationsClient(settings, client)
+        memo = {"operation": "restore-1", "cluster": "demo", "actor": "Zoë", "version": "1", "hold": None}
+        restore = await client.start_workflow("restore", id="quorate/demo/op", task_queue="none", memo=memo)
+        await client.start_workflow("backup.due", id="quorate/demo/backup.due", task_queue="none")
+        await client.start_workflow("backup", id="quorate.other/demo/backup", task_queue="none")
+        await (await client.start_workflow("backup", id="quorate/demo/backup", task_queue="none")).terminate()
+        await wait_for_indexed_states(operations, "running", "terminated")
+        assert list_runs_if_idle(settings, 1) is None
+
+        await restore.terminate()
+        await wait_for_indexed_states(operations, "terminated", "terminated")
+        for limit in (0, 1):
+            assert list_runs_if_idle(settings, limit) == await operations.list_recent_runs(limit)
+        assert list_loaded_modules(settings.path, "operations ls") & {"grpc", "temporalio"} == {"grpc"}
+
+        stop_server(read_last_server(settings.state))
+        assert list_runs_if_idle(settings, 0) is None
+
+
+def test_states_of_runs_have_the_numbers_and_names_of_the_sdk():
+    assert {each.value: each.name.lower() for each in WorkflowExecutionStatus} == RUN_STATES
 
 
 @pytest.mark.parametrize(

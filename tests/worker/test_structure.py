@@ -2,24 +2,20 @@
 
 import ast
 import re
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
 from tests.support.demo_cluster import INVENTORY
+from tests.support.loaded_modules import list_loaded_modules
 
 ROOT = Path(__file__).parents[2]
 KNOW_STORE_KINDS = ("quorate/inventory/stores.py", "activities/adapters/stores/")
 STORE_KIND = re.compile(r"\.(s3|azure)$|(store|settings|stores\[.*\]|get_store\(.*\))\.directory$")
 DAEMON_MODULES = {"temporalio.worker", "worker.daemon", "worker.console", "structlog", "prometheus_client", "jinja2"}
 ADAPTER_MODULES = {"worker.runtime.wiring", "paramiko", "botocore", "cryptography", "pyrage", "zstandard"}
+CLUSTER_MODULES = {"worker.runtime.wiring", "paramiko", "grpc", "temporalio", "activities.cluster.survey"}
 PLAN_MODULES = {"quorate.engine.plan", "quorate.cluster.state", "quorate.backup.catalogue"}
-
-
-def run_python(program: str) -> str:
-    return subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
 
 
 def test_only_model_and_adapters_know_the_kind_of_a_store() -> None:
@@ -45,7 +41,12 @@ def test_wiring_has_no_statement_that_branches_loops_or_catches() -> None:
     ("command", "needed", "needless"),
     [
         ("backup demo", "temporalio.client", ADAPTER_MODULES | PLAN_MODULES),
-        ("operations ls", "worker.service.json.operations", ADAPTER_MODULES | PLAN_MODULES | {"temporalio"}),
+        ("operations ls", "worker.service.json.operations", ADAPTER_MODULES | PLAN_MODULES | CLUSTER_MODULES),
+        ("operations show latest", "worker.runtime.store_wiring", CLUSTER_MODULES),
+        ("audit show latest", "worker.runtime.store_wiring", CLUSTER_MODULES | {"quorate.engine.plan"}),
+        ("audit verify latest", "worker.runtime.store_wiring", CLUSTER_MODULES | {"quorate.engine.plan"}),
+        ("snapshots ls", "worker.runtime.store_wiring", CLUSTER_MODULES | {"quorate.engine.plan"}),
+        ("drill ls", "quorate.drill.coverage", CLUSTER_MODULES | ADAPTER_MODULES | {"quorate.engine.plan"}),
         (
             "restore unknown",  # it ends before it asks a node
             "worker.runtime.wiring",
@@ -56,11 +57,8 @@ def test_wiring_has_no_statement_that_branches_loops_or_catches() -> None:
 def test_command_loads_no_needless_module(tmp_path: Path, command: str, needed: str, needless: set[str]) -> None:
     config = tmp_path / "quorate.yaml"
     config.write_text(INVENTORY.format(state=tmp_path, store=tmp_path))
-    (tmp_path / "operations" / "backup-01JD0000000000000000000000").mkdir(parents=True)
-    words = ["--config", str(config), *command.split()]
-    output = run_python(
-        f"import os, sys; from worker.__main__ import run_command_line; run_command_line({words});"
-        "print(*sys.modules, flush=True); os._exit(0)"
-    )
-    loaded = set(output.splitlines()[-1].split())
+    record = tmp_path / "operations" / "drill-01JD0000000000000000000000"
+    record.mkdir(parents=True)
+    (record / "outcome.json").write_text('{"outcome": "passed"}')
+    loaded = list_loaded_modules(config, command)
     assert loaded & {needed, *needless, *DAEMON_MODULES, "rich"} == {needed}

@@ -21,7 +21,7 @@ def show(ctx: typer.Context, operation: OperationId, output: OutputOption = Outp
     from worker.service.json.audit import trail_json
     from worker.service.records.audit_trail import find_trail
 
-    record = find_trail(get_cli_context(ctx).build_wiring(), operation)
+    record = find_trail(get_cli_context(ctx).build_store_wiring(), operation)
     if output is OutputForm.JSON:
         print_json(trail_json(operation, record))
     else:
@@ -41,7 +41,7 @@ def verify(ctx: typer.Context, operation: OperationId, output: OutputOption = Ou
 
     cli = get_cli_context(ctx)
     with json_errors(cli, output, trail_verification_json(operation)) as fields:
-        verification = verify_trail(cli.build_wiring(), operation)
+        verification = verify_trail(cli.build_store_wiring(), operation)
         fields.update(trail_verification_json(operation, verification))
         verification.require_intact()
     if output is OutputForm.JSON:

@@ -69,7 +69,7 @@ def show(ctx: typer.Context, operation: OperationId, output: OutputOption = Outp
     from worker.service.records.record_lookup import find_record
 
     cli = get_cli_context(ctx)
-    record = find_record(cli.build_wiring(), operation)
+    record = find_record(cli.build_store_wiring(), operation)
     status = asyncio.run(read_open_status(cli.open_settings(), record.operation))
     if output is OutputForm.JSON:
         print_json(operation_json(record, status, cli.format_advice))

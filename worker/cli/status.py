@@ -94,7 +94,8 @@ def load_overview(cli: CliContext, selection: "FleetFilter", *, fresh: bool) -> 
         gc.enable()  # many surveys leave much garbage
     import asyncio
 
-    from worker.runtime.wiring import CLI_CHAIN, Wiring
+    from worker.runtime.store_wiring import CLI_CHAIN
+    from worker.runtime.wiring import Wiring
     from worker.service.health.fresh_overview import read_overview
 
     return asyncio.run(read_overview(Wiring(settings, CLI_CHAIN, timeout_s=cli.timeout_s), selection, print_warning))

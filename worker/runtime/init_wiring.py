@@ -15,7 +15,8 @@ from activities.adapters.ssh.commands import SshHosts
 from activities.cluster.discovery import ClusterDiscovery, NodeFileSecrets
 from activities.engine.audited import AuditedHosts, AuditWriter
 from quorate.remote.command import Node, Ticket
-from worker.runtime.wiring import CLI_CHAIN, build_ssh_hosts
+from worker.runtime.store_wiring import CLI_CHAIN
+from worker.runtime.wiring import build_ssh_hosts
 
 T = TypeVar("T")
 

@@ -1,5 +1,6 @@
 """The state of an operation on the server, as values that can be read without Temporal's client."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -60,6 +61,22 @@ class OperationRun:
     def has_step_history(self) -> bool:
         """Whether its steps add to its result after it has ended. For the others they only show the last step."""
         return not moves_backups(self.kind)
+
+
+def build_operation_run(
+    memo: Mapping[str, object], *, workflow_type: str, workflow_id: str, run_id: str, started_at: float, state: str
+) -> OperationRun:
+    return OperationRun(
+        operation=str(memo.get("operation", "")),
+        cluster=str(memo.get("cluster", "")),
+        kind=str(memo.get("kind", workflow_type)),
+        actor=str(memo.get("actor", "")),
+        workflow_id=workflow_id,
+        run_id=run_id,
+        started_at=started_at,
+        state=state,
+        version=str(memo.get("version", "")),
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ Modules that only following needs are imported late, so that they do not delay t
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -49,7 +49,7 @@ from quorate.errors import (
 )
 from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
 from quorate.runbooks import get_runbook
-from quorate.schedule.temporal_names import DUE_WORKFLOWS, ServerNames
+from quorate.schedule.temporal_names import ServerNames
 from worker.inventory_file import Settings
 from worker.runtime import daemon_status
 from worker.runtime.activity_status import read_activities
@@ -57,6 +57,8 @@ from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.namespace_ownership import read_ownership
 from worker.runtime.operation_status import OperationRun as OperationRun  # noqa: PLC0414 - the client returns it
 from worker.runtime.operation_status import OperationStatus as OperationStatus  # noqa: PLC0414
+from worker.runtime.operation_status import build_operation_run
+from worker.runtime.run_index import IS_RUNNING, LIST_LIMIT, NO_SCHEDULED_RUNS, build_run_query
 from worker.runtime.temporal_connection import (
     RPC_TIMEOUT,
     build_refused_error,
@@ -76,8 +78,6 @@ STATUS_TIMEOUT = timedelta(seconds=2)
 ANSWER_TIMEOUT = timedelta(seconds=30)
 POLL_S = 0.3
 START_S = 30.0
-NO_SCHEDULED_RUNS = " AND ".join(f"WorkflowType != '{each}'" for each in DUE_WORKFLOWS)
-LIST_LIMIT = 500
 POLLER_AGE_S = 90  # one poll takes up to a minute
 
 
@@ -267,9 +267,7 @@ class OperationsClient:
         return tuple(each for each in await self._query_open_runs(NO_SCHEDULED_RUNS) if each.workflow_id in lock_ids)
 
     async def _query_open_runs(self, *conditions: str) -> list[OperationRun]:
-        query = " AND ".join(
-            (f"WorkflowId STARTS_WITH '{self.names.prefix}'", "ExecutionStatus = 'Running'", *conditions)
-        )
+        query = build_run_query(self.names, IS_RUNNING, *conditions)
         return [await read_operation_run(each) async for each in self.client.list_workflows(query)]
 
     async def list_recent_runs(self, limit: int = 0) -> tuple[OperationRun, ...]:
@@ -277,7 +275,7 @@ class OperationsClient:
 
         A scheduled run is represented by the operation that it started.
         """
-        query = f"WorkflowId STARTS_WITH '{self.names.prefix}' AND {NO_SCHEDULED_RUNS}"
+        query = build_run_query(self.names, NO_SCHEDULED_RUNS)
         limit = min(limit or LIST_LIMIT, LIST_LIMIT)
         return tuple(
             [
@@ -489,17 +487,13 @@ async def connect_operations(settings: Settings) -> AsyncIterator[OperationsClie
 
 
 async def read_operation_run(execution: WorkflowExecution) -> OperationRun:
-    memo: Mapping[str, Any] = await execution.memo()
-    return OperationRun(
-        operation=str(memo.get("operation", "")),
-        cluster=str(memo.get("cluster", "")),
-        kind=str(memo.get("kind", execution.workflow_type)),
-        actor=str(memo.get("actor", "")),
+    return build_operation_run(
+        await execution.memo(),
+        workflow_type=execution.workflow_type,
         workflow_id=execution.id,
         run_id=execution.run_id or "",
         started_at=execution.start_time.timestamp(),
         state=execution.status.name.lower() if execution.status else "unknown",
-        version=str(memo.get("version", "")),
     )
 
 

@@ -9,7 +9,8 @@ from functools import partial
 from quorate.errors import Unreachable
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore
-from worker.runtime.wiring import CLI_CHAIN, Wiring
+from worker.runtime.store_wiring import CLI_CHAIN
+from worker.runtime.wiring import Wiring
 
 
 @contextmanager

@@ -123,9 +123,9 @@ def read_api_key(settings: Settings) -> str | None:
 
 def get_secret_resolver(settings: Settings) -> Callable[[str], bytes]:
     """Return a resolver for secrets. The adapters are loaded only if the settings have a secret."""
-    from worker.runtime.wiring import Wiring
+    from worker.runtime.store_wiring import StoreWiring
 
-    return Wiring(settings, "tls").secrets.resolve
+    return StoreWiring(settings, "tls").secrets.resolve
 
 
 def build_silent_error(settings: Settings, address: str) -> Unreachable:

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from activities.adapters.crypto.age import PyrageCipher
 from activities.adapters.crypto.signature_check import SshSignatures
-from activities.adapters.crypto.signing_key import Ed25519SigningKey, find_public_key, load_signing_key
 from activities.adapters.crypto.x509 import X509Reader
 from activities.adapters.etcd.client import LOOK_S, GrpcEtcds
 from activities.adapters.etcd.connection import CALL_S
@@ -21,7 +20,6 @@ from activities.adapters.local.sqlite_revision_clock import SqliteRevisionSample
 from activities.adapters.local.upload_files import FileUploads
 from activities.adapters.ssh.commands import SshHosts
 from activities.adapters.ssh.proxy import choose_proxy_shell
-from activities.adapters.stores.kinds import StoreAdapters
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from activities.cluster.restore_survey import RestoreSurveyor
 from activities.cluster.survey import PatientClients, SurveyTimeouts, ignore_message
@@ -31,26 +29,22 @@ from activities.engine.services import DEFAULT_FOLD_DIRECTORY, Services, build_s
 from activities.engine.step_tracker import track_nothing
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.mark_signatures import MarkCheck
-from quorate.backup.signers import TrustedSigners
 from quorate.cluster.late_answers import LONGER_LOOK_S
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.restored_state import RestoredState
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store as StoreSettings
-from quorate.ports import ObjectStore, SecretResolver, StoreCache
+from quorate.ports import ObjectStore, SecretResolver
 from quorate.remote.command import Node, Ticket, has_proxy_command
 from quorate.restore.untried_distributions import list_tried_distributions
-from worker.inventory_file import Settings
-from worker.runtime.azure_extra import load_azure_stores
 from worker.runtime.configured_stores import ConfiguredStores
 from worker.runtime.credential_expiry import CredentialExpiry
-from worker.runtime.namespace_ownership import SIGNING_KEY_FILE
 from worker.runtime.own_outcome import seal_outcome
+from worker.runtime.store_wiring import CLI_CHAIN, StoreWiring
 from worker.state.follower_states import read_follower_states
 from worker.state.left_out_records import LeftOutRecords
 from worker.state.passed_drills import list_drilled_clusters
 from worker.state.removed_members import RemovedMemberNotes
-from worker.state.store_cache import open_store_cache
 
 if TYPE_CHECKING:
     from activities.adapters.crypto.x509_renewal import X509Composer
@@ -85,7 +79,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 PROBE_TIMEOUT_S = 1.0  # for each answer to the probe of a drill
-CLI_CHAIN = "cli"  # audit chain of commands
 # For nodes and stores that accept a connection and are slow.
 TERMINAL_TIMEOUTS = SurveyTimeouts(node_s=10.0, store_s=10.0, outage_s=15.0, settle_s=0.0)
 # Longer, because an operation would be refused if a busy node were taken for a dead one.
@@ -93,11 +86,9 @@ OPERATION_TIMEOUTS = SurveyTimeouts(node_s=30.0, store_s=30.0, outage_s=30.0)
 
 
 @dataclass(eq=False)
-class Wiring:
-    """All services of one process; `chain` names its audit chains. The daemon replaces `settings` at a reload."""
+class Wiring(StoreWiring):
+    """All services of one process. The daemon replaces `settings` at a reload."""
 
-    settings: Settings
-    chain: str
     begins_operation: bool = False  # the survey of this command decides whether an operation may start
     timeout_s: float = 0.0  # the least wait for each answer of a node or member: `quorate --timeout`
     report_progress: Callable[[str], None] = ignore_message  # prints a message if a survey takes long
@@ -106,10 +97,6 @@ class Wiring:
     read_remote_heads: Callable[[], Mapping[str, str]] = dict  # heads of audit chains on other daemons
     follower_states: dict[str, FollowerState] = field(default_factory=dict)  # by cluster; only the daemon has any
     restored_states: dict[str, RestoredState] = field(default_factory=dict)  # by cluster, for the followers
-
-    @cached_property
-    def secrets(self) -> SecretResolver:
-        return LocalSecrets(os.environ)
 
     @cached_property
     def hosts(self) -> SshHosts:
@@ -141,44 +128,12 @@ class Wiring:
         return ForwardedEtcds(GrpcEtcds(self.secrets, look_s=PROBE_TIMEOUT_S, call_s=PROBE_TIMEOUT_S), self.hosts)
 
     @cached_property
-    def signatures(self) -> SshSignatures:
-        return SshSignatures()
-
-    @cached_property
-    def signing_key(self) -> Ed25519SigningKey:
-        """The signing key, which the first daemon creates."""
-        return load_signing_key(self.settings.state / SIGNING_KEY_FILE)
-
-    def read_own_key(self) -> str:
-        """Return the public key of this machine; "" if there is none. Reading a store creates no key."""
-        return find_public_key(self.settings.state / SIGNING_KEY_FILE, lambda: self.signing_key)
-
-    def find_signers(self, cluster: str) -> TrustedSigners:
-        """Return the keys that count for a cluster's marks and tools."""
-        entry = self.settings.inventory.clusters.get(cluster)
-        return TrustedSigners(verifier=self.signatures, trust=entry.trust if entry else (), own=self.read_own_key())
-
-    @cached_property
     def cipher(self) -> PyrageCipher:
         return PyrageCipher(self.secrets)
 
     @cached_property
-    def stores(self) -> ConfiguredStores:
-        adapters = StoreAdapters(secrets=self.secrets, load_azure=load_azure_stores, state=self.settings.state)
-        return ConfiguredStores(
-            open_adapter=adapters.open_store,
-            cache=self.store_cache,
-            state=self.settings.state,
-            is_interactive=self.chain == CLI_CHAIN,
-        )
-
-    @cached_property
     def deferring_stores(self) -> ConfiguredStores:
         return replace(self.stores, defers_writes=True)
-
-    @cached_property
-    def store_cache(self) -> StoreCache:
-        return open_store_cache(self.settings)
 
     def open_backup_index(self, settings: StoreSettings, cluster: str) -> CachedBackupIndex:
         return CachedBackupIndex(

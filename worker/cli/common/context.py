@@ -21,6 +21,7 @@ from worker.service.settings import open_settings, read_settings
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings
+    from worker.runtime.store_wiring import StoreWiring
     from worker.runtime.wiring import Wiring
 
 STORE_READERS = re.compile(r"quorate ((plan )?restore|undelete|revert|changes) ")
@@ -45,6 +46,11 @@ class CliContext:
         """The inventory alone, without the state directory."""
         self.settings = read_settings(self.config)
         return self.settings
+
+    def build_store_wiring(self) -> "StoreWiring":
+        from worker.runtime.store_wiring import CLI_CHAIN, StoreWiring
+
+        return StoreWiring(self.open_settings(), CLI_CHAIN)
 
     def build_wiring(self, *, begins_operation: bool = False) -> "Wiring":
         from worker.runtime.wiring import Wiring

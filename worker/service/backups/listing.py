@@ -16,7 +16,7 @@ from worker.service.settings import gc_disabled
 from worker.state.store_cache import open_backup_index
 
 if TYPE_CHECKING:
-    from worker.runtime.wiring import Wiring
+    from worker.runtime.store_wiring import StoreWiring
 
 
 class ReadMode(Enum):
@@ -92,13 +92,13 @@ class BackupReader:
     settings: Settings
     store: str
     mode: ReadMode
-    own_wiring: "Wiring | None" = None  # of a process that has one already
+    own_wiring: "StoreWiring | None" = None  # of a process that has one already
 
     @cached_property
-    def wiring(self) -> "Wiring":
-        from worker.runtime.wiring import Wiring
+    def wiring(self) -> "StoreWiring":
+        from worker.runtime.store_wiring import StoreWiring
 
-        return self.own_wiring or Wiring(self.settings, chain="cli")
+        return self.own_wiring or StoreWiring(self.settings, chain="cli")
 
     def read_cluster(self, cluster: str, limit: int) -> ClusterBackups:
         cache = open_backup_index(self.settings, cluster, self.store)

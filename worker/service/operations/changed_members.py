@@ -42,7 +42,8 @@ async def complete_member_change(
 def find_recorded_plan(settings: "Settings", result: "OperationResult") -> "Plan | None":
     """Return the plan of the operation; None if no record has it, or if it may no longer be true."""
     # `watch` imports this module, and only the end of a member change needs the adapters.
-    from worker.runtime.wiring import CLI_CHAIN, Wiring
+    from worker.runtime.store_wiring import CLI_CHAIN
+    from worker.runtime.wiring import Wiring
     from worker.service.records.record_lookup import find_record
     from worker.state.operation_record import read_plan
 

@@ -2,17 +2,19 @@
 
 from dataclasses import replace
 from datetime import UTC, datetime
+from typing import TYPE_CHECKING
 
 from quorate.advice import Advice, advise
-from quorate.drill.authorization import build_drill_request
 from quorate.drill.coverage import DrillCoverage
-from quorate.runbooks.drill import DrillRequest
 from quorate.scenario.fields import Scenario
 from worker.inventory_file import Settings
 from worker.scenarios import find_scenario, list_shipped_scenarios, read_scenario
 from worker.service.inputs import make_operation_id
 from worker.service.records.operation_history import read_drill_coverage
 from worker.service.requester import check_confirmed_name
+
+if TYPE_CHECKING:
+    from quorate.runbooks.drill import DrillRequest
 
 
 def prepare_drill(
@@ -24,13 +26,15 @@ def prepare_drill(
     in_production: str = "",
     confirm: str = "",
     on_member: bool = False,
-) -> DrillRequest:
+) -> "DrillRequest":
     """Prepare a drill of a scenario, by its name or its path. Refusal if the drill is not allowed.
 
     `in_production` allows faults on a production cluster, and `confirm` approves every restore of the drill. Each
     repeats the name of the cluster.
     """
-    from worker.runtime.operations_client import get_version  # loads Temporal, which the lists do not need
+    # These load the engine and Temporal, which the lists do not need.
+    from quorate.drill.authorization import build_drill_request
+    from worker.runtime.operations_client import get_version
 
     settings.get_cluster(cluster)
     check_confirmed_name(cluster, confirm)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.audit import find_requester
 from quorate.errors import NoDaemon, QuorateError
+from worker.runtime.run_index import list_runs_if_idle
 from worker.service.operations.changed_members import complete_member_change
 from worker.service.records.record_lookup import find_last_ended, read_local_record
 from worker.service.records.results import get_operation_kind, is_done_by_command, read_recorded_result
@@ -44,7 +45,7 @@ async def list_operations(
     """List the operations of one kind, those `among` some ids, or all. A limit of 0 means no limit."""
     server_error = None
     try:
-        runs, statuses = await query_server(settings, lambda client: read_runs(client, 0 if kind else limit), warn)
+        runs, statuses = await query_runs(settings, 0 if kind else limit, warn)
     except QuorateError as error:
         runs, statuses, server_error = (), (), error
     record_names = await asyncio.to_thread(list_record_names, settings.operations) if among is None else among
@@ -58,6 +59,15 @@ async def list_operations(
         older_count=older_count,
         server_error=server_error,
     )
+
+
+async def query_runs(
+    settings: "Settings", limit: int, warn: Callable[[str], None]
+) -> "tuple[tuple[OperationRun, ...], tuple[OperationStatus, ...]]":
+    """Query the server as `read_runs` does. Temporal's client is loaded only if the index is not enough."""
+    if (runs := await asyncio.to_thread(list_runs_if_idle, settings, limit)) is not None:
+        return runs, ()
+    return await query_server(settings, lambda client: read_runs(client, limit), warn)
 
 
 async def read_runs(

@@ -7,7 +7,7 @@ from quorate.advice import advise
 from quorate.audit import find_broken_records, is_chain_sealed
 from quorate.errors import BadInput, Corrupt
 from quorate.report.audit_acts import read_audit_records
-from worker.runtime.wiring import Wiring
+from worker.runtime.store_wiring import StoreWiring
 from worker.service.records.record_lookup import add_stored_chains, find_record
 from worker.state.operation_record import OperationRecord
 
@@ -37,7 +37,7 @@ class TrailVerification:
             )
 
 
-def find_trail(wiring: Wiring, operation: str) -> OperationRecord:
+def find_trail(wiring: StoreWiring, operation: str) -> OperationRecord:
     """Find the record of an operation. BadInput if it has no audit trail."""
     record = find_record(wiring, operation)
     if not record.chains:
@@ -45,7 +45,7 @@ def find_trail(wiring: Wiring, operation: str) -> OperationRecord:
     return record
 
 
-def verify_trail(wiring: Wiring, operation: str) -> TrailVerification:
+def verify_trail(wiring: StoreWiring, operation: str) -> TrailVerification:
     """Verify the trail. If something is wrong, add the chains that other daemons have stored, and verify again."""
     record = find_trail(wiring, operation)
     if problems := find_broken_records(record.chains):

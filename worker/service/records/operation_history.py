@@ -160,7 +160,7 @@ def read_recovery_s(record: OperationRecord, runs: Sequence[RunOutcome]) -> floa
 
 def build_runs(record: OperationRecord, cluster: str, end_times: dict[str, float]) -> Iterator[RunOutcome]:
     kind = record.operation.rpartition("-")[0]
-    if kind not in list_outcomes():
+    if kind != "drill" and kind not in list_outcomes():  # a list of drills need not load every runbook
         return
     for name in record.files:
         if OUTCOME_KEY.search(f"/{name}") and (outcome := record.parse_json_file(name)):

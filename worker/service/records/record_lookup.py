@@ -17,6 +17,7 @@ from worker.state.operation_record import OperationRecord, read_plan
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings
+    from worker.runtime.store_wiring import StoreWiring
     from worker.runtime.wiring import Wiring
 
 LATEST_OPERATION = "latest"
@@ -32,7 +33,7 @@ def read_local_record(root: Path, operation: str) -> OperationRecord | None:
     return OperationRecord(operation, str(directory), files)
 
 
-def find_record(wiring: "Wiring", operation: str) -> OperationRecord:
+def find_record(wiring: "StoreWiring", operation: str) -> OperationRecord:
     """Find a record here, else in the first store that has it.
 
     BadInput if there is none. `latest` is the last that ended.
@@ -65,7 +66,7 @@ def explain_expiry(settings: "Settings", operation: str) -> str:
     return f"; records of routine runs are removed after {format_setting_duration(records.keep_routine)}"
 
 
-def find_stored_record(wiring: "Wiring", operation: str) -> tuple[OperationRecord | None, list[str]]:
+def find_stored_record(wiring: "StoreWiring", operation: str) -> tuple[OperationRecord | None, list[str]]:
     """Return the record from the first store that has it, and which stores could not be asked and why."""
     failures = list[str]()
     for cluster in wiring.settings.inventory.clusters:
@@ -77,7 +78,7 @@ def find_stored_record(wiring: "Wiring", operation: str) -> tuple[OperationRecor
     return None, failures
 
 
-def add_stored_chains(wiring: "Wiring", record: OperationRecord) -> OperationRecord:
+def add_stored_chains(wiring: "StoreWiring", record: OperationRecord) -> OperationRecord:
     """Add the audit chains that other daemons have handed in to the store."""
     stored_record, _ = find_stored_record(wiring, record.operation)
     stored_files = stored_record.files if stored_record else {}
@@ -108,7 +109,7 @@ def read_last_outcome(directory: Path) -> dict[str, Any] | None:
         return {}
 
 
-def read_stored_record(wiring: "Wiring", cluster: str, operation: str) -> OperationRecord | None:
+def read_stored_record(wiring: "StoreWiring", cluster: str, operation: str) -> OperationRecord | None:
     settings = wiring.settings.get_store(cluster)
     store, prefix = wiring.stores.at(settings), f"{get_record_directory(cluster, operation)}/"
     keys = [each.key for each in store.ls(prefix)] if "/" not in operation else []

@@ -15,7 +15,8 @@ from quorate.ports import ObjectStore
 from quorate.ssh_signatures import format_fingerprint
 from quorate.text.control_characters import show_on_one_line
 from worker.inventory_file import Settings
-from worker.runtime.wiring import CLI_CHAIN, Wiring
+from worker.runtime.store_wiring import CLI_CHAIN
+from worker.runtime.wiring import Wiring
 from worker.service.records.operation_history import FinishedOperation
 from worker.service.records.reports import build_sealed_report
 from worker.service.records.results import get_operation_kind

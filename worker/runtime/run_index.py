@@ -1,0 +1,107 @@
+"""Query the index of runs of the embedded Temporal server without Temporal's SDK.
+
+Loading the SDK takes as long as all the rest of `quorate operations ls`. So this module sends the one request that a
+listing needs with plain gRPC. The field numbers are those of Temporal's public API, which never changes them.
+"""
+
+import json
+from urllib.parse import quote
+
+from quorate.protobuf import (
+    encode_protobuf_field,
+    read_protobuf_fields,
+    read_protobuf_integers,
+    read_protobuf_message,
+)
+from quorate.schedule.temporal_names import DUE_WORKFLOWS, ServerNames
+from worker.inventory_file import Settings
+from worker.runtime.daemon_status import is_daemon_ready
+from worker.runtime.namespace_ownership import read_ownership
+from worker.runtime.operation_status import OperationRun, build_operation_run
+from worker.runtime.temporal_server import get_socket_path, read_last_server
+
+LIST_LIMIT = 500
+IS_RUNNING = "ExecutionStatus = 'Running'"
+NO_SCHEDULED_RUNS = " AND ".join(f"WorkflowType != '{each}'" for each in DUE_WORKFLOWS)
+ANSWER_S = 2.0  # after this time the caller asks with the SDK, which waits longer
+LIST_METHOD = "/temporal.api.workflowservice.v1.WorkflowService/ListWorkflowExecutions"
+CHANNEL_OPTIONS = (("grpc.enable_http_proxy", 0), ("grpc.default_authority", "localhost"))
+
+NAMESPACE_FIELD, PAGE_SIZE_FIELD, QUERY_FIELD = 1, 2, 4  # ListWorkflowExecutionsRequest
+EXECUTION_FIELD, TYPE_FIELD, START_TIME_FIELD, STATUS_FIELD, MEMO_FIELD = 1, 2, 3, 5, 10  # WorkflowExecutionInfo
+RUN_STATES = dict(
+    enumerate(("running", "completed", "failed", "canceled", "terminated", "continued_as_new", "timed_out"), start=1)
+)
+
+
+def build_run_query(names: ServerNames, *conditions: str) -> str:
+    """Build the query for those runs of an inventory that meet all conditions."""
+    return " AND ".join((f"WorkflowId STARTS_WITH '{names.prefix}'", *conditions))
+
+
+def list_runs_if_idle(settings: Settings, limit: int) -> tuple[OperationRun, ...] | None:
+    """Return what `OperationsClient.list_recent_runs` returns, if no operation runs.
+
+    None means that the caller needs that client: for the status of a running operation, for the credentials of an
+    external server, or to explain a failure.
+    """
+    server = None if settings.inventory.temporal.address else read_last_server(settings.state)
+    if not server or not is_daemon_ready(settings):
+        return None
+    import grpc  # without a daemon, a listing does not need it
+
+    target = f"unix:{quote(get_socket_path(settings.state))}" if server.private else f"ipv4:{server.address}"
+    try:
+        with grpc.insecure_channel(target, CHANNEL_OPTIONS) as channel:
+            list_runs = channel.unary_unary(LIST_METHOD)
+            if decode_runs(list_runs(encode_list_request(settings, 1, IS_RUNNING), timeout=ANSWER_S)):
+                return None
+            runs = decode_runs(list_runs(encode_list_request(settings, limit), timeout=ANSWER_S))
+    except (grpc.RpcError, ValueError):
+        return None
+    return None if any(each.is_open for each in runs) else runs
+
+
+def encode_list_request(settings: Settings, limit: int, *conditions: str) -> bytes:
+    query = build_run_query(read_ownership(settings).names, NO_SCHEDULED_RUNS, *conditions)
+    return (
+        encode_protobuf_field(NAMESPACE_FIELD, settings.inventory.temporal.namespace.encode())
+        + encode_protobuf_field(PAGE_SIZE_FIELD, min(limit or LIST_LIMIT, LIST_LIMIT))
+        + encode_protobuf_field(QUERY_FIELD, query.encode())
+    )
+
+
+def decode_runs(response: bytes) -> tuple[OperationRun, ...]:
+    """Decode a ListWorkflowExecutionsResponse. ValueError if a value in a memo is not plain JSON."""
+    return tuple(map(decode_run, read_repeated_field(response)))
+
+
+def decode_run(info: bytes) -> OperationRun:
+    workflow_id, run_id = read_field_pair(read_protobuf_message(info, EXECUTION_FIELD))
+    workflow_type, _ = read_field_pair(read_protobuf_message(info, TYPE_FIELD))
+    start_time = read_protobuf_integers(read_protobuf_message(info, START_TIME_FIELD))
+    seconds, nanoseconds = start_time.get(1, 0), start_time.get(2, 0)
+    memo_entries = map(read_field_pair, read_repeated_field(read_protobuf_message(info, MEMO_FIELD)))
+    return build_operation_run(
+        {name.decode(): decode_payload(payload) for name, payload in memo_entries},
+        workflow_type=workflow_type.decode(),
+        workflow_id=workflow_id.decode(),
+        run_id=run_id.decode(),
+        started_at=(seconds * 10**6 + nanoseconds // 1000) / 10**6,  # the SDK keeps only microseconds
+        state=RUN_STATES.get(read_protobuf_integers(info).get(STATUS_FIELD, 0), "unknown"),
+    )
+
+
+def decode_payload(payload: bytes) -> object:
+    _metadata, data = read_field_pair(payload)
+    return json.loads(data) if data else None
+
+
+def read_field_pair(message: bytes) -> tuple[bytes, bytes]:
+    """Read the fields 1 and 2, such as the key and the value of an entry of a map."""
+    return read_protobuf_message(message, 1), read_protobuf_message(message, 2)
+
+
+def read_repeated_field(message: bytes) -> list[bytes]:
+    """Read all values of the field 1."""
+    return [value for number, value in read_protobuf_fields(message) if number == 1 and isinstance(value, bytes)]

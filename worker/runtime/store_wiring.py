@@ -1,0 +1,66 @@
+"""The part of the wiring that opens stores and checks signatures.
+
+Commands that only read records or list backups use it alone, so they load nothing that works on a cluster.
+"""
+
+import os
+from dataclasses import dataclass
+from functools import cached_property
+
+from activities.adapters.crypto.signature_check import SshSignatures
+from activities.adapters.crypto.signing_key import Ed25519SigningKey, find_public_key, load_signing_key
+from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.stores.kinds import StoreAdapters
+from quorate.backup.signers import TrustedSigners
+from quorate.ports import SecretResolver, StoreCache
+from worker.inventory_file import Settings
+from worker.runtime.azure_extra import load_azure_stores
+from worker.runtime.configured_stores import ConfiguredStores
+from worker.runtime.namespace_ownership import SIGNING_KEY_FILE
+from worker.state.store_cache import open_store_cache
+
+CLI_CHAIN = "cli"  # audit chain of commands
+
+
+@dataclass(eq=False)
+class StoreWiring:
+    """The secrets, keys and stores of one process; `chain` names its audit chains."""
+
+    settings: Settings
+    chain: str
+
+    @cached_property
+    def secrets(self) -> SecretResolver:
+        return LocalSecrets(os.environ)
+
+    @cached_property
+    def signatures(self) -> SshSignatures:
+        return SshSignatures()
+
+    @cached_property
+    def signing_key(self) -> Ed25519SigningKey:
+        """The signing key, which the first daemon creates."""
+        return load_signing_key(self.settings.state / SIGNING_KEY_FILE)
+
+    def read_own_key(self) -> str:
+        """Return the public key of this machine; "" if there is none. Reading a store creates no key."""
+        return find_public_key(self.settings.state / SIGNING_KEY_FILE, lambda: self.signing_key)
+
+    def find_signers(self, cluster: str) -> TrustedSigners:
+        """Return the keys that count for a cluster's marks and tools."""
+        entry = self.settings.inventory.clusters.get(cluster)
+        return TrustedSigners(verifier=self.signatures, trust=entry.trust if entry else (), own=self.read_own_key())
+
+    @cached_property
+    def stores(self) -> ConfiguredStores:
+        adapters = StoreAdapters(secrets=self.secrets, load_azure=load_azure_stores, state=self.settings.state)
+        return ConfiguredStores(
+            open_adapter=adapters.open_store,
+            cache=self.store_cache,
+            state=self.settings.state,
+            is_interactive=self.chain == CLI_CHAIN,
+        )
+
+    @cached_property
+    def store_cache(self) -> StoreCache:
+        return open_store_cache(self.settings)
