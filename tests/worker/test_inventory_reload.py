@@ -1,5 +1,6 @@
 """The daemon follows edits of its inventory; broken files and weakening edits stay out."""
 
+import asyncio
 import json
 from dataclasses import dataclass
 from pathlib import Path
@@ -11,13 +12,21 @@ from quorate.errors import BadInput
 from quorate.restore.removed_members import RemovedMember
 from tests.support.edited_inventory import KIM, OTHER_RECIPIENT, RECIPIENT, format_inventory
 from tests.support.rolling_states import entry, url
+from tests.support.waiting import wait_until
 from worker.cli.common.context import CliContext
 from worker.daemon import inventory_reload
 from worker.daemon.inventory_reload import QUIET_POLLS, InventoryInForce, InventoryWatch
+from worker.daemon.process.task_threads import ThreadPerTask
 from worker.daemon.temporal.registry import WORKFLOWS
 from worker.inventory_file import load_settings
 from worker.runtime.daemon_status import lock_state_directory
-from worker.runtime.inventory_status import HISTORY_FILE, ReloadRequest, find_inventory_findings, write_reload_request
+from worker.runtime.inventory_status import (
+    HISTORY_FILE,
+    ReloadRequest,
+    find_inventory_findings,
+    read_inventory_status,
+    write_reload_request,
+)
 from worker.state.removed_members import NOTE_FILE, NOTES_ADAPTER, RemovedMemberNotes
 from workflows.admission import HoldsRequest
 
@@ -234,6 +243,51 @@ async def test_removed_member_is_forgotten_when_its_absence_is_confirmed_or_has_
         file.start()
     await file.settle()
     assert notes.read("demo") == ()
+
+
+def test_idle_watch_starts_no_thread_for_each_poll(file: WatchedFile, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(inventory_reload, "POLL_S", 0.001)
+    tasks = []
+
+    class CountingThreads(ThreadPerTask):
+        def submit(self, task):
+            tasks.append(task)
+            return super().submit(task)
+
+    async def watch_idle_file() -> None:
+        await file.settle()
+        asyncio.get_running_loop().set_default_executor(CountingThreads("test"))
+        async with file.watch.run_in_background():
+            await asyncio.sleep(0.2)
+
+    with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+        runner.run(watch_idle_file())
+    assert len(tasks) <= 2  # the first poll, and the wait for work
+
+
+@pytest.mark.parametrize(
+    ("cause", "outcome"),
+    [("edit", "waiting"), ("other thread", "waiting"), ("signal", "applied"), ("request", "applied")],
+)
+async def test_idle_watch_notices_every_cause_of_a_reload(
+    file: WatchedFile, cause: str, outcome: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def wait_for_outcome(expected: str) -> None:
+        await asyncio.to_thread(wait_until, lambda: read_inventory_status(file.state).outcome == expected, 10)
+
+    monkeypatch.setattr(inventory_reload, "POLL_S", 0.01)
+    await file.settle()
+    async with file.watch.run_in_background():
+        await asyncio.sleep(0.05)
+        file.write(approval={"people": 1})
+        if cause == "other thread":
+            file.inventory.reload("request")
+        await wait_for_outcome("waiting")
+        if cause == "signal":
+            file.watch.note_signal()
+        elif cause == "request":
+            write_reload_request(file.state, ReloadRequest("1", "ann"))
+        await wait_for_outcome(outcome)
 
 
 async def test_file_is_not_read_while_it_still_changes(file: WatchedFile) -> None:

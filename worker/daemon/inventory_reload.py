@@ -21,6 +21,7 @@ from quorate.admission.inventory_edits import (
 )
 from quorate.admission.removed_people import find_removals, find_removals_in_text, list_people
 from quorate.inventory.assembly import assemble_inventory
+from worker.daemon.process.task_threads import poll_in_thread
 from worker.included_files import read_included
 from worker.inventory_file import Settings, load_settings
 from worker.inventory_versions import FileVersions, WatchedFiles
@@ -209,10 +210,25 @@ class InventoryWatch:
             try:
                 await self.poll()
                 failure = ""
+                await poll_in_thread(self._has_work, POLL_S)
             except Exception as error:
                 if failure != (failure := repr(error)):
                     log.exception("the inventory is not followed")
-            await asyncio.sleep(POLL_S)
+                await asyncio.sleep(POLL_S)
+
+    def _has_work(self) -> bool:
+        """Tell whether `poll` has something to reload, to apply or to publish. Other threads reload too."""
+        return (
+            self._has_signal
+            or read_reload_request(self._state_dir).id not in {"", self._answered_request_id}
+            or self.inventory.settings is not self._applied_settings
+            or replace(self.inventory.status, request=self._answered_request_id) != self._published_status
+            or self._is_time_to_forget(self.inventory.status)
+            or self._has_finished_edit()
+        )
+
+    def _is_time_to_forget(self, status: InventoryStatus) -> bool:
+        return status.outcome in {APPLIED, UNCHANGED} and time.monotonic() >= self._forget_at
 
     async def poll(self) -> None:
         """Reload if there is a reason. Publish success only when the daemon works by the new settings."""
@@ -229,7 +245,7 @@ class InventoryWatch:
             self._applied_settings = settings
             is_confirmed = is_requested and status.outcome != BROKEN
             self._forget_at = time.monotonic() + (0.0 if is_confirmed else WHOLE_FILE_S)
-        if status.outcome in {APPLIED, UNCHANGED} and time.monotonic() >= self._forget_at:
+        if self._is_time_to_forget(status):
             self._forget_at = math.inf
             with suppress(OSError):  # a full disk; the note of a member that is not listed has no effect
                 RemovedMemberNotes(self._state_dir).forget_unlisted(settings.inventory)

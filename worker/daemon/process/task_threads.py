@@ -1,5 +1,7 @@
-"""An executor whose threads end with their tasks, so that an idle daemon has the same threads after any load."""
+"""Threads that end with their tasks, so that an idle daemon has the same threads after any load."""
 
+import asyncio
+import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from concurrent.futures import wait as wait_for_futures
@@ -31,3 +33,20 @@ class ThreadPerTask(ThreadPoolExecutor):
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:  # noqa: FBT001, FBT002, ARG002
         if wait:
             wait_for_futures(self.pending_futures.copy())
+
+
+async def poll_in_thread(is_due: Callable[[], bool], every_s: float) -> None:
+    """Call `is_due` after every interval, and return when it is true. It may block.
+
+    One thread makes all calls: a new thread and a turn of the event loop would cost more than the call itself.
+    """
+    stop_event = threading.Event()
+
+    def poll_until_due() -> None:
+        while not (stop_event.wait(every_s) or is_due()):
+            pass
+
+    try:
+        await asyncio.to_thread(poll_until_due)
+    finally:
+        stop_event.set()

@@ -10,6 +10,7 @@ from temporalio.api.workflowservice.v1 import UpdateNamespaceRequest
 from temporalio.client import Client
 
 from quorate.errors import Denied, Unreachable
+from worker.daemon.process.task_threads import poll_in_thread
 from worker.daemon.state_guard import StateGuard
 from worker.daemon.temporal.database_trial import try_server
 from worker.inventory_file import Settings
@@ -17,6 +18,7 @@ from worker.runtime import temporal_connection, temporal_server
 
 CONNECT_TIMEOUT_S = 5.0  # for a server that is just starting; after that the supervisor restarts the daemon
 RETENTION_S = 90 * 86400
+SERVER_CHECK_S = 0.5
 FIRST_WAL_CHECK_S = 10.0  # the daemon connects first
 WAL_RESTART_PAUSE_S = 600.0  # a restart does not help if another program reads the database
 log = structlog.get_logger("quorate.daemon")
@@ -42,17 +44,24 @@ async def connect_to_server(settings: Settings, stack: AsyncExitStack, guard: St
 async def keep_server_alive(settings: Settings, guard: StateGuard, database: Path) -> None:
     """Restart a server that has died or whose write-ahead log keeps growing, with the same database and port."""
     check_wal_at = time.monotonic() + FIRST_WAL_CHECK_S
+
+    def has_oversized_wal() -> bool:
+        return time.monotonic() > check_wal_at and temporal_server.has_oversized_wal(database)
+
+    def is_server_gone() -> bool:
+        server = temporal_server.read_last_server(settings.state)
+        return server is None or not temporal_server.is_healthy(settings.state, server)
+
     while True:
-        await asyncio.sleep(0.5)
-        if time.monotonic() > check_wal_at and guard.server and temporal_server.has_oversized_wal(database):
+        await poll_in_thread(lambda: has_oversized_wal() or is_server_gone(), SERVER_CHECK_S)
+        if guard.server and has_oversized_wal():
             guard.stop_if_replaced()
             log.warning("temporal is stopped, because its write-ahead log keeps growing")
             await asyncio.to_thread(temporal_server.stop_server, guard.server)
             check_wal_at = time.monotonic() + WAL_RESTART_PAUSE_S
-        server = temporal_server.read_last_server(settings.state)
-        if server:
+        if server := temporal_server.read_last_server(settings.state):
             temporal_server.reap_child(server.pid)
-        if server is None or not await asyncio.to_thread(temporal_server.is_healthy, settings.state, server):
+        if await asyncio.to_thread(is_server_gone):
             guard.stop_if_replaced()
             if guard.server:  # it may still run, if only its record or its socket was removed
                 await asyncio.to_thread(temporal_server.stop_server, guard.server)
