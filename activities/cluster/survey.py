@@ -26,6 +26,7 @@ from quorate.cluster.answers import NOT_ASKED, Answer, NotAsked
 from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.late_answers import LONGER_LOOK_S, list_undecided
 from quorate.cluster.left_out_members import LeftOutMember, drop_returned_members
+from quorate.cluster.outdated_answers import is_quorum_doubtful, list_doubtful_members, select_exited_members
 from quorate.cluster.state import BackupListing, ClusterState, Lineage
 from quorate.continuous.changes import Moment
 from quorate.continuous.follower_state import FollowerState
@@ -184,12 +185,7 @@ class ClusterSurveyor:
         asked |= nodes | {f"etcd on {member}": each for member, each in etcd.items()} | {STORE_NAME: stored}
         statuses = collect_answers(etcd, began, self.timeouts.node_s)
         node_states = self._note_logins(name, cluster, collect_answers(nodes, began, self.timeouts.node_s))
-        if has_too_few_running(cluster, node_states, statuses):
-            read = collect_answers(reads, began, 0.0, "too few members run for a quorum")
-        else:
-            read = collect_answers(
-                reads, began, self.timeouts.node_s if has_leader(statuses) else self.timeouts.read_s
-            )
+        read = self._collect_reads(cluster, node_states, statuses, reads, began)
         is_cached = not stored.done() and self.open_backup_index(store, name).recalls
         store_s = self.timeouts.store_s if is_cached else None
         contents = collect_answers({STORE_NAME: stored}, began, store_s)[STORE_NAME]
@@ -218,11 +214,39 @@ class ClusterSurveyor:
         )
         if may_be_electing(seen, read):
             seen = self._wait_for_election(cluster, seen)
+        seen = self._renew_outdated_answers(cluster, seen)
         outage = OutageSurveyor(self.hosts, name, cluster, self.timeouts.outage_s).survey(seen)
         seen = self._add_restore_tools(cluster, store, replace(seen, outage=outage))
         if seen.has_quorum and not find_impostor_evidence(seen):
             return seen
         return self.add_write_times(name, self.add_latest_moment(name, cluster, store, seen))
+
+    def _collect_reads(
+        self,
+        cluster: Cluster,
+        nodes: Mapping[str, NodeState | NoAnswer],
+        statuses: Mapping[str, EtcdStatus | NoAnswer],
+        reads: Mapping[str, "Future[int | NoAnswer]"],
+        began: float,
+    ) -> dict[str, int | NoAnswer]:
+        """Wait for the reads as long as one may succeed."""
+        if has_too_few_running(cluster, nodes, statuses):
+            return collect_answers(reads, began, 0.0, "too few members run for a quorum")
+        return collect_answers(reads, began, self.timeouts.node_s if has_leader(statuses) else self.timeouts.read_s)
+
+    def _renew_outdated_answers(self, cluster: Cluster, seen: ClusterState) -> ClusterState:
+        """Ask members again whose nodes contradict them. If too few are left, only a new read shows a quorum."""
+        targets = {member.name: build_etcd_target(cluster, member) for member in cluster.members}
+        doubtful = list_doubtful_members(cluster, seen)
+        statuses = ask_all(doubtful, lambda name: self._read_status(targets[name]), self.timeouts.node_s)
+        exited = select_exited_members(statuses)
+        seen = replace_reads(replace(seen, etcd={**seen.etcd, **exited}), exited)
+        if not is_quorum_doubtful(cluster, seen):
+            return seen
+        readers = ThreadPoolExecutor(PARALLEL)
+        reads = {name: readers.submit(try_asking, self._read_revision, targets[name]) for name in seen.reads}
+        readers.shutdown(wait=False)
+        return replace_reads(seen, self._collect_reads(cluster, seen.nodes, seen.etcd, reads, time.monotonic()))
 
     def add_write_times(self, name: str, seen: ClusterState) -> ClusterState:
         """Add what this machine knows about the times of the last writes."""
@@ -399,6 +423,16 @@ def build_listing(index: BackupIndex, untrusted: Mapping[str, str]) -> BackupLis
 
 def list_late(answers: Mapping[str, object]) -> frozenset[str]:
     return frozenset(name for name, each in answers.items() if isinstance(each, NoAnswer) and each.late)
+
+
+def replace_reads(seen: ClusterState, newer: Mapping[str, int | NoAnswer]) -> ClusterState:
+    errors = {name: each.reason for name, each in newer.items() if isinstance(each, NoAnswer)}
+    return replace(
+        seen,
+        reads={name: each for name, each in {**seen.reads, **newer}.items() if isinstance(each, int)},
+        read_errors={**seen.read_errors, **errors},
+        late_reads=seen.late_reads.difference(newer) | list_late(newer),
+    )
 
 
 def has_too_few_running(

@@ -30,6 +30,7 @@ from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.ports import EtcdClient, ObjectStore
 from quorate.remote.command import Node
+from quorate.restore.gates import RestoreCase, check_quorum_lost
 from tests.fakes.etcd import FakeCluster
 from tests.fakes.machine import FakeHosts, Unit
 from tests.fakes.memory import PlainMemory
@@ -199,6 +200,50 @@ def test_survey_waits_for_starting_kubelet(surveyed: SurveyedCluster) -> None:
     plan = surveyed.surveyor(hosts).plan(request)
     assert hosts.looks <= 0
     assert [gate.id for gate in plan.refusals] == ["quorum-healthy"]
+
+
+@dataclass
+class ExitingMembers:
+    """A cluster in which some members exit when all have answered the first queries."""
+
+    cluster: FakeCluster
+    exiting: str
+    answers: list[str] = field(default_factory=list)
+    have_exited: threading.Event = field(default_factory=threading.Event)
+
+    @contextmanager
+    def at(self, target: EtcdTarget) -> Iterator[EtcdClient]:
+        with self.cluster.at(target) as etcd:
+            yield etcd
+        self.answers.append(target.name)
+        if len(self.answers) >= 2 * len(self.cluster.names):
+            self.cluster.silent = set(self.exiting)
+            self.cluster.leader = "" if len(self.exiting) > 1 else "a"
+            self.have_exited.set()
+
+
+@dataclass
+class LateHosts(FakeHosts):
+    may_answer: threading.Event
+
+    def survey(self, node: Node, look: Probe) -> NodeState:
+        assert self.may_answer.wait(20)
+        return FakeHosts.survey(self, node, look)
+
+
+@pytest.mark.parametrize("state", ["failed", "active"], ids=["exit before the probe", "exit during the probe"])
+@pytest.mark.parametrize(("exiting", "serving"), [("bc", ""), ("abc", ""), ("c", "ab"), ("", "abc")])
+def test_members_that_exit_during_survey_do_not_count_for_quorum(
+    surveyed: SurveyedCluster, state: str, exiting: str, serving: str
+) -> None:
+    """The nodes say the same in each case, so only the members can open the gate."""
+    for machine in surveyed.backup_run.machines.values():
+        machine.units["etcd.service"] = Unit(state)
+    members, whole = ExitingMembers(surveyed.backup_run.cluster, exiting), inventory(surveyed.root)
+    surveyor = replace(surveyed.surveyor(LateHosts(surveyed.backup_run.machines, members.have_exited)), etcds=members)
+    seen = surveyor.survey("demo", whole.clusters["demo"], whole.stores["here"])
+    assert bool(check_quorum_lost(RestoreCase(whole.clusters["demo"], seen, manifest()))) is bool(serving)
+    assert (set(seen.reads), set(seen.answering)) == (set(serving), set("abc") - set(exiting))
 
 
 def test_etcd_flags_missing_in_backup_are_not_compared(surveyed: SurveyedCluster) -> None:

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.deleted_data import is_data_deleted
+from quorate.cluster.outdated_answers import is_quorum_doubtful, list_doubtful_members
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.member_data import diagnose_deleted_data
 from quorate.errors import NoAnswer
@@ -68,3 +69,30 @@ def test_member_with_deleted_data_is_replaced_unless_quorum_needs_it(
         str(each.advice) for each in diagnose_deleted_data(DiagnosisContext("demo", settings, seen, BACKUP_TIME))
     ] == following
     assert (check_quorum_lost(RestoreCase(settings, seen, manifest())) == "") is (len(deleted) > 1)
+
+
+def test_members_of_healthy_cluster_are_not_asked_again(tmp_path: Path) -> None:
+    settings, seen = (
+        inventory(tmp_path).clusters["demo"],
+        replace(HEALTHY, nodes=dict.fromkeys("abc", node_with_etcd())),
+    )
+    assert (list_doubtful_members(settings, seen), is_quorum_doubtful(settings, seen)) == ((), False)
+
+
+@pytest.mark.parametrize(
+    ("silent", "state", "late", "doubtful"),
+    [
+        ("bc", "failed", False, True),
+        ("c", "failed", False, False),
+        ("bc", "failed", True, False),
+        ("bc", "active", False, False),
+    ],
+)
+def test_read_is_doubted_only_if_members_and_nodes_show_lost_majority(
+    silent: str, state: str, late: bool, doubtful: bool, tmp_path: Path
+) -> None:
+    nodes = {**HEALTHY.nodes, **dict.fromkeys(silent, node_with_etcd(state))}
+    seen = replace(
+        HEALTHY, nodes=nodes, etcd={**HEALTHY.etcd, **dict.fromkeys(silent, NoAnswer("silent", late=late))}
+    )
+    assert is_quorum_doubtful(inventory(tmp_path).clusters["demo"], seen) is doubtful
