@@ -21,6 +21,7 @@ from deploy.lab.binaries import VERSITYGW, make_recipe
 from quorate.errors import AlreadyThere, BadInput, Corrupt, Denied, Missing, QuorateError, Unreachable
 from quorate.ports import ObjectStore
 from tests.fakes.store import MemoryStore
+from tests.support.far_link import run_far_link
 from tests.support.s3_stores import PART_BYTES, open_s3_store
 from worker.runtime.temporal_server import find_free_port
 
@@ -476,3 +477,13 @@ def test_s3_listing_fetches_no_key_of_skipped_folder(real_s3: S3Store, kind: Lis
     rows = list_rows(real_s3.client, kind, where, f"{home}operations/")
     assert [row["Key"].removeprefix(home) for row in rows] == ["1/x", "z/x"]
     assert answers and b"b-0" not in b"".join(answers)
+
+
+@pytest.mark.server
+def test_each_part_is_sent_once_over_a_link_of_8_mbit(s3_server: lab_s3.S3, real_s3: S3Store) -> None:
+    data = content(2 * PART_BYTES)
+    with run_far_link(mbit_s=8) as link:
+        far_store = open_s3_store(s3_server, real_s3.settings.prefix, endpoint=link.route_url(s3_server.endpoint))
+        far_store.put("backup", chunks(data), ignore)
+    assert b"".join(real_s3.get("backup")) == data
+    assert len(data) < link.carried_bytes["up"] < 1.01 * len(data)

@@ -223,6 +223,7 @@ class S3Stores:
                 verify=settings.ca,
             )
         client.meta.events.register("before-sign.s3.UploadPart", skip_payload_signature)
+        client.meta.events.register("before-sign.s3.UploadPart", skip_continue_wait)
         if not keys[0]:
             retry: Any = partial(retry_with_new_credentials, core)
             client.meta.events.register("needs-retry.s3", retry)
@@ -268,6 +269,11 @@ def skip_payload_signature(request: Any, **_: Any) -> None:
     sha256 in a signed manifest, detect that.
     """
     request.context["client_config"] = UNSIGNED_CONFIG
+
+
+def skip_continue_wait(request: Any, **_: Any) -> None:
+    """Send a part at once. The store has accepted its upload, and `100 Continue` would cost a round trip."""
+    del request.headers["Expect"]
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,5 +1,6 @@
 """Upload an object to S3 in parts: cut, send two at a time, complete."""
 
+import io
 from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
@@ -17,12 +18,32 @@ UPLOADERS = 2
 TICK_S = 1.0
 
 
+class PartBody(io.IOBase):
+    """A part as a file, without a copy of its buffer.
+
+    A file is sent in blocks, and the socket's time limit holds for each block. A bytearray would be sent in one
+    write, which a slow link cannot finish within that limit.
+    """
+
+    def __init__(self, part: bytearray) -> None:
+        self.view, self.position = memoryview(part), 0
+
+    def read(self, size: int = -1) -> bytes:
+        block = self.view[self.position : None if size < 0 else self.position + size]
+        self.position += len(block)
+        return bytes(block)
+
+    def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
+        self.position = offset + {io.SEEK_SET: 0, io.SEEK_CUR: self.position, io.SEEK_END: len(self.view)}[whence]
+        return self.position
+
+    def seekable(self) -> bool:
+        return True
+
+
 @dataclass(slots=True)
 class PartUpload:
-    """Sends two parts while a third is filled, in three reused buffers, so that memory use is constant.
-
-    botocore sends a bytearray, unlike bytes, in one piece and without waiting for `100 Continue`.
-    """
+    """Sends two parts while a third is filled, in three reused buffers, so that memory use is constant."""
 
     client: "S3Client"
     target: dict[str, Any]
@@ -61,7 +82,7 @@ class PartUpload:
     def _part(self, number: int, part: bytearray) -> dict[str, Any]:
         def sent() -> dict[str, Any]:
             checksum = self.abilities.checksum(part)
-            answer = self.client.upload_part(**self.target, PartNumber=number, Body=part, **checksum)  # type: ignore[arg-type]
+            answer = self.client.upload_part(**self.target, PartNumber=number, Body=PartBody(part), **checksum)  # type: ignore[arg-type]
             crc32 = {name: value for name, value in checksum.items() if name == "ChecksumCRC32"}
             return {"PartNumber": number, "ETag": answer["ETag"], **crc32}
 
