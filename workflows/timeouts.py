@@ -24,7 +24,7 @@ from temporalio.workflow import ActivityCancellationType
 from quorate.engine.step_budget import UNATTENDED_TIME
 from quorate.schedule.temporal_names import ServerNames
 
-HEARTBEAT = timedelta(seconds=5)  # activities send one every second
+HEARTBEAT = timedelta(seconds=5)  # the daemon sends one every second for each activity
 PLACE_HEARTBEAT = timedelta(minutes=1)  # a shorter one would let a busy machine lose its place to another backup
 CHECK_S = 10.0  # to verify a signature and record the result
 GRACE = timedelta(seconds=30)  # until a worker that was killed late in a step is back
@@ -33,7 +33,7 @@ GRACE = timedelta(seconds=30)  # until a worker that was killed late in a step i
 def describe_timeout(kind: TimeoutType | None, last_error: str = "") -> str:
     """Say why the server has ended an attempt. `last_error` is that of the attempt before it."""
     if kind is TimeoutType.HEARTBEAT:
-        reason = "the step reported no progress in time: its node or the daemon is busy, or the daemon has stopped"
+        reason = "the step reported no progress in time: the daemon is busy, has stopped, or cannot reach Temporal"
     elif kind is TimeoutType.SCHEDULE_TO_START:
         reason = "no daemon began the step in time"
     else:

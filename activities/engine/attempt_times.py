@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 
 PAUSE_S = 5.0  # longest pause between two attempts while a daemon runs
 FORGET_AFTER_S = 3600.0  # Temporal does not announce that a failed or cancelled attempt was the last one
+LATE_RESULT_S = 60.0  # if Temporal has not accepted a result, the next attempt begins within this time
 
 
 @dataclass(slots=True)
@@ -21,9 +22,10 @@ class ActivityTime:
     spent_s: float = 0.0
     started_at: float = 0.0
     ended_at: float | None = None
+    kept_s: float = FORGET_AFTER_S  # after the end
 
     def is_abandoned(self, now: float) -> bool:
-        return self.ended_at is not None and now - self.ended_at > FORGET_AFTER_S
+        return self.ended_at is not None and now - self.ended_at > self.kept_s
 
 
 @dataclass(slots=True)
@@ -52,16 +54,15 @@ class AttemptTimes:
                 entry = self.by_activity[key] = ActivityTime(attempt, started_at=now)
             return entry.spent_s
 
-    def fail_attempt(self, key: str, attempt: int) -> float:
-        """Note a failed attempt, and return the time spent. An attempt that was replaced meanwhile adds nothing."""
-        with self.lock:
-            entry = self.by_activity.setdefault(key, ActivityTime(attempt, started_at=self.read_clock()))
-            if entry.attempt == attempt:
-                entry.ended_at = self.read_clock()
-                entry.spent_s += entry.ended_at - entry.started_at
-            return entry.spent_s
+    def end_attempt(self, key: str, attempt: int, *, is_final: bool = False) -> float:
+        """Note the end of an attempt, and return the time spent. An attempt that was replaced adds nothing.
 
-    def forget_activity(self, key: str) -> None:
-        """Forget the activity: there is no further attempt."""
+        A final result does not reset the time, because Temporal may have given up this attempt already.
+        """
         with self.lock:
-            self.by_activity.pop(key, None)
+            now = self.read_clock()
+            entry = self.by_activity.setdefault(key, ActivityTime(attempt, started_at=now))
+            if entry.attempt == attempt:
+                entry.spent_s += now - entry.started_at
+                entry.ended_at, entry.kept_s = now, LATE_RESULT_S if is_final else FORGET_AFTER_S
+            return entry.spent_s

@@ -38,25 +38,21 @@ class ErrorMapper(ActivityInboundInterceptor):
         budget_s = compute_step_budget_s(info.schedule_to_close_timeout)
         attempt_timeout_s = info.start_to_close_timeout.total_seconds() if info.start_to_close_timeout else budget_s
         if (spent_s := self.attempt_times.begin_attempt(key, info.attempt, attempt_timeout_s)) >= budget_s:
-            self.attempt_times.forget_activity(key)
+            self.attempt_times.end_attempt(key, info.attempt, is_final=True)
             raise ApplicationError(
                 f"it did not end within {spent_s:.0f} s", 10, "", type="timeout", non_retryable=True
             )
         try:
             result = await super().execute_activity(input)
         except (FailureError, asyncio.CancelledError):  # Temporal's own errors, such as a cancel
-            self.attempt_times.fail_attempt(key, info.attempt)
+            self.attempt_times.end_attempt(key, info.attempt)
             raise
         except Exception as error:
             kind = error.kind if isinstance(error, QuorateError) else QuorateError.kind
             activity.logger.warning("%s: %s", kind, error, exc_info=not isinstance(error, QuorateError))
-            failure = to_application_error(
-                error, info.attempt, timed_out=self.attempt_times.fail_attempt(key, info.attempt) >= budget_s
-            )
-            if failure.non_retryable:
-                self.attempt_times.forget_activity(key)
-            raise failure from error
-        self.attempt_times.forget_activity(key)
+            timed_out = self.attempt_times.end_attempt(key, info.attempt) >= budget_s
+            raise to_application_error(error, info.attempt, timed_out=timed_out) from error
+        self.attempt_times.end_attempt(key, info.attempt, is_final=True)
         return result
 
 

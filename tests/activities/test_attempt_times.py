@@ -16,7 +16,7 @@ def test_step_time_includes_attempts_and_pauses() -> None:
     for attempt in range(1, 5):
         spent.append(budgets.begin_attempt("a", attempt, 60))
         now[0] += 10
-        spent.append(budgets.fail_attempt("a", attempt))
+        spent.append(budgets.end_attempt("a", attempt))
         now[0] += 5
     assert spent == [0, 10, 15, 25, 30, 40, 45, 55]
     assert all(before <= after for before, after in pairwise(spent))
@@ -26,7 +26,7 @@ def test_long_server_outage_counts_as_ordinary_pause_in_step_time() -> None:
     now = [0.0]
     budgets = AttemptTimes(lambda: now[0])
     budgets.begin_attempt("a", 1, 60)
-    budgets.fail_attempt("a", 1)
+    budgets.end_attempt("a", 1)
     now[0] = 3600
     assert budgets.begin_attempt("a", 2, 60) == 5
 
@@ -38,8 +38,8 @@ def test_hanging_attempt_uses_only_its_own_share_of_step_time() -> None:
     now[0] = 3600
     assert budgets.begin_attempt("a", 2, 60) == 60
     now[0] += 1
-    assert budgets.fail_attempt("a", 1) == 60  # late, while the next one runs
-    assert budgets.fail_attempt("a", 2) == 61
+    assert budgets.end_attempt("a", 1) == 60  # late, while the next one runs
+    assert budgets.end_attempt("a", 2) == 61
 
 
 def test_new_process_starts_with_full_step_time() -> None:
@@ -75,5 +75,19 @@ def test_activities_whose_last_attempt_failed_long_ago_are_forgotten() -> None:
     for hour in range(100):
         clock[0] = hour * 3600.0
         times.begin_attempt(f"cancelled {hour}", 1, 60.0)
-        times.fail_attempt(f"cancelled {hour}", 1)
+        times.end_attempt(f"cancelled {hour}", 1)
     assert set(times.by_activity) == {"runs for days", "cancelled 98", "cancelled 99"}
+
+
+def test_attempts_that_succeed_too_late_use_up_the_step_time() -> None:
+    now = [0.0]
+    times, spent = AttemptTimes(lambda: now[0]), []
+    for attempt in range(1, 4):
+        spent.append(times.begin_attempt("a", attempt, 60))
+        now[0] += 8
+        times.end_attempt("a", attempt, is_final=True)
+        now[0] += 2
+    assert spent == [0, 10, 20]
+    now[0] += 60
+    times.begin_attempt("b", 1, 60)
+    assert set(times.by_activity) == {"b"}

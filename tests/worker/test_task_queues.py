@@ -1,6 +1,7 @@
 """The daemon's queues: what changes nodes waits for no backup."""
 
 import asyncio
+import math
 import threading
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -13,7 +14,9 @@ from temporalio.client import Client
 from temporalio.testing import WorkflowEnvironment
 
 from activities.engine.registration import collect_activities
+from quorate.converge import Receipt
 from quorate.engine.runbook import Outcome
+from quorate.engine.step_input import ClusterStepInput
 from quorate.runbooks.backup import BackupResult
 from quorate.schedule.temporal_names import ServerNames
 from tests.support.backup_steps import BackupRun, filled_cluster, seal_record
@@ -21,6 +24,8 @@ from tests.support.queues import SCHEDULED_QUEUE, STREAMS_QUEUE
 from tests.support.restore_on_fakes import RestoreOnFakes
 from worker.daemon.temporal.task_queues import STREAM_SLOTS, build_queue_workers
 from worker.daemon.temporal.worker_group import OwnLoopWorker, WorkerGroup
+from worker.runtime.activity_status import read_activities
+from workflows.timeouts import HEARTBEAT
 
 pytestmark = pytest.mark.server
 BACKUPS = 2 * STREAM_SLOTS
@@ -81,6 +86,39 @@ async def test_restore_continues_while_backups_use_all_upload_slots(
             go_on.set()
         assert restored.outcome == Outcome.RESTORED
         assert {(await each.result()).outcome for each in backups} == {"verified"}
+
+
+async def test_step_that_is_silent_for_longer_than_a_heartbeat_runs_once_and_keeps_its_details(temporal, tmp_path):
+    fakes, attempts, go_on = RestoreOnFakes(temporal.client, tmp_path), [], threading.Event()
+    steps = {activity._Definition.must_from_callable(each).name: each for each in fakes.activities()}
+    verify = steps.pop("members.verify")
+
+    @activity.defn(name="members.verify", no_thread_cancel_exception=True)
+    def verify_far_away(task: ClusterStepInput) -> Receipt:
+        attempts.append(activity.info().attempt)
+        activity.heartbeat("asking the members")
+        go_on.wait(120)
+        return verify(task)
+
+    async def wait_for_late_heartbeat(run):
+        while len(attempts) < 2:
+            for step in await read_activities(await run.describe(), None):
+                if attempts and (step.heartbeat_at or 0) - (step.started_at or math.inf) > HEARTBEAT.seconds:
+                    return step.text
+            await asyncio.sleep(0.2)
+        return "the step was given up"
+
+    async with (
+        AsyncExitStack() as stack,
+        build_queue_workers(temporal.client, ServerNames(), "tests", [*steps.values(), verify_far_away], [], stack),
+    ):
+        run = await fakes.begin()
+        try:
+            details = await asyncio.wait_for(wait_for_late_heartbeat(run), 120)
+        finally:
+            go_on.set()
+        assert (await run.result()).outcome == Outcome.RESTORED
+    assert (attempts, details) == ([1], "asking the members")
 
 
 class FailingWorker:

@@ -15,6 +15,7 @@ from activities.adapters.local.audit_files import FileJournals
 from activities.backup.preflight import BEAT_S, PreflightActivities
 from activities.engine.chain_heads import ChainHeads
 from activities.engine.error_mapping import ErrorInterceptor
+from activities.engine.heartbeats import HeartbeatInterceptor
 from activities.engine.registration import Activities
 from activities.engine.step_counter import StepCounter
 from quorate.schedule.temporal_names import ServerNames
@@ -123,7 +124,12 @@ def build_queue_workers(
             max_cached_workflows=50,
             max_heartbeat_throttle_interval=timedelta(seconds=1),
             graceful_shutdown_timeout=GRACE,
-            interceptors=[ErrorInterceptor(), *interceptors, *([step_counter] if queue == names.steps_queue else [])],
+            interceptors=[
+                HeartbeatInterceptor(),
+                ErrorInterceptor(),
+                *interceptors,
+                *([step_counter] if queue == names.steps_queue else []),
+            ],
             workflow_runner=WORKFLOW_SANDBOX,
         )
 
