@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from activities.cluster.image_trial import add_image_problems
 from activities.cluster.leave_survey import add_leave_gate
 from activities.cluster.outage_survey import read_data_position
 from activities.cluster.queries import ask_all
@@ -36,6 +37,7 @@ from quorate.engine.options import LayOptions, RestoreOptions
 from quorate.engine.plan import Plan
 from quorate.errors import Archived, BadInput, CommandFailed, NoAnswer, NoSpace, QuorateError, Refusal
 from quorate.inventory.models import Cluster
+from quorate.inventory.stores import Store
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.firewall.client_firewall import NFT_PATH, ClientFirewall, build_rule_trial
 from quorate.node.flags.etcd_servers_flag import list_url_searches
@@ -127,6 +129,7 @@ class RestoreSurveyor(ClusterSurveyor):
                 "--at TIME, --revision N or --snapshot ID; nothing was changed",
                 next=advise("changes", request.cluster, comment="shows what has happened, and how to take it back"),
             )
+        seen = self.try_image_tools(request.cluster, request.settings, request.store, seen)
         if request.options.from_kept:
             seen = self._add_kept_positions(request, seen)
         if request.options.without:
@@ -263,6 +266,12 @@ class RestoreSurveyor(ClusterSurveyor):
                     next=advise("keys ls", request.cluster),
                 )
         return seen, manifest
+
+    def try_image_tools(self, name: str, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
+        """Give each node whose image yields no restore tool that of the store, or else that of `etcd.programs`."""
+        seen = add_image_problems(self.hosts, name, cluster, seen, seen.reachable)
+        has_problem = any(node.image_problem for node in seen.reachable.values())
+        return self._add_restore_tools(cluster, store, seen) if has_problem else seen
 
     def add_forwarding(self, name: str, cluster: Cluster, seen: ClusterState) -> ClusterState:
         """Add the nodes whose etcd is reachable neither through their sshd nor from this machine."""

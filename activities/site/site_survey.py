@@ -4,6 +4,7 @@ import socket
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
+from activities.cluster.image_trial import add_image_problems
 from activities.cluster.queries import ask_all
 from activities.cluster.restore_survey import REACH_S, RestoreSurveyor
 from activities.cluster.start_survey import examine_start, open_planned_database, read_database_keys
@@ -109,6 +110,8 @@ class SiteSurveyor:
             )
             for name, node in nodes.items()
         )
+        foreseen = {node.name: plan.foresee_node(settings, seen.reachable[node.name], node) for node in new_nodes}
+        seen = add_image_problems(self.surveyor.hosts, request.cluster, settings, seen, foreseen)
         target, first = build_etcd_target(settings, settings.members[0]), new_nodes[0]
         kubeconfig = settings.kubernetes.kubeconfig if settings.kubernetes and has_control_plane(settings) else ""
         missing = self.opener.find_unreadable(list_credentials(target, kubeconfig))

@@ -111,6 +111,16 @@ CONTROL_PLANE = build_kubernetes_recipe(
     "kubernetes", ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl"), 240
 )
 NODE_AGENT = build_kubernetes_recipe("kubelet", ("kubelet", "kubeadm"), 45)
+CONTAINERD = Recipe(  # a current one; the nodes have Debian's 1.6
+    "containerd",
+    "2.4.2",
+    tuple(
+        (name, f"github.com/containerd/containerd/v2/cmd/{name}")
+        for name in ("containerd", "ctr", "containerd-shim-runc-v2")
+    ),
+    ("github.com/containerd/containerd/v2",),
+    180,
+)
 CRICTL = Recipe(
     "crictl",
     CRI_TOOLS,

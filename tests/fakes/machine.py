@@ -86,6 +86,8 @@ class FakeHosts:
             yield from summed(there, command.argv[2:])
         elif command.argv[1:] == ("--version",) and command.argv[0] in there.tools:
             yield f"etcd Version: {there.tools[command.argv[0]]}\n".encode()
+        elif command.argv[0] == "unshare" and there.breaks and there.breaks in str(command):
+            raise CommandFailed(f"{node.name}: a script exited 1: ctr: failed to mount")
         elif answer := bundled(there, command):
             yield from answer
         elif "/released" in str(command):
@@ -333,11 +335,10 @@ def make(machine: Machine, argv: tuple[str, ...], _: str) -> int:
 
 
 def take_out(machine: Machine, argv: tuple[str, ...], _: str) -> int:
-    """`unshare --mount sh -c SCRIPT MOUNT INTO IMAGE FILE...`: it refuses an image, or a file, that is not there."""
-    mount, into, image, *files = argv[5:]
+    """`unshare … sh -c SCRIPT IMAGE PROGRAM... INTO`: it refuses an image, or a program, that is not there."""
+    image, *wanted, into = argv[argv.index("-c") + 2 :]
     inside = machine.images.get(image, {})
-    wanted = [file.rpartition("/")[2] for file in files]
-    if not {mount, into} <= machine.directories or not set(wanted) <= set(inside):
+    if into not in machine.directories or not set(wanted) <= set(inside):
         return 1
     machine.files |= {f"{into}/{program}": inside[program] for program in wanted}
     return 0

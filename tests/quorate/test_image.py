@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from activities.cluster.image_trial import add_image_problems
+from quorate.cluster.state import ClusterState
 from quorate.errors import Refusal
 from quorate.node.facts.probe import NodeState, PathState
 from quorate.node.facts.processes import PodManifest
@@ -20,6 +22,7 @@ from quorate.node.programs.temporary_etcd import TemporaryEtcd
 from quorate.remote.command import Command
 from quorate.restore.node_plans import list_image_programs
 from quorate.runbooks.restore import add_node_steps, select_restore_steps
+from tests.fakes.machine import FakeHosts, Machine
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import ETCD_IMAGE, plan, plan_with_tool_from_image
 from tests.support.etcd_image import ETCD_MANIFEST, ETCD_POD, ETCD_SETTINGS, NODE_WITH_IMAGE
@@ -155,3 +158,14 @@ def test_image_tool_is_copied_before_staging_and_removed_before_release(tmp_path
     assert keys[:3] == ["claim", "equip", "stage"]
     assert keys[-3:] == ["unequip", "unbar", "release"]
     assert add_node_steps(steps, plan().chosen.shares) == steps
+
+
+def test_node_that_cannot_mount_the_image_gets_the_stored_tool(tmp_path: Path) -> None:
+    cluster = inventory(tmp_path).clusters["demo"].model_copy(update={"etcd": ETCD_SETTINGS})
+    hosts = FakeHosts({"a": Machine("a"), "b": Machine("b", breaks="images mount")})
+    seen = ClusterState(nodes=dict.fromkeys("ab", NODE_WITH_IMAGE), etcd={})
+    nodes = add_image_problems(hosts, "demo", cluster, seen, seen.reachable).reachable
+    assert [find_restore_tool(ETCD_SETTINGS, nodes[name]).image for name in "ab"] == [ETCD_IMAGE, ""]
+    assert describe_missing_tool(ETCD_SETTINGS, nodes["b"]).endswith("(a script exited 1: ctr: failed to mount)")
+    stored = StoredTool("tools/x", "etcdutl", "3.6.14", 1, "", "")
+    assert find_restore_tool(ETCD_SETTINGS, replace(nodes["b"], stored=stored)).stored == stored

@@ -179,6 +179,7 @@ class NodeState:
     kept: dict[str, int] = field(default_factory=dict)  # size in bytes of copies that earlier operations keep
     mentions: frozenset[TextSearch] = frozenset()  # those found, of the texts searched for
     images: frozenset[str] = frozenset()  # in containerd; a survey reads them if there are static pods
+    image_problem: str = ""  # why etcd's image yields no program; only `doctor` and the plan of a restore try that
     architecture: str = ""  # as printed by `uname -m`; read together with spaces
     cpus: int = 0  # read together with spaces
     memory_bytes: int = 0

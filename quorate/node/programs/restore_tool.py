@@ -30,23 +30,24 @@ _OF_KUBERNETES = re.compile(r":\d+\.\d+\.\d+-\d+$")
 FIRST_WITH_ETCDUTL = (3, 6, 5)
 _VERSION = re.compile(r":v?(\d+\.\d+\.\d+)[^/]*$")
 
-# `unshare` hides the mount from other processes, and it ends with the shell in any case. `ctr` reuses its own
-# unfinished mount.
-_COPY = (
-    'part="$1"; image="$2"; shift 2; ctr --namespace k8s.io images mount "$image" "$0" >/dev/null || exit; '
-    'cp -- "$@" "$part"; c=$?; ctr --namespace k8s.io images unmount --rm "$0" >/dev/null; exit $c'
+# The namespace hides the mount from other processes, and ends it with the shell in any case. Since containerd 2.2,
+# the daemon mounts the image, and `ctr` only binds that mount. So the namespace must receive the node's mounts.
+_UNSHARE = ("unshare", "--mount", "--propagation", "slave")
+# containerd knows a mount by its directory, and since 2.2 refuses one that an interrupted attempt has used.
+_IN_IMAGE = (
+    'd=$(mktemp -d /run/quorate-image.XXXXXX) || exit; ctr --namespace k8s.io images mount "$0" "$d" >/dev/null && '
+    '{action}; c=$?; ctr --namespace k8s.io images unmount --rm "$d" >/dev/null 2>&1; rmdir "$d"; exit $c'
 )
 
-_IN_IMAGE = (
-    'd=$(mktemp -d) || exit; ctr --namespace k8s.io images mount "$0" "$d" >/dev/null && {action}; c=$?; '
-    'ctr --namespace k8s.io images unmount --rm "$d" >/dev/null 2>&1; rmdir "$d"; exit $c'
-)
+
+def build_image_argv(image: str, action: str, *arguments: str) -> tuple[str, ...]:
+    """Run the shell text `action` while the image is mounted at `"$d"`; nothing stays on the node."""
+    return (*_UNSHARE, "sh", "-c", _IN_IMAGE.format(action=action), image, *arguments)
 
 
 def build_image_command(image: str, program: str, action: str) -> Command:
-    """Run `action` while the image is mounted. It finds the program at `"$d/$1"`; nothing stays on the node."""
-    path = f"{IMAGE_PROGRAMS_DIRECTORY.lstrip('/')}/{program}"
-    return Command(("unshare", "--mount", "sh", "-c", _IN_IMAGE.format(action=action), image, path))
+    """Run `action`, which finds the program of the image at `"$d/$1"`."""
+    return Command(build_image_argv(image, action, f"{IMAGE_PROGRAMS_DIRECTORY.lstrip('/')}/{program}"))
 
 
 def build_image_read_command(image: str, program: str) -> Command:
@@ -95,9 +96,9 @@ def lacks_restore_tool(settings: EtcdSettings, nodes: Iterable[NodeState]) -> bo
 
 
 def find_local_image(settings: EtcdSettings, node: NodeState) -> str:
-    """Return the image of etcd's static pod if the node has it, else ""."""
+    """Return the image of etcd's static pod if the node has it and can use it, else ""."""
     image = get_etcd_image(settings, node)
-    return image if image in node.images else ""
+    return image if image in node.images and not node.image_problem else ""
 
 
 def get_etcd_image(settings: EtcdSettings, node: NodeState) -> str:
@@ -135,7 +136,8 @@ def describe_missing_tool(settings: EtcdSettings, node: NodeState) -> str:
     if image not in node.images:
         return f"no {settings.restore_tool}, and containerd (`ctr --namespace k8s.io images ls`) has no {image}"
     if parse_image_version(image):
-        return f"no {settings.restore_tool}, and neither {image} nor the store has an etcdutl"
+        detail = f" that runs ({node.image_problem})" if node.image_problem else ""
+        return f"no {settings.restore_tool}, and neither {image} nor the store has an etcdutl{detail}"
     return f"no {settings.restore_tool}, and the image name {image} has no version"
 
 
@@ -176,6 +178,7 @@ class ImagePrograms:
 
     @property
     def mount(self) -> str:
+        """The directory that an operation of 0.4.0 or earlier has left, if it was open during the upgrade."""
         return f"{self.home}/image"
 
     def path(self, program: str) -> str:
@@ -206,14 +209,14 @@ class ImagePrograms:
         return (Command(("rm", "-rf", *left)),) if left else ()
 
     def list_copy_commands(self) -> tuple[Command, ...]:
-        inside = tuple(f"{self.mount}{IMAGE_PROGRAMS_DIRECTORY}/{program}" for program in self.programs)
-        copy = ("unshare", "--mount", "sh", "-c", _COPY, self.mount, self.part, self.image, *inside)
+        action = f'(cd "$d{IMAGE_PROGRAMS_DIRECTORY}" && cp -- "$@")'
+        copy = build_image_argv(self.image, action, *self.programs, self.part)
         return (
             Command(("rm", "-rf", self.part)),
             build_space_check(
                 len(self.programs) * PROGRAM_BYTES + RESERVE_BYTES, self.home, given=(f"!{self.folder}",)
             ),
-            Command(("mkdir", "-p", "-m", "0700", self.mount, self.part), given=(f"!{self.folder}",)),
+            Command(("mkdir", "-p", "-m", "0700", self.part), given=(f"!{self.folder}",)),
             Command(copy, given=(self.part,)),
             Command(("sh", "-c", 'sync "$0"/*', self.part), given=(self.part,)),
             Command(("mv", "-T", self.part, self.folder), given=(self.part, f"!{self.folder}")),

@@ -158,7 +158,8 @@ def check_machines(wiring: Wiring, name: str, cluster: Cluster, cluster_ids: dic
     ]
     yield from jump_checks
     jump_remedy = next((each.advice for each in jump_checks if not each.ok), NO_ADVICE)
-    survey = wiring.surveyor.survey(name, cluster, wiring.settings.get_store(name))
+    store = wiring.settings.get_store(name)
+    survey = wiring.surveyor.try_image_tools(name, cluster, store, wiring.surveyor.survey(name, cluster, store))
     survey = wiring.surveyor.add_forwarding(name, cluster, survey)
     cluster_ids[name] = survey.cluster_id
     yield from check_other_signers(name, cluster, survey)
