@@ -242,13 +242,13 @@ class PlanExecution:
         self.turn += 1
         self.title = step.title if verb == step.verb else f"Undo: {step.title}"
         key = step.key if verb == step.verb else f"undo-{step.key}"
-        step_inputs = plan.build_step_inputs(step, self.turn, self.actor)
         if verb == step.verb:
+            step_inputs = plan.build_step_inputs(step, self.turn, self.actor)
             step_inputs = add_left_files(step_inputs, list_step_files(plan, step.key))
         else:
             step_inputs = tuple(
                 replace(step_input, verb=format_undo_verb(verb, started=self.is_rolled_back))
-                for step_input in step_inputs
+                for step_input in plan.build_undo_inputs(step, self.turn, self.actor, kept=self.is_rolled_back)
             )
         answers = await asyncio.gather(
             *(self.run_at_place(step_input, verb, key, step) for step_input in step_inputs)

@@ -1,6 +1,7 @@
 """Activities on one node. Each passes a decision function to the common loop in `converge`."""
 
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from temporalio import activity
@@ -30,6 +31,7 @@ from quorate.operation_ids import parse_operation_time
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Ticket
 from quorate.remote.disk_sync import list_missing_syncs
+from quorate.restore.exited_member import START_WAIT_S, build_exit_probe, needs_start
 
 LAST_TURN = 10**9  # above every turn that an operation can reach by adoptions
 ZSTD = "/usr/bin/zstd"
@@ -67,6 +69,7 @@ class NodeActivities:
     @define_activity("nodes.release")
     def release(self, task: NodeStepInput) -> Receipt:
         """Release the node. As the last step there, it also reports which services ran before and do not run now."""
+        self._start_exited_member(task, has_own_bar=False)
         token_copy = TokenFiles(task.claim.home).archive
         look = task.claim.look() | task.all_services.look() | task.freeze_note.look() | Probe(paths=(token_copy,))
 
@@ -168,10 +171,39 @@ class NodeActivities:
 
     @define_activity("nodes.resume")
     def resume(self, task: NodeStepInput) -> Receipt:
+        """Start what ran before. etcd may need the space of the staged data, and the control plane needs etcd."""
+        if task.control:
+            self._start_exited_member(task, has_own_bar=True)
+            units = task.step_services
+            return self._durably(task, units.look(), units.resume, units.folders)
+        if task.frees_staged_data:
+            self._free_staged_data(task)
+        return self._resume_etcd(task)
+
+    def _free_staged_data(self, task: NodeStepInput) -> None:
+        """Remove the staged data. A failed removal does not delay the start: the undo of `stage` reports it."""
+
+        def discard(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+            task.data_dir.check_pair(seen, restored=False)  # the removal takes the evidence for this check
+            return task.data_dir.discard(seen, waited_s)
+
+        with suppress(CommandFailed, DidNotConverge):
+            self._converge(task, task.data_dir.look(), discard)
+
+    def _start_exited_member(self, task: NodeStepInput, *, has_own_bar: bool) -> None:
+        """Start a member that the restore has not stopped itself.
+
+        If it does not start, `release` reports that. A hold would keep the claims, and so prevent its repair.
+        """
+        if not task.undoes_restore:
+            return
+        if needs_start(task, self._host(task, build_exit_probe(task)).look(), has_own_bar=has_own_bar):
+            with suppress(CommandFailed, DidNotConverge):
+                self.resume(replace(task, control=False, patience_s=min(task.patience_s, START_WAIT_S)))
+
+    def _resume_etcd(self, task: NodeStepInput) -> Receipt:
         """Admit clients first: an API server that resumes next may use another node's etcd."""
         clients, units = task.share.clients, task.step_services
-        if task.control:
-            return self._durably(task, units.look(), units.resume, units.folders)
         look = units.look() | clients.look() | task.data_dir.look_for_pair()
 
         def resume(seen: NodeState, waited_s: float) -> RemainingActs[Command]:

@@ -133,6 +133,18 @@ class Plan:
             shares = [share for share in shares if share.member == name]
         return tuple(self._build_node_input(step, turn, actor, share) for share in shares)
 
+    def build_undo_inputs(
+        self, step: Step, turn: int, actor: str, *, kept: bool
+    ) -> tuple[NodeStepInput | ClusterStepInput, ...]:
+        """Return the inputs for the undo of a step. `kept` means that etcd may have run on the staged data."""
+        is_restore = any(each.verb == "nodes.stage" for each in self.chosen.steps)
+        return tuple(
+            replace(each, undoes_restore=True, frees_staged_data=not kept)
+            if is_restore and isinstance(each, NodeStepInput)
+            else each
+            for each in self.build_step_inputs(step, turn, actor)
+        )
+
     def list_steps_through(self, step: Step) -> tuple[Step, ...]:
         """Return the steps up to and including this one."""
         steps = self.chosen.steps

@@ -47,6 +47,8 @@ class NodeStepInput:
     bundle: BundleRef | None = None
     folded_chain: str = ""  # of the change log, if `snapshot` is a moment
     had_quorum: bool = True  # at the survey
+    undoes_restore: bool = False  # then a member that has exited by itself is started too
+    frees_staged_data: bool = False  # before etcd starts; never if etcd may have run on that data
 
     @property
     def operation_files(self) -> OperationFiles:

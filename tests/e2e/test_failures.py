@@ -4,15 +4,17 @@ import os
 import shutil
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import boto3
 import pytest
 import yaml
 
+from deploy.lab.errors import LabError
 from deploy.lab.lab import Lab, LabSpec, digest, down, load, node_exec, up, wreck
 from tests.support.e2e.labs import run_daemon
+from tests.support.e2e.node_programs import STAGED_MARK, pause_staging
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers
 from tests.support.e2e.running_operations import wait_for_operation, wait_for_result
 from tests.support.waiting import wait_until
@@ -142,6 +144,10 @@ def test_full_disk_refuses_restore_plan(quorate: QuorateCli) -> None:
     assert name in refused["error"]["message"]
 
 
+def is_etcd_active(lab: Lab, node: str) -> bool:
+    return node_exec(lab, node, ["systemctl", "is-active", "etcd.service"])[0] == 0
+
+
 @contextmanager
 def locked(lab: Lab, node: str) -> Iterator[None]:
     """Nothing is done at the node under a claim before the block is left; it can be looked at."""
@@ -155,7 +161,7 @@ def locked(lab: Lab, node: str) -> Iterator[None]:
 
 
 @pytest.mark.long
-def test_disk_filled_after_plan_fails_restore_and_names_stopped_member(
+def test_disk_filled_after_plan_fails_restore_and_undo_starts_stopped_member(
     quorate: QuorateCli,
 ) -> None:
     full, down = quorate.lab.nodes[1].name, quorate.lab.nodes[2].name
@@ -167,13 +173,39 @@ def test_disk_filled_after_plan_fails_restore_and_names_stopped_member(
                 wreck(quorate.lab, "fill-disk", full)
                 node_exec(quorate.lab, down, ["systemctl", "stop", "etcd.service"])
             code, result = wait_for_result(waiting)
+            assert is_etcd_active(quorate.lab, down)
         finally:
             wreck(quorate.lab, "free-disk", full)
             node_exec(quorate.lab, down, ["systemctl", "start", "etcd.service"])
     assert (code, result["outcome"], result["error"]["kind"]) == (9, "undone", "no-space")
     assert full in result["error"]["message"]
-    assert result["findings"] == [f"ran before the restore and does not run now: {down}: etcd.service is inactive"]
+    assert result["findings"] == []
     assert [act for place, act in quorate.acts(operation) if place == full and "snapshot restore" in act] == []
+
+
+@pytest.mark.long
+def test_undo_frees_staged_data_and_starts_member_that_exited_on_full_disk(quorate: QuorateCli) -> None:
+    lab, full = quorate.lab, quorate.lab.nodes[1].name
+
+    def has_exited_after_writes() -> bool:
+        with suppress(LabError):
+            load(lab, 8)
+        return not is_etcd_active(lab, full)
+
+    try:
+        with pause_staging(lab, full):
+            waiting = quorate.begin_restore(*OVERRIDE)
+            wait_until(lambda: node_exec(lab, full, ["test", "-e", STAGED_MARK])[0] == 0)
+            wreck(lab, "fill-disk", full)
+            wait_until(has_exited_after_writes)
+            quorate.json("cancel", wait_for_operation(quorate, waiting))
+        code, result = wait_for_result(waiting)
+        assert "no space left on device" in node_exec(lab, full, ["journalctl", "-u", "etcd.service"])[1]
+        assert (code, result["outcome"], result["findings"], result["worse"]) == (9, "undone", [], [])
+        assert is_etcd_active(lab, full)
+    finally:
+        wreck(lab, "free-disk", full)
+        node_exec(lab, full, ["systemctl", "start", "etcd.service"])
 
 
 def test_missing_restore_tool_refuses_plan_unless_stored(quorate: QuorateCli, tmp_path: Path) -> None:

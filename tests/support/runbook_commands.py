@@ -163,6 +163,7 @@ class StepRunner:
     machine: Machine = field(default_factory=lambda: healthy_machine("a"))
     turn: int = 0
     plan: Plan = field(default_factory=lambda: plan("restore-1"))
+    is_committed: bool = False
 
     def __post_init__(self) -> None:
         journals = FileJournals(self.root, "chain", time.time).at
@@ -174,7 +175,11 @@ class StepRunner:
         """The lines that a verb of a step leaves in the notebook; none for a step about the whole cluster."""
         self.turn += 1
         before = len(self.recording_hosts.lines)
-        task = self.plan.build_step_inputs(step, self.turn, "ann")[0]
+        self.is_committed |= step.commits
+        if verb == step.verb:
+            task = self.plan.build_step_inputs(step, self.turn, "ann")[0]
+        else:
+            task = self.plan.build_undo_inputs(step, self.turn, "ann", kept=self.is_committed)[0]
         if isinstance(task, NodeStepInput):
             ActivityEnvironment().run(getattr(self.nodes, verb.partition(".")[2]), task)
         return self.recording_hosts.lines[before:]

@@ -7,6 +7,7 @@
 
 import re
 from collections import Counter
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -140,6 +141,26 @@ class TestConsole:
         undone.undo(COMMIT_INDEX)
         assert undone.machine.live() == healthy_machine("a").live()
         assert {unit.state for unit in undone.machine.units.values()} == {"active"}
+
+    @pytest.mark.parametrize("obstacle", ["", "wiped", "frozen", "stopped before", "released"])
+    def test_undo_starts_exited_member_only_if_that_is_safe(self, tmp_path: Path, obstacle: str) -> None:
+        runner, claim = StepRunner(tmp_path), restore.CLAIM_STEP
+        runner.run(claim, claim.verb)
+        match obstacle:
+            case "wiped":
+                del runner.machine.files[f"{LIVE}/member/snap/db"]
+            case "frozen":
+                runner.run(restore.FENCE_STEP, restore.FENCE_STEP.verb)
+            case "stopped before":
+                chosen = runner.plan.chosen
+                shares = tuple(replace(each, etcd=replace(each.etcd, before="failed")) for each in chosen.shares)
+                runner.plan = replace(runner.plan, chosen=replace(chosen, shares=shares))
+            case "released":
+                runner.run(claim, claim.undo)
+        etcd = runner.machine.units["etcd.service"]
+        etcd.state = "failed"
+        runner.run(claim, claim.undo)
+        assert (etcd.state, runner.machine.claim) == ("failed" if obstacle else "active", None)
 
     def test_documented_rollback_restores_node_state_and_keeps_restored_data(self, tmp_path: Path) -> None:
         undone = StepRunner(tmp_path)

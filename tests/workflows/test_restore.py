@@ -97,6 +97,7 @@ async def test_restore_from_member_uses_its_snapshot_on_all_nodes(fakes: Restore
 async def test_failed_member_snapshot_is_undone_without_leftovers(fakes: RestoreOnFakes, stuck: str) -> None:
     fakes.replays = True
     switch_off(fakes)
+    fakes.before = dict.fromkeys("abc", "inactive")
     before = fakes.state
     fakes.machines["a"].breaks = stuck
     fakes.cluster.wrong["members.take"] = "the store is away" if stuck == "take" else ""
@@ -106,7 +107,40 @@ async def test_failed_member_snapshot_is_undone_without_leftovers(fakes: Restore
     assert fakes.state["b"] == before["b"]
 
 
+@pytest.mark.parametrize("stuck", ["plan.json", "snapshot status"], ids=["claim", "stage"])
+async def test_undo_starts_member_that_has_exited_by_itself(fakes: RestoreOnFakes, stuck: str) -> None:
+    before = fakes.state
+    fakes.machines["b"].breaks = stuck
+    fakes.machines["b"].units["etcd.service"].state = "failed"
+    result = await fakes.restore()
+    assert (result.outcome, result.findings, fakes.state) == (Outcome.UNDONE, (), before)
+
+
+async def test_undo_frees_staged_data_before_it_starts_stopped_members(fakes: RestoreOnFakes) -> None:
+    fakes.machines["b"].breaks = PLACE_DATA
+    assert (await fakes.restore()).outcome == Outcome.UNDONE
+    removal = f"rm -rf {LIVE}.quorate-{fakes.operation}-g1 "
+    for machine in fakes.machines.values():
+        assert [part for line in machine.ran for part in (START_ETCD, removal) if part in line] == [
+            removal,
+            START_ETCD,
+        ]
+
+
+async def test_undo_starts_exited_member_before_its_api_server(fakes: RestoreOnFakes) -> None:
+    fakes.replays, fakes.before = True, {"a": "inactive"}
+    fakes.machines["a"].units["etcd.service"].state = "inactive"
+    before, machine, start_api = fakes.state, fakes.machines["b"], "timeout 10 systemctl start kube-apiserver"
+    machine.breaks, machine.units["etcd.service"].state = "snapshot status", "failed"
+    assert ((await fakes.restore()).outcome, fakes.state) == (Outcome.UNDONE, before)
+    assert [part for line in machine.ran for part in (START_ETCD, start_api) if part in line] == [
+        START_ETCD,
+        start_api,
+    ]
+
+
 async def test_full_disk_undoes_restore_and_names_stopped_member(fakes: RestoreOnFakes) -> None:
+    fakes.machines["b"].breaks = "etcd.service"
     fakes.machines["b"].free_bytes = 4 * 2**20
     fakes.machines["b"].units["etcd.service"].state = "failed"
     before = fakes.state

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from deploy.lab.lab import Node
+from deploy.lab.lab import Lab, Node, node_exec
 from deploy.lab.wreck import run_checked
 from tests.support.e2e.quorate_cli import QuorateCli
 
@@ -40,3 +40,22 @@ def without_etcd_program(product: QuorateCli, node: Node) -> Iterator[None]:
         yield
     finally:
         run_checked(product.lab, node, "mv", f"{ETCD_PATH}.away", ETCD_PATH)
+
+
+STAGED_MARK = "/run/staged"
+PAUSING_TOOL = f"""#!/bin/sh
+[ "$2" = status ] || exec {TOOL_PATH}.real "$@"
+touch {STAGED_MARK}; while [ -e {STAGED_MARK} ]; do sleep 0.1; done
+exec {TOOL_PATH} "$@"
+"""
+
+
+@contextmanager
+def pause_staging(lab: Lab, node: str) -> Iterator[None]:
+    """Staging waits at the node once it has written the data, until the block is left."""
+    wrap = f'mv {TOOL_PATH} {TOOL_PATH}.real && printf %s "$0" >{TOOL_PATH} && chmod 755 {TOOL_PATH}'
+    assert node_exec(lab, node, ["sh", "-c", wrap, PAUSING_TOOL]) == (0, "")
+    try:
+        yield
+    finally:
+        node_exec(lab, node, ["sh", "-c", f"mv {TOOL_PATH}.real {TOOL_PATH}; rm -f {STAGED_MARK}"])

@@ -1,0 +1,21 @@
+"""Decide whether the undo of a restore starts a member that has exited by itself, for example on a full disk."""
+
+from quorate.engine.step_input import NodeStepInput
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.supervision.supervised_processes import NodeServices
+
+START_WAIT_S = 15.0  # a longer start goes on after the undo
+
+
+def build_exit_probe(task: NodeStepInput) -> Probe:
+    return task.share.etcd.look() | Probe(paths=(task.claim.file, f"{task.share.data_dir}/member/snap/db"))
+
+
+def needs_start(task: NodeStepInput, seen: NodeState, *, has_own_bar: bool) -> bool:
+    """Tell whether etcd ran at the survey, does not run now, and may be started.
+
+    Without its data it might found an empty cluster. A bar that is not the restore's own belongs to a freeze.
+    """
+    etcd = task.share.etcd
+    is_ours = task.claim.file in seen.paths and (has_own_bar or not etcd.frozen(seen))
+    return is_ours and bool(NodeServices((etcd,)).down(seen)) and seen.has_database(task.share.data_dir)
