@@ -16,6 +16,8 @@ FAULTS ?= 1
 WITH ?= none
 LOST ?=
 PART ?= 1/1
+AREA ?=
+TURN ?=
 FILES ?=
 RECORD ?=
 WITHIN_S ?= 3600
@@ -27,7 +29,7 @@ BIN := .venv/bin
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help setup tools check lint types fast test test-long test-turn demo bench robustness year soak lab-up lab-down screens picture runbooks tables docs clean
+.PHONY: help setup tools check lint types fast test test-rest test-long test-turn demo bench robustness year soak lab-up lab-down screens picture runbooks tables docs clean
 
 help:  ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*##/\t/' | expand -t 14
@@ -61,16 +63,21 @@ tools: setup  ## install the programs that the tests need
 	@$(BIN)/python -m tests.support.machine_tools
 
 # The servers that tests start are Go programs with small heaps: they may use more memory, and collect less often.
-test test-long test-turn: export GOGC := 400
+test test-rest test-long test-turn: export GOGC := 400
+SUITE = $(BIN)/python -m tests.support.suite $@
+SELECTION = $(if $(AREA),--area $(AREA)) $(if $(RECORD),--record) $(FILES)
 
-test: setup tools  ## the promises of the README, also on real clusters (docs/contributing/tests.md has the times)
-	@$(BIN)/python -m tests.support.suite test
+test: setup tools  ## the quick tests, the main ones on real servers, and a real cluster; AREA=undelete runs all tests of one area
+	@$(SUITE) $(SELECTION)
+
+test-rest: setup tools  ## all else that a change has to pass, with kubeadm and K3s
+	@$(SUITE) $(SELECTION)
 
 test-long: setup tools  ## the further examples: PART=2/8 runs an eighth, FILES= only these files, RECORD=1 records their durations
-	@$(BIN)/python -m tests.support.suite long --part $(PART) $(if $(RECORD),--record) $(FILES)
+	@$(SUITE) --part $(PART) $(SELECTION)
 
-test-turn: setup tools  ## 15 minutes of the long tests, other ones with each commit; none that would end after WITHIN_S=3600
-	@$(BIN)/python -m tests.support.suite turn --within-s $(WITHIN_S)
+test-turn: setup tools  ## 10 minutes of the long tests, other ones with each commit or TURN=; none that would end after WITHIN_S=3600
+	@$(SUITE) --within-s $(WITHIN_S) $(if $(TURN),--turn $(TURN))
 
 robustness: setup  ## restores with a fault or two each, judged by the cluster alone: RUNS=20 SEED=1 ONLY= AT= FAULTS=1 WITH=none (or systemd, k3s) LOST=
 	@$(BIN)/python -m tests.tools.robustness --runs $(RUNS) --seed $(SEED) --faults $(FAULTS) --control-plane $(WITH) \

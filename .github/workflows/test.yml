@@ -1,4 +1,4 @@
-# Each change gets the linters, `make docs` and `make test`. Each night, all parts of `make test-long` run.
+# Each change gets the linters, `make docs`, `make test` and `make test-rest`. Each night, `make test-long` runs.
 name: test
 
 on:
@@ -26,7 +26,7 @@ jobs:
       matrix:
         targets: >-
           ${{ fromJSON((github.event_name == 'push' || github.event_name == 'pull_request')
-            && '["lint types docs test"]'
+            && '["lint types docs test test-rest"]'
             || '["test-long PART=1/6", "test-long PART=2/6", "test-long PART=3/6",
                  "test-long PART=4/6", "test-long PART=5/6", "test-long PART=6/6"]') }}
     env:
@@ -56,5 +56,5 @@ jobs:
       # The labs need root. git accepts a checkout only from its owner, and the cache is saved without root.
       - run: |
           sudo chown -R root: .
-          sudo --preserve-env=QUORATE_LAB_CACHE,QUORATE_LAB_BROWSER env "PATH=$PATH" make ${{ matrix.targets }}
+          sudo --preserve-env=CI,QUORATE_LAB_CACHE,QUORATE_LAB_BROWSER env "PATH=$PATH" make ${{ matrix.targets }}
           sudo chown -R "$USER": . "$QUORATE_LAB_CACHE"

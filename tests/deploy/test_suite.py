@@ -1,32 +1,36 @@
-"""How `make test`, `make test-long` and `make test-turn` choose their tests, and what they report."""
+"""How the test commands choose their tests, whether they keep their budgets, and what they report."""
 
 import json
 import re
-import subprocess
-import sys
 import threading
 from argparse import ArgumentTypeError
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
 from tests.support.repository import ROOT
-from tests.support.suite.__main__ import BY_FILE, LAB_FOLDERS, find_test_files
-from tests.support.suite.long_tests import (
-    TURN_S,
-    Part,
-    choose_part,
-    choose_turn,
-    read_durations_s,
-    record_duration,
-    run_two_at_once,
-    select_files_in_time,
+from tests.support.suite.__main__ import main
+from tests.support.suite.areas import is_in_area, list_file_areas
+from tests.support.suite.durations import PHASE_START_S, estimate_command_s, read_durations_s, record_durations
+from tests.support.suite.long_tests import Part, choose_part, run_two_at_once
+from tests.support.suite.phases import (
+    BUDGETS_S,
+    LONG,
+    MAIN_FILES,
+    PHASES,
+    REST_ON_LABS,
+    REST_WITHOUT_LAB,
+    find_phase,
+    select_phase,
 )
-from tests.support.suite.phases import Phase, PhaseRun, run_phase
-from tests.support.suite.result_log import Result
-from tests.support.suite.summary import format_summary, format_turn_commands, list_failures
+from tests.support.suite.plugin import ListedTest, Result
+from tests.support.suite.runs import Batch, BatchRun, list_tests, repeat_failed_lab_tests, run_batch
+from tests.support.suite.summary import format_summary, list_failures
+from tests.support.suite.turns import BUILDS, Piece, divide_into_turns, select_pieces_in_time
 
+PAGE = ROOT / "docs/contributing/tests.md"
+TEST_FILES = {str(path.relative_to(ROOT)) for path in ROOT.glob("tests/**/test_*.py")}
+RECORD_ADVICE = 'record the file with the command that runs it, such as: make test RECORD=1 FILES="…"'
 DURATIONS_S = {"a": 500, "b": 300, "c": 200, "d": 90, "e": 600}
 FAILS_ONCE = """
 from pathlib import Path
@@ -50,7 +54,7 @@ def test_of_another_phase(): pass
 
 def test_parts_have_each_file_once_and_similar_durations():
     parts = [choose_part([*DURATIONS_S, "unrecorded"], DURATIONS_S, Part(number, 3)) for number in (1, 2, 3)]
-    assert parts == [["unrecorded"], ["e", "c", "d"], ["a", "b"]]
+    assert parts == [["e", "c"], ["unrecorded", "d"], ["a", "b"]]
 
 
 @pytest.mark.parametrize("text", ["", "2", "0/8", "9/8", "a/b", "1/0"])
@@ -71,61 +75,131 @@ def test_long_files_run_two_at_once_and_those_with_kubelets_one_after_another():
     assert [set(started[first : first + 2]) for first in (0, 2, 4)] == [{"K", "a"}, {"L", "b"}, {"c", "d"}]
 
 
-def test_turn_moves_with_the_commits_and_fits_into_fifteen_minutes():
-    turns = ["".join(choose_turn(DURATIONS_S, commits)) for commits in range(3)]
-    assert turns == ["abd", "ce", "abd"]
+def list_turns(ids, durations_s):
+    turns, too_long = divide_into_turns(map(ListedTest, ids.split()), durations_s)
+    texts = [" ".join(test.id for piece in turn for test in piece.tests) for turn in turns]
+    return texts, [test.id for test in too_long]
 
 
-def test_turn_starts_no_file_that_would_end_too_late():
-    time_left_s = [800]
-    turn = select_files_in_time(choose_turn(DURATIONS_S, 0), lambda: time_left_s[0])
-    assert next(turn) == "a"
-    time_left_s[0] = 100  # the file took longer than its record says
-    assert list(turn) == ["d"]
+def test_each_turn_has_files_for_at_most_ten_minutes():
+    assert list_turns("a b c d e", DURATIONS_S) == (["a d", "b c", "e"], [])
 
 
-def test_turn_ends_with_the_commands_for_the_files_that_it_ran_and_left_out():
-    runs = [PhaseRun(file, 1, 1) for file in "ad"]
-    assert format_turn_commands("ad", runs) == ['To repeat these long tests: make test-long FILES="a d"']
-    assert format_turn_commands("abd", runs)[1:] == [
-        'The time was too short for these long tests: make test-long FILES="b"'
-    ]
+def test_file_that_is_too_long_for_a_turn_is_divided_by_its_tests():
+    assert list_turns("a::1 a::2 a::3 a::4 b::1", {"a": 900, "b": 601}) == (["a::1 a::2", "a::3 a::4"], ["b::1"])
 
 
-def test_only_a_file_whose_tests_have_all_passed_at_once_gets_a_new_duration(tmp_path):
+def test_turn_counts_the_builds_that_only_its_tests_need():
+    assert list_turns("a::[3.6] b", {"a": 300, "b": 300})[0] == ["a::[3.6] b"]
+    assert list_turns("a::[3.7] b", {"a": 300, "b": 300})[0] == ["a::[3.7]", "b"]
+
+
+def test_turn_starts_no_piece_that_would_end_too_late():
+    time_left_s, pieces = [800], [Piece((), duration_s) for duration_s in (300, 200, 90)]
+    turn = select_pieces_in_time(pieces, lambda: time_left_s[0])
+    assert next(turn) == pieces[0]
+    time_left_s[0] = 100  # the piece took longer than its record says
+    assert list(turn) == [pieces[2]]
+
+
+@pytest.mark.parametrize(("phase", "duration_s"), [(LONG, 9), (REST_ON_LABS, 3.2)], ids=["long", "other"])
+def test_only_a_file_whose_tests_have_all_passed_at_once_gets_a_new_duration(tmp_path, phase, duration_s):
     path = tmp_path / "durations.json"
-    path.write_text(json.dumps({"good": 99, "repeated": 7, "other": 5}))
-    for run in (
-        PhaseRun("good", 3.2, 1, results=[Result("good::a")]),
-        PhaseRun("repeated", 1, 1, results=[Result("repeated::a"), Result("repeated::b", failed=True)]),
-        PhaseRun("skipped", 1, 1, results=[Result("skipped::a", skipped=True)]),
-        PhaseRun("broken", 1, 1, exit_code=2),
-    ):
-        record_duration(run, path)
-    assert read_durations_s(path) == {"good": 4, "repeated": 7, "other": 5}
+    path.write_text(json.dumps({phase.name: {"good": 99, "repeated": 7, "other": 5}}))
+    results = [Result("good::a", 1), Result("good::b", 2.2), Result("skipped::a", skipped=True)]
+    results += [Result("repeated::a"), Result("repeated::b", failed=True), Result("broken::a")]
+    tests = [*(ListedTest(each.test) for each in results), ListedTest("broken::b")]
+    record_durations(phase, BatchRun("all", 9, 1, results=results, tests=tests), path)
+    assert read_durations_s(phase, path) == {"good": duration_s, "repeated": 7, "other": 5}
+
+
+def test_workers_share_the_recorded_time_but_not_a_file_with_a_lab(tmp_path):
+    path = tmp_path / "durations.json"
+    path.write_text(json.dumps({phase.name: {"a": 90, "b": 10} for phase in (REST_WITHOUT_LAB, REST_ON_LABS)}))
+    assert estimate_command_s("test-rest", path) == 3 * PHASE_START_S + 100 / REST_WITHOUT_LAB.workers + 90
+
+
+@pytest.mark.parametrize("command", BUDGETS_S)
+def test_recorded_durations_fit_into_the_budget_of_the_command(command):
+    assert estimate_command_s(command) <= BUDGETS_S[command], "make tests faster, or mark a second example as long"
+
+
+def test_every_file_has_a_recorded_duration():
+    assert {file for phase in PHASES for file in read_durations_s(phase)} == TEST_FILES, RECORD_ADVICE
+
+
+def test_every_file_is_in_an_area():
+    assert [file for file in TEST_FILES if not list_file_areas(file)] == [], "add a word to suite/areas.py"
+
+
+def test_area_has_its_files_and_its_stages_of_the_journeys():
+    ids = ["e2e/test_revert.py::test_a", "journeys/test_k3s.py::test_commands_of_changes", "e2e/test_auth.py::test_a"]
+    assert [is_in_area(ListedTest(f"tests/{each}"), "undelete") for each in ids] == [True, True, False]
+
+
+def test_main_files_exist():
+    assert [pattern for pattern in MAIN_FILES if not list(ROOT.glob(pattern))] == []
+
+
+def list_named_tests(heading):
+    section = PAGE.read_text().partition(f"# {heading}\n")[2].partition("\n#")[0]
+    return {f"tests/{test}" for test in re.findall(r"`([\w/]+\.py::[\w:]+)`", section)}
 
 
 @pytest.mark.slow
-def test_files_with_long_tests_are_recorded_and_fit_into_a_turn():
-    durations_s = read_durations_s()
-    long_files = find_test_files("long", ["tests"])
-    assert set(durations_s) == long_files, 'record a file: make test-long RECORD=1 FILES="…"'
-    assert [file for file in durations_s if durations_s[file] > TURN_S] == []
+def test_records_builds_and_page_agree_with_the_tests_that_exist(subtests):
+    tests = list_tests(["tests"])  # this takes long, so one test makes all comparisons
+    long = select_phase(tests, LONG)
+    for phase in PHASES:
+        with subtests.test(f"records of {phase.name}"):
+            assert set(read_durations_s(phase)) == {test.file for test in select_phase(tests, phase)}, RECORD_ADVICE
+    with subtests.test("every promise is tested at every landing"):
+        assert (promises := list_named_tests("The promises of the README"))
+        assert promises - {test.id.partition("[")[0] for test in tests if find_phase(test) is not LONG} == set()
+    with subtests.test("the tests without a turn are named"):
+        too_long = divide_into_turns(long, read_durations_s(LONG))[1]
+        assert {test.id.partition("[")[0] for test in too_long} == list_named_tests("Tests without a turn")
+    with subtests.test("each build has tests"):
+        assert [part for build in BUILDS for part in build.tests if not any(part in test.id for test in long)] == []
 
 
 @pytest.fixture
-def run_source(tmp_path, monkeypatch):
-    """Run a phase of one file in a folder `lab`, on two workers."""
-
-    def run(source, marker):
-        (tmp_path / "lab").mkdir()
-        (tmp_path / "lab/test_one.py").write_text(f"{source}pytestmark = pytest.mark.{marker}")
-        return run_phase(Phase("one", "not long", ["lab"], ("-p", "xdist", "-n", "2", *BY_FILE)))
-
+def other_project(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    monkeypatch.setenv("PYTEST_ADDOPTS", "-p xdist")
+    return tmp_path
+
+
+@pytest.fixture
+def run_source(other_project):
+    """Run a batch of one file in a folder `lab`, on two workers."""
+
+    def run(source, marker):
+        (other_project / "lab").mkdir()
+        (other_project / "lab/test_one.py").write_text(f"{source}pytestmark = pytest.mark.{marker}")
+        tests = [test for test in list_tests(["lab"]) if find_phase(test) is not LONG]
+        return repeat_failed_lab_tests(run_batch(Batch("one", tests, replace(REST_ON_LABS, workers=2).options)))
+
     return run
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("ci", "exit_code"), [("", 0), ("true", 1)])
+def test_without_docker_the_other_tests_run_and_only_ci_fails(other_project, monkeypatch, capfd, ci, exit_code):
+    file = other_project / "tests/journeys/test_systemd.py"
+    file.parent.mkdir(parents=True)
+    file.write_text("import pytest\ndef test_quick(): pass\n@pytest.mark.lab\ndef test_on_lab(): assert False\n")
+    monkeypatch.setenv("CI", ci)
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{other_project}/none")
+    monkeypatch.setattr("os.geteuid", lambda: 1000)  # root would start an engine
+    assert main(["test"]) == exit_code
+    output = capfd.readouterr().out
+    assert "1 passed" in output
+    reason, files = output.splitlines()[-2 - exit_code :][:2]
+    assert reason.startswith("These tests did not run, because they need Docker: no Docker engine answers")
+    assert files.strip() == "1 of tests/journeys/test_systemd.py"
 
 
 @pytest.mark.slow
@@ -150,7 +224,7 @@ def test_only_lab_tests_get_a_second_run(run_source, is_on_labs):
 
 @pytest.mark.slow
 def test_lab_test_that_hangs_prints_its_stack_and_fails_the_run(run_source, monkeypatch, capfd):
-    monkeypatch.setattr("tests.support.suite.phases.TEST_TIMEOUT_S", 0.5)
+    monkeypatch.setattr("tests.support.suite.runs.TEST_TIMEOUT_S", 0.5)
     run = run_source("import pytest, threading\ndef test_hanging(): threading.Event().wait(60)\n", "lab")
     assert list_failures([run]) == ["the phase 'one' has failed"]
     assert capfd.readouterr().err.count("line 2 in test_hanging") == 1
@@ -160,13 +234,13 @@ def test_lab_test_that_hangs_prints_its_stack_and_fails_the_run(run_source, monk
 def test_second_runs_in_more_than_three_files_fail_the_run(files, fails):
     repeated = [Result(f"{number}.py::{test}") for number in range(files) for test in "ab"]
     failed = [replace(each, failed=True) for each in repeated]
-    assert bool(list_failures([PhaseRun("labs", 1, 1, results=failed, second_results=repeated)])) == fails
+    assert bool(list_failures([BatchRun("labs", 1, 1, results=failed, second_results=repeated)])) == fails
 
 
 def test_summary_has_the_phases_and_the_ten_slowest_files():
     results = [Result(f"{number}.py::{test}", number) for number in range(12) for test in "ab"]
     lines = format_summary(
-        [PhaseRun("build", 5, 0.25), PhaseRun("labs", 130, 0.5, results=results)], 135
+        [BatchRun("build", 5, 0.25), BatchRun("labs", 130, 0.5, results=results)], 135
     ).splitlines()
     assert [line.split() for line in lines[1:4]] == [
         ["0:05", "0", "0.25", "s", "build"],
@@ -177,21 +251,3 @@ def test_summary_has_the_phases_and_the_ten_slowest_files():
         [f"0:{2 * number:02}", f"{number}.py"] for number in range(11, 1, -1)
     ]
     assert lines[-1] == "No lab test needed a second run."
-
-
-@pytest.mark.slow
-def test_every_test_that_holds_a_promise_is_in_make_test():
-    named = {
-        f"tests/{test}"
-        for test in re.findall(r"`([\w/]+\.py::[\w:]+)`", (ROOT / "docs/contributing/tests.md").read_text())
-    }
-    argv = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-m", "not long", *named]
-    listing = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert named
-    assert {line.partition("[")[0] for line in listing.stdout.splitlines() if "::" in line} == named, listing.stderr
-
-
-def test_phases_on_labs_get_all_folders_with_lab_tests():
-    marked = [path for path in Path("tests").rglob("test_*.py") if "mark." + "lab" in path.read_text()]
-    assert marked
-    assert [path for path in marked if not str(path).startswith(LAB_FOLDERS)] == []

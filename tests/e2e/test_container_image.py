@@ -15,7 +15,7 @@ from tests.support.e2e.drafted_inventory import host_key_fingerprints
 from tests.support.e2e.labs import run_lab
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.skipif(os.geteuid() != 0, reason="needs chown")]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.skipif(os.geteuid() != 0, reason="needs chown")]
 LOCKED_DOWN = ("--read-only", "--tmpfs", "/tmp", "--cap-drop", "ALL", "--security-opt", "no-new-privileges")
 
 

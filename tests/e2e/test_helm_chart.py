@@ -18,7 +18,7 @@ from tests.support.e2e.labs import run_lab
 from tests.support.e2e.quorate_cli import run_on_node
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 POD = "quorate-0"
 KEY_FILES = ("ssh/id_ed25519", "ssh/known_hosts", "pki/ca.crt", "pki/client.crt", "pki/client.key", "age.key")
 
@@ -107,7 +107,6 @@ def test_chart_installs_upgrades_and_leaves_its_volume(api_lab: Lab, tmp_path: P
     assert left == ["secret/quorate-keys", f"persistentvolumeclaim/state-{POD}"]
 
 
-@pytest.mark.long
 @pytest.mark.kubeadm
 def test_pod_takes_a_backup_and_keeps_its_state(image: str, pod_lab: Lab, tmp_path: Path) -> None:
     """The pod backs up the cluster that runs it, against the chart's advice: one lab cannot reach another."""

@@ -1,88 +1,58 @@
-"""Run tests in phases. A phase is one run of pytest, and a second run of the files whose lab tests have failed."""
+"""The phases of the test commands. The markers and the file of a test decide to which phase it belongs."""
 
-import json
-import subprocess
-import sys
-import tempfile
-import time
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
-from pathlib import Path
+from collections.abc import Iterable
+from dataclasses import dataclass
+from fnmatch import fnmatch
 
-import pytest
+from tests.support.suite.plugin import ListedTest
 
-from tests.support.suite.result_log import Result, read_results
-
-FIXED_WORK_ROUNDS = 20_000
-TEST_TIMEOUT_S = 30 * 60  # a test that takes longer prints its stack, and ends its process
+BUDGETS_S = {"test": 12 * 60, "test-rest": 30 * 60}  # on two cores, without builds
+# `make test` has all tests of these files but the long ones, and of the other files only the quick tests.
+MAIN_FILES = (
+    "tests/contracts/test_store.py",
+    "tests/journeys/test_systemd.py",
+)
 
 
 @dataclass(frozen=True)
 class Phase:
-    name: str
-    markers: str
-    paths: Sequence[str]
-    options: Sequence[str] = ()  # they spread the tests over processes
-    holds_output: bool = False  # until its end, because another phase runs beside it
-
-
-@dataclass(frozen=True)
-class PhaseRun:
-    name: str
-    time_s: float
-    fixed_work_s: float
-    exit_code: int = pytest.ExitCode.OK
-    results: Sequence[Result] = ()  # of the first run
-    second_results: Sequence[Result] = ()
-    markers: str = ""
+    command: str
+    title: str
+    workers: int = 1
+    divides_files: bool = False  # among the workers; the tests of a file that has a lab share it
 
     @property
-    def passed(self) -> bool:
-        return self.exit_code == pytest.ExitCode.OK
+    def name(self) -> str:
+        return f"{self.command}, {self.title}"
+
+    @property
+    def options(self) -> tuple[str, ...]:
+        # A new worker would get the file that has ended the former one, and hang in it again.
+        by_file = ("loadfile", "--no-loadscope-reorder", "--max-worker-restart=0")
+        spread = ("-n", str(self.workers), "--dist", *(("worksteal",) if self.divides_files else by_file))
+        return spread if self.workers > 1 else ()
 
 
-def run_phase(phase: Phase) -> PhaseRun:
-    return repeat_failed_lab_tests(run_phase_once(phase))
+# Tests wait much, so there are more workers than cores. But one lab with kubelets keeps two cores busy.
+MAIN_WITHOUT_LAB = Phase("test", "without a lab", 4, divides_files=True)
+MAIN_ON_LAB = Phase("test", "on a lab")
+REST_WITHOUT_LAB = Phase("test-rest", "without a lab", 5, divides_files=True)
+REST_ON_LABS = Phase("test-rest", "on labs", 3)
+REST_WITH_KUBELETS = Phase("test-rest", "on labs with kubelets")
+LONG = Phase("test-long", "each file alone")
+PHASES = (MAIN_WITHOUT_LAB, MAIN_ON_LAB, REST_WITHOUT_LAB, REST_ON_LABS, REST_WITH_KUBELETS, LONG)
 
 
-def run_phase_once(phase: Phase) -> PhaseRun:
-    fixed_work_s, began = measure_fixed_work_s(), time.monotonic()
-    exit_code, results = run_pytest(
-        *phase.options, "-m", phase.markers, *phase.paths, holds_output=phase.holds_output
-    )
-    return PhaseRun(phase.name, time.monotonic() - began, fixed_work_s, exit_code, results, markers=phase.markers)
+def find_phase(test: ListedTest) -> Phase:
+    if "long" in test.markers:
+        return LONG
+    if "kubeadm" in test.markers:
+        return REST_WITH_KUBELETS
+    is_main = any(fnmatch(test.file, pattern) for pattern in MAIN_FILES)
+    if "lab" in test.markers:
+        return MAIN_ON_LAB if is_main else REST_ON_LABS
+    return MAIN_WITHOUT_LAB if is_main or {"server", "slow"}.isdisjoint(test.markers) else REST_WITHOUT_LAB
 
 
-def repeat_failed_lab_tests(run: PhaseRun) -> PhaseRun:
-    """A lab test may fail because the machine is busy. Its file runs once more alone, and that run counts.
-
-    The whole file is repeated, because a test that passes on a new lab may still fail after the earlier ones.
-    """
-    failed, began = [each for each in run.results if each.failed], time.monotonic()
-    if run.exit_code != pytest.ExitCode.TESTS_FAILED or not failed or not all(each.is_on_lab for each in failed):
-        return run
-    files = dict.fromkeys(each.file for each in failed)
-    print(f"once more, alone: {' '.join(files)}", flush=True)
-    exit_code, second_results = run_pytest("-m", run.markers, *files)
-    time_s = run.time_s + time.monotonic() - began
-    return replace(run, time_s=time_s, exit_code=exit_code, second_results=second_results)
-
-
-def run_pytest(*arguments: str, holds_output: bool = False) -> tuple[int, list[Result]]:
-    with tempfile.TemporaryDirectory() as folder:
-        log = Path(folder, "results.json")
-        plugin = ("-p", "tests.support.suite.result_log", f"--result-log={log}")
-        time_limit = ("-o", f"faulthandler_timeout={TEST_TIMEOUT_S}", "-o", "faulthandler_exit_on_timeout=true")
-        argv = [sys.executable, "-m", "pytest", *plugin, *time_limit, *arguments]
-        done = subprocess.run(argv, stdout=subprocess.PIPE if holds_output else None, errors="replace", check=False)
-        print(done.stdout or "", end="", flush=True)
-        return done.returncode, read_results(log)
-
-
-def measure_fixed_work_s() -> float:
-    """Time a piece of work that no change of the project alters. It shows how fast the machine is just now."""
-    record = {f"key {number}": [number, str(number)] for number in range(20)}
-    began = time.monotonic()
-    for _ in range(FIXED_WORK_ROUNDS):
-        json.loads(json.dumps(record))
-    return time.monotonic() - began
+def select_phase(tests: Iterable[ListedTest], phase: Phase) -> list[ListedTest]:
+    return [test for test in tests if find_phase(test) is phase]

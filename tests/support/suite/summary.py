@@ -3,26 +3,26 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from tests.support.suite.phases import PhaseRun
-from tests.support.suite.result_log import Result
+from tests.support.suite.plugin import ListedTest, Result, group_by_file
+from tests.support.suite.runs import BatchRun
 
 SLOWEST_FILES = 10
 SECOND_RUNS_MAX = 3  # files
 
 
-def list_slowest_files(runs: Sequence[PhaseRun]) -> list[tuple[str, float]]:
+def list_slowest_files(runs: Sequence[BatchRun]) -> list[tuple[str, float]]:
     times_s = Counter[str]()
     for result in (each for run in runs for each in run.results):
         times_s[result.file] += result.time_s
     return times_s.most_common(SLOWEST_FILES)
 
 
-def list_repeated_tests(runs: Sequence[PhaseRun]) -> list[Result]:
+def list_repeated_tests(runs: Sequence[BatchRun]) -> list[Result]:
     """Return the tests whose failure has led to a second run."""
     return [result for run in runs if run.second_results for result in run.results if result.failed]
 
 
-def list_failures(runs: Sequence[PhaseRun]) -> list[str]:
+def list_failures(runs: Sequence[BatchRun]) -> list[str]:
     """Return the reasons why the whole run fails."""
     failures = [f"the phase '{run.name}' has failed" for run in runs if not run.passed]
     if (files := len({each.file for each in list_repeated_tests(runs)})) > SECOND_RUNS_MAX:
@@ -30,7 +30,7 @@ def list_failures(runs: Sequence[PhaseRun]) -> list[str]:
     return failures
 
 
-def format_summary(runs: Sequence[PhaseRun], whole_time_s: float) -> str:
+def format_summary(runs: Sequence[BatchRun], whole_time_s: float) -> str:
     """The whole time is less than the sum, if phases have run at the same time."""
     repeated = [f"  {each.test}" for each in list_repeated_tests(runs)]
     lines = [
@@ -49,16 +49,9 @@ def format_summary(runs: Sequence[PhaseRun], whole_time_s: float) -> str:
     return "\n".join(lines)
 
 
-def format_turn_commands(turn: Sequence[str], runs: Sequence[PhaseRun]) -> list[str]:
-    """Return the commands that run the files of a turn: those that it ran, and those that it left out."""
-    done = [run.name for run in runs]
-    files_by_caption = {
-        "To repeat these long tests": done,
-        "The time was too short for these long tests": [file for file in turn if file not in done],
-    }
-    return [
-        f'{caption}: make test-long FILES="{" ".join(files)}"' for caption, files in files_by_caption.items() if files
-    ]
+def format_omitted_tests(tests: Sequence[ListedTest], reason: str) -> str:
+    files = [f"{len(of_file):8} of {file}" for file, of_file in group_by_file(tests).items()]
+    return "\n".join([f"These tests did not run, because {reason}", *files])
 
 
 def format_time(time_s: float) -> str:
