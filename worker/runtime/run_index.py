@@ -7,12 +7,7 @@ listing needs with plain gRPC. The field numbers are those of Temporal's public 
 import json
 from urllib.parse import quote
 
-from quorate.protobuf import (
-    encode_protobuf_field,
-    read_protobuf_fields,
-    read_protobuf_integers,
-    read_protobuf_message,
-)
+from quorate.protobuf import encode_protobuf_field, read_protobuf_fields, read_protobuf_integers
 from quorate.schedule.temporal_names import DUE_WORKFLOWS, ServerNames
 from worker.inventory_file import Settings
 from worker.runtime.daemon_status import is_daemon_ready
@@ -77,11 +72,12 @@ def decode_runs(response: bytes) -> tuple[OperationRun, ...]:
 
 
 def decode_run(info: bytes) -> OperationRun:
-    workflow_id, run_id = read_field_pair(read_protobuf_message(info, EXECUTION_FIELD))
-    workflow_type, _ = read_field_pair(read_protobuf_message(info, TYPE_FIELD))
-    start_time = read_protobuf_integers(read_protobuf_message(info, START_TIME_FIELD))
+    fields = read_byte_fields(info)
+    workflow_id, run_id = read_field_pair(fields.get(EXECUTION_FIELD, b""))
+    workflow_type, _ = read_field_pair(fields.get(TYPE_FIELD, b""))
+    start_time = read_protobuf_integers(fields.get(START_TIME_FIELD, b""))
     seconds, nanoseconds = start_time.get(1, 0), start_time.get(2, 0)
-    memo_entries = map(read_field_pair, read_repeated_field(read_protobuf_message(info, MEMO_FIELD)))
+    memo_entries = map(read_field_pair, read_repeated_field(fields.get(MEMO_FIELD, b"")))
     return build_operation_run(
         {name.decode(): decode_payload(payload) for name, payload in memo_entries},
         workflow_type=workflow_type.decode(),
@@ -99,7 +95,12 @@ def decode_payload(payload: bytes) -> object:
 
 def read_field_pair(message: bytes) -> tuple[bytes, bytes]:
     """Read the fields 1 and 2, such as the key and the value of an entry of a map."""
-    return read_protobuf_message(message, 1), read_protobuf_message(message, 2)
+    fields = read_byte_fields(message)
+    return fields.get(1, b""), fields.get(2, b"")
+
+
+def read_byte_fields(message: bytes) -> dict[int, bytes]:
+    return {number: value for number, value in read_protobuf_fields(message) if isinstance(value, bytes)}
 
 
 def read_repeated_field(message: bytes) -> list[bytes]:

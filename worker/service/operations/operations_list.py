@@ -1,6 +1,7 @@
 """List and find operations: those recorded here, and those that the server knows."""
 
 import asyncio
+import heapq
 import json
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
@@ -43,12 +44,10 @@ async def list_operations(
     warn: Callable[[str], None] = ignore,
 ) -> OperationList:
     """List the operations of one kind, those `among` some ids, or all. A limit of 0 means no limit."""
-    server_error = None
-    try:
-        runs, statuses = await query_runs(settings, 0 if kind else limit, warn)
-    except QuorateError as error:
-        runs, statuses, server_error = (), (), error
-    record_names = await asyncio.to_thread(list_record_names, settings.operations) if among is None else among
+    (runs, statuses, server_error), record_names = await asyncio.gather(
+        query_runs(settings, 0 if kind else limit, warn),
+        asyncio.to_thread(lambda: list_record_names(settings.operations) if among is None else among),
+    )
     runs = tuple(each for each in runs if among is None or each.operation in among)
     names, older_count = await asyncio.to_thread(choose_operations, record_names, runs, kind, limit)
     records = (read_local_record(settings.operations, name) for name in names)
@@ -63,11 +62,14 @@ async def list_operations(
 
 async def query_runs(
     settings: "Settings", limit: int, warn: Callable[[str], None]
-) -> "tuple[tuple[OperationRun, ...], tuple[OperationStatus, ...]]":
-    """Query the server as `read_runs` does. Temporal's client is loaded only if the index is not enough."""
+) -> "tuple[tuple[OperationRun, ...], tuple[OperationStatus, ...], QuorateError | None]":
+    """Return what `read_runs` returns, or why it is unknown. Temporal's client is loaded only if it is needed."""
     if (runs := await asyncio.to_thread(list_runs_if_idle, settings, limit)) is not None:
-        return runs, ()
-    return await query_server(settings, lambda client: read_runs(client, limit), warn)
+        return runs, (), None
+    try:
+        return *await query_server(settings, lambda client: read_runs(client, limit), warn), None
+    except QuorateError as error:
+        return (), (), error
 
 
 async def read_runs(
@@ -85,8 +87,8 @@ def choose_operations(
     """Return the ids of the newest operations and of all that run, and the number of the others. 0 means no limit."""
     all_names = (*record_names, *(each.operation for each in runs))
     names = {name for name in all_names if not kind or get_operation_kind(name) == kind}
-    oldest_first = sorted(names, key=lambda name: name.rpartition("-")[2])
-    choice = {*oldest_first[-limit:], *(each.operation for each in runs if each.is_open and each.operation in names)}
+    newest = heapq.nlargest(limit, names, key=lambda name: name.rpartition("-")[2]) if limit else names
+    choice = {*newest, *(each.operation for each in runs if each.is_open and each.operation in names)}
     return choice, len(names) - len(choice)
 
 
