@@ -48,7 +48,7 @@ def list_runs_if_idle(settings: Settings, limit: int) -> tuple[OperationRun, ...
     target = f"unix:{quote(get_socket_path(settings.state))}" if server.private else f"ipv4:{server.address}"
     try:
         with grpc.insecure_channel(target, CHANNEL_OPTIONS) as channel:
-            list_runs = channel.unary_unary(LIST_METHOD)
+            list_runs = channel.unary_unary(LIST_METHOD, request_serializer=None, response_deserializer=None)
             if decode_runs(list_runs(encode_list_request(settings, 1, IS_RUNNING), timeout=ANSWER_S)):
                 return None
             runs = decode_runs(list_runs(encode_list_request(settings, limit), timeout=ANSWER_S))
