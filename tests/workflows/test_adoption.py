@@ -153,6 +153,8 @@ async def orphaned_in_its_undo(fakes: RestoreOnFakes, part: str, *, started: boo
     """Undone, and gone for good while node b hangs in the middle of an undo that the others have done."""
     fakes.machines["b"].stalls = UNDOING[part].replace("OP", fakes.operation)
     fakes.machines["c"].breaks = START if started else f"mv -T {LIVE} {LIVE}.before-"
+    if part == "stage":  # after a later failure, the undo of `fence` removes the staged data
+        fakes.machines["c"].breaks = "snapshot status"
     handle = await fakes.begin()
     if started:
         await wait_for_hold(handle)
