@@ -17,7 +17,7 @@ from quorate.converge import ActRun, ConvergeResult, Decide, Receipt, RemainingA
 from quorate.distributions.old_token import TokenFiles
 from quorate.engine.approved_plan import SnapshotRef
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
-from quorate.errors import CommandFailed, DidNotConverge
+from quorate.errors import CommandFailed, DidNotConverge, Refusal
 from quorate.node.data.data_directory import RestoreCommand
 from quorate.node.data.directory_swap import DirectoryOwnership
 from quorate.node.facts.probe import NodeState, Probe
@@ -198,8 +198,9 @@ class NodeActivities:
         if not task.undoes_restore:
             return
         if needs_start(task, self._host(task, build_exit_probe(task)).look(), has_own_bar=has_own_bar):
-            with suppress(CommandFailed, DidNotConverge):
-                self.resume(replace(task, control=False, patience_s=min(task.patience_s, START_WAIT_S)))
+            share = replace(task.share, peers=None)  # after a slow start, no later step would open the peer ports
+            with suppress(CommandFailed, DidNotConverge, Refusal):
+                self.resume(replace(task, share=share, control=False, patience_s=min(task.patience_s, START_WAIT_S)))
 
     def _resume_etcd(self, task: NodeStepInput) -> Receipt:
         """Admit clients first: an API server that resumes next may use another node's etcd."""

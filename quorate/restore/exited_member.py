@@ -7,8 +7,14 @@ from quorate.node.supervision.supervised_processes import NodeServices
 START_WAIT_S = 15.0  # a longer start goes on after the undo
 
 
+def list_data_paths(task: NodeStepInput) -> tuple[str, str]:
+    """Return the database and the directory of the log. Without a log, etcd takes itself for a new member."""
+    member = f"{task.share.data_dir}/member"
+    return f"{member}/snap/db", task.share.wal_dir or f"{member}/wal"
+
+
 def build_exit_probe(task: NodeStepInput) -> Probe:
-    return task.share.etcd.look() | Probe(paths=(task.claim.file, f"{task.share.data_dir}/member/snap/db"))
+    return task.share.etcd.look() | Probe(paths=(task.claim.file, *list_data_paths(task)))
 
 
 def needs_start(task: NodeStepInput, seen: NodeState, *, has_own_bar: bool) -> bool:
@@ -18,4 +24,4 @@ def needs_start(task: NodeStepInput, seen: NodeState, *, has_own_bar: bool) -> b
     """
     etcd = task.share.etcd
     is_ours = task.claim.file in seen.paths and (has_own_bar or not etcd.frozen(seen))
-    return is_ours and bool(NodeServices((etcd,)).down(seen)) and seen.has_database(task.share.data_dir)
+    return is_ours and bool(NodeServices((etcd,)).down(seen)) and all(seen.has(*list_data_paths(task)))

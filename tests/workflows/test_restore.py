@@ -27,6 +27,7 @@ from tests.support.restore_on_fakes import (
 )
 from workflows.restore import Restore
 
+OLD_LOG = f"{LIVE}/member/wal/0.wal"
 pytestmark = pytest.mark.server
 
 BAR = "install -D -m 0644 /dev/stdin"
@@ -109,11 +110,18 @@ async def test_failed_member_snapshot_is_undone_without_leftovers(fakes: Restore
 
 @pytest.mark.parametrize("stuck", ["plan.json", "snapshot status"], ids=["claim", "stage"])
 async def test_undo_starts_member_that_has_exited_by_itself(fakes: RestoreOnFakes, stuck: str) -> None:
+    fakes.machines["b"].files[OLD_LOG] = "the log"
     before = fakes.state
     fakes.machines["b"].breaks = stuck
     fakes.machines["b"].units["etcd.service"].state = "failed"
     result = await fakes.restore()
     assert (result.outcome, result.findings, fakes.state) == (Outcome.UNDONE, (), before)
+
+
+async def test_undo_starts_no_exited_member_that_has_lost_its_log(fakes: RestoreOnFakes) -> None:
+    machine = fakes.machines["b"]
+    machine.breaks, machine.units["etcd.service"].state = "snapshot status", "failed"
+    assert ((await fakes.restore()).outcome, machine.units["etcd.service"].state) == (Outcome.UNDONE, "failed")
 
 
 async def test_undo_frees_staged_data_before_it_starts_stopped_members(fakes: RestoreOnFakes) -> None:
@@ -128,6 +136,7 @@ async def test_undo_frees_staged_data_before_it_starts_stopped_members(fakes: Re
 
 
 async def test_undo_starts_exited_member_before_its_api_server(fakes: RestoreOnFakes) -> None:
+    fakes.machines["b"].files[OLD_LOG] = "the log"
     fakes.replays, fakes.before = True, {"a": "inactive"}
     fakes.machines["a"].units["etcd.service"].state = "inactive"
     before, machine, start_api = fakes.state, fakes.machines["b"], "timeout 10 systemctl start kube-apiserver"
@@ -140,6 +149,7 @@ async def test_undo_starts_exited_member_before_its_api_server(fakes: RestoreOnF
 
 
 async def test_full_disk_undoes_restore_and_names_stopped_member(fakes: RestoreOnFakes) -> None:
+    fakes.machines["b"].files[OLD_LOG] = "the log"
     fakes.machines["b"].breaks = "etcd.service"
     fakes.machines["b"].free_bytes = 4 * 2**20
     fakes.machines["b"].units["etcd.service"].state = "failed"
