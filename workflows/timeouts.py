@@ -33,7 +33,7 @@ GRACE = timedelta(seconds=30)  # until a worker that was killed late in a step i
 def describe_timeout(kind: TimeoutType | None, last_error: str = "") -> str:
     """Say why the server has ended an attempt. `last_error` is that of the attempt before it."""
     if kind is TimeoutType.HEARTBEAT:
-        reason = "the step reported no progress in time: the daemon is busy, has stopped, or cannot reach Temporal"
+        reason = "the step reported no progress in time: the daemon is busy, cannot reach Temporal, or has stopped"
     elif kind is TimeoutType.SCHEDULE_TO_START:
         reason = "no daemon began the step in time"
     else:

@@ -1,7 +1,9 @@
 """What commands print about time-outs and waits: `--timeout`, failed attempts, and remedies that wait."""
 
+import time
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from temporalio.api.enums.v1 import TimeoutType
@@ -31,9 +33,11 @@ from worker.cli.views.findings import render_remedy
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.schedules import format_schedule_notes
 from worker.runtime.activity_status import read_activity
+from worker.runtime.operation_status import ActivityStatus
 from worker.service.doctor.node import advise_on_silent_node
 from worker.service.schedules.schedule_actions import ScheduleEntry
 from worker.service.schedules.schedule_status import ScheduleRun, ScheduleStatus
+from worker.service.text.steps import ByteRates
 from worker.state.remedy_waits import FRESH_S, read_remedy_waits, write_remedy_waits
 from workflows.child_operations import format_error
 
@@ -121,3 +125,12 @@ def test_remedy_says_when_the_daemon_starts_it(tmp_path: Path, age_s: float, end
     write_remedy_waits(tmp_path, "demo", [wait])
     finding = add_remedy_wait(lost, read_remedy_waits(tmp_path, "demo", now + age_s))
     assert render_remedy(finding, ViewStyle())[0].endswith(ending)
+
+
+def test_transfer_whose_count_stands_still_has_no_news_despite_its_heartbeats() -> None:
+    rates, now = ByteRates(), time.time()
+    rates.update_rate("a", now - 61, 0)
+    rates.update_rate("a", now - 60, 50 << 20)
+    status = SimpleNamespace(activities=[ActivityStatus("a", "50 MiB stored", attempt=1, heartbeat_at=now)])
+    (shown,) = rates.measure_activities(status)
+    assert (shown.silent_s >= 60, shown.rate) == (True, 0)

@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from quorate.engine.operation import OperationProgress, StepRecord
     from worker.runtime.operations_client import OperationStatus
 
+STALL_S = 15.0  # on a slow link, the count of an upload stands still while a part is sent
+
 
 @dataclass(frozen=True, slots=True)
 class PlaceActivity:
@@ -56,6 +58,8 @@ class ByteRates:
             silent_s = max(0.0, now - each.heartbeat_at) if each.heartbeat_at else 0.0
             wait_s = max(0.0, each.next_attempt_at - now) if each.next_attempt_at else 0.0
             rate = self.update_rate(each.place, now, parse_byte_count(each.text))
+            if each.place in self.samples and (stalled_s := now - self.samples[each.place][0]) > STALL_S:
+                silent_s, rate = stalled_s, 0.0  # the daemon repeats the heartbeat of a stalled transfer too
             activities.append(
                 PlaceActivity(each.place, each.text, each.attempt, silent_s, rate, each.failure, wait_s)
             )
