@@ -16,7 +16,7 @@ from tests.support.etcd_mirror import serve_etcd_release
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.kubeadm]
 OVERRIDE = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
 LEFTOVERS = (
-    "{ ls /run; ctr -n k8s.io snapshots ls; cat /proc/mounts; } | grep -E 'quorate-image|mount-manager' || true"
+    "{ ls /run; ctr -n k8s.io snapshots ls; cat /proc/mounts; } 2>&1 | grep -E 'quorate-image|mount-manager' || :"
 )
 
 

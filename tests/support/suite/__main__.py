@@ -51,8 +51,8 @@ def main(words: list[str]) -> int:
     print("", format_summary(suite.runs, time.monotonic() - suite.began), *suite.notes, sep="\n")
     if suite.without_docker:
         print(format_omitted_tests(suite.without_docker, f"they need Docker: {suite.docker_problem}"))
-        if os.environ.get("CI"):
-            print("FAILED: the variable CI is set, so all tests have to run")
+        if os.environ.get("CI") or suite.options.command != "test":
+            print("FAILED: only `make test` passes without Docker, and only if the variable CI is not set")
             return 1
     return 1 if list_failures(suite.runs) else 0
 
