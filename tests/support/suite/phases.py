@@ -9,7 +9,12 @@ from tests.support.suite.plugin import ListedTest
 BUDGETS_S = {"test": 12 * 60, "test-rest": 30 * 60}  # on two cores, without builds
 # `make test` has all tests of these files but the long ones, and of the other files only the quick tests.
 MAIN_FILES = (
+    "tests/workflows/test_backup.py",
+    "tests/workflows/test_restore.py",
     "tests/contracts/test_store.py",
+    "tests/contracts/test_host.py",
+    "tests/activities/test_ssh.py",
+    "tests/released/*",
     "tests/journeys/test_systemd.py",
 )
 
