@@ -20,7 +20,7 @@ from quorate.backup.request import list_etcd_targets
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.loop_pace import LoopPace, choose_loop_pause_s
 from quorate.inventory.models import Inventory
-from worker.daemon.process.task_threads import ThreadPerTask
+from worker.daemon.process.task_threads import ThreadPerTask, poll_in_thread
 from worker.runtime.wiring import Wiring
 from worker.state.follower_states import forget_follower_states, read_follower_states, write_follower_states
 
@@ -62,10 +62,10 @@ class Followers:
             while not self.stop.is_set():
                 if (inventory := self.wiring.settings.inventory) is not applied or self._has_ended_follower():
                     self._apply_inventory(applied := inventory)
-                if time.monotonic() - published_at >= PUBLISH_S:
+                if not self.running or time.monotonic() - published_at >= PUBLISH_S:
                     published_at = time.monotonic()
                     self._publish_states()
-                await asyncio.sleep(TICK_S)
+                await (asyncio.sleep(TICK_S) if self.running else self._wait_for_reload_or_stop(inventory))
         finally:
             for each in self.running.values():
                 cancel_once(each.task)
@@ -73,6 +73,9 @@ class Followers:
             self._publish_states()
             if closing := asyncio.all_tasks() - {asyncio.current_task()}:  # those of grpc, for cancelled calls
                 await asyncio.wait(closing, timeout=CLOSING_S)
+
+    async def _wait_for_reload_or_stop(self, applied: Inventory) -> None:
+        await poll_in_thread(lambda: self.stop.is_set() or self.wiring.settings.inventory is not applied, TICK_S)
 
     def _has_ended_follower(self) -> bool:
         return any(each.task.done() for each in self.running.values())
