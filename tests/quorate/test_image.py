@@ -7,7 +7,7 @@ import pytest
 
 from activities.cluster.image_trial import add_image_problems
 from quorate.cluster.state import ClusterState
-from quorate.errors import Refusal
+from quorate.errors import BadInput, Refusal
 from quorate.node.facts.probe import NodeState, PathState
 from quorate.node.facts.processes import PodManifest
 from quorate.node.facts.stored_tool import StoredTool
@@ -18,7 +18,7 @@ from quorate.node.programs.restore_tool import (
     find_restore_tool,
     parse_image_version,
 )
-from quorate.node.programs.temporary_etcd import TemporaryEtcd
+from quorate.node.programs.temporary_etcd import TemporaryEtcd, build_temporary_etcd
 from quorate.remote.command import Command
 from quorate.restore.node_plans import list_image_programs
 from quorate.runbooks.restore import add_node_steps, select_restore_steps
@@ -169,3 +169,13 @@ def test_node_that_cannot_mount_the_image_gets_the_stored_tool(tmp_path: Path) -
     assert describe_missing_tool(ETCD_SETTINGS, nodes["b"]).endswith("(a script exited 1: ctr: failed to mount)")
     stored = StoredTool("tools/x", "etcdutl", "3.6.14", 1, "", "")
     assert find_restore_tool(ETCD_SETTINGS, replace(nodes["b"], stored=stored)).stored == stored
+
+
+def test_node_with_its_own_tool_that_cannot_mount_the_image_has_no_temporary_etcd(tmp_path: Path) -> None:
+    cluster = inventory(tmp_path).clusters["demo"].model_copy(update={"etcd": ETCD_SETTINGS})
+    seen = ClusterState(nodes={"b": replace(NODE_WITH_IMAGE, tools={ETCD_SETTINGS.restore_tool: "3.6.14"})}, etcd={})
+    hosts = FakeHosts({"b": Machine("b", breaks="images mount")})
+    node = add_image_problems(hosts, "demo", cluster, seen, seen.reachable).reachable["b"]
+    assert find_restore_tool(ETCD_SETTINGS, node).version == "3.6.14"
+    with pytest.raises(BadInput, match="ctr: failed to mount"):
+        build_temporary_etcd(cluster, cluster.member("b", "demo"), node)

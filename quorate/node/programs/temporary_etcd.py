@@ -216,6 +216,8 @@ def build_temporary_etcd(settings: Cluster, member: Member, node: NodeState) -> 
             f"{member.name} has no etcd program to replay the data with, since {settings.etcd.process} has it built "
             "in; set etcd.programs to a release of etcd on the daemon's machine"
         )
+    if node.image_problem and not binary:
+        raise BadInput(f"{member.name} cannot take etcd out of its image: {node.image_problem}")
     if not (binary or release):
         raise BadInput(
             f"{member.name} does not run, and its node has no etcd program ({settings.etcd.process}) to replay "
