@@ -31,7 +31,7 @@ from quorate.operation_ids import parse_operation_time
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Ticket
 from quorate.remote.disk_sync import list_missing_syncs
-from quorate.restore.exited_member import START_WAIT_S, build_exit_probe, needs_start
+from quorate.restore.exited_member import START_WAIT_S, build_exit_probe, keep_empty_member_stopped, needs_start
 
 LAST_TURN = 10**9  # above every turn that an operation can reach by adoptions
 ZSTD = "/usr/bin/zstd"
@@ -205,13 +205,14 @@ class NodeActivities:
     def _resume_etcd(self, task: NodeStepInput) -> Receipt:
         """Admit clients first: an API server that resumes next may use another node's etcd."""
         clients, units = task.share.clients, task.step_services
-        look = units.look() | clients.look() | task.data_dir.look_for_pair()
+        look = units.look() | build_exit_probe(task) | clients.look() | task.data_dir.look_for_pair()
 
         def resume(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             task.data_dir.check_pair(seen, restored=False)
+            resumed = keep_empty_member_stopped(task, seen)
             if task.share.etcd.runs_control_plane or closes_peers_for_unit(task):
-                return resume_with_closed_peers(task, seen, waited_s)
-            return clients.admit(seen, waited_s) or units.resume(seen, waited_s)
+                return resume_with_closed_peers(resumed, seen, waited_s)
+            return clients.admit(seen, waited_s) or resumed.step_services.resume(seen, waited_s)
 
         return self._durably(task, look, resume, units.folders)
 

@@ -1,4 +1,6 @@
-"""Decide whether the undo of a restore starts a member that has exited by itself, for example on a full disk."""
+"""Decide which members the undo of a restore starts: also one that has exited on a full disk, but none without data."""
+
+from dataclasses import replace
 
 from quorate.engine.step_input import NodeStepInput
 from quorate.node.facts.probe import NodeState, Probe
@@ -25,3 +27,11 @@ def needs_start(task: NodeStepInput, seen: NodeState, *, has_own_bar: bool) -> b
     etcd = task.share.etcd
     is_ours = task.claim.file in seen.paths and (has_own_bar or not etcd.frozen(seen))
     return is_ours and bool(NodeServices((etcd,)).down(seen)) and all(seen.has(*list_data_paths(task)))
+
+
+def keep_empty_member_stopped(task: NodeStepInput, seen: NodeState) -> NodeStepInput:
+    """Return the input without the start of etcd, if the database was deleted under the running member."""
+    etcd = task.share.etcd
+    if not task.undoes_restore or etcd.before != "active" or seen.has_database(task.share.data_dir):
+        return task
+    return replace(task, share=replace(task.share, etcd=replace(etcd, before="inactive")))

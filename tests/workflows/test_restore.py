@@ -124,6 +124,15 @@ async def test_undo_starts_no_exited_member_that_has_lost_its_log(fakes: Restore
     assert ((await fakes.restore()).outcome, machine.units["etcd.service"].state) == (Outcome.UNDONE, "failed")
 
 
+async def test_undo_starts_no_stopped_member_whose_database_was_deleted(fakes: RestoreOnFakes) -> None:
+    del fakes.machines["a"].files[f"{LIVE}/member/snap/db"]
+    fakes.machines["b"].breaks = PLACE_DATA
+    result = await fakes.restore()
+    assert [each.units["etcd.service"].state for each in fakes.machines.values()] == ["inactive", "active", "active"]
+    assert result.outcome == Outcome.UNDONE
+    assert [finding.endswith("a: etcd.service is inactive") for finding in result.findings] == [True]
+
+
 async def test_undo_frees_staged_data_before_it_starts_stopped_members(fakes: RestoreOnFakes) -> None:
     fakes.machines["b"].breaks = PLACE_DATA
     assert (await fakes.restore()).outcome == Outcome.UNDONE
