@@ -47,7 +47,7 @@ def test_chart_says_not_to_run_in_the_protected_cluster(path: Path) -> None:
 def test_workflow_runs_make_test_and_every_part_of_the_long_tests() -> None:
     targets = yaml.safe_load(WORKFLOW.read_text())["jobs"]["make"]["strategy"]["matrix"]["targets"]
     parts = re.findall(r"test-long PART=(\d+/\d+)", targets)
-    assert '"lint types docs test"' in targets
+    assert '"lint types docs test test-rest"' in targets
     assert parts
     assert parts == [f"{number}/{len(parts)}" for number in range(1, len(parts) + 1)]
 

@@ -80,6 +80,7 @@ def test_tools_from_image_and_store_are_removed_together(tmp_path: Path) -> None
     made = rehearsal(tmp_path, whole=replace(whole, chosen=replace(whole.chosen, shares=both)))
     made.machine.images[ETCD_IMAGE] = {"etcd": "3.6.14"}
     made.run(EQUIP_STEP, EQUIP_STEP.verb)
+    made.machine.directories.add(f"{HOME}/image")  # as an operation that 0.4.0 has begun
     made.recording_hosts.looked = 0
     assert made.run(UNEQUIP_STEP, UNEQUIP_STEP.verb) == [f"rm -rf {HOME}/tools {HOME}/image", f"rm -rf {PLACED}"]
     assert made.recording_hosts.looked == 1

@@ -145,6 +145,7 @@ class TestConsole:
     @pytest.mark.parametrize("obstacle", ["", "wiped", "frozen", "stopped before", "released"])
     def test_undo_starts_exited_member_only_if_that_is_safe(self, tmp_path: Path, obstacle: str) -> None:
         runner, claim = StepRunner(tmp_path), restore.CLAIM_STEP
+        runner.machine.files[f"{LIVE}/member/wal/0.wal"] = "the log"
         runner.run(claim, claim.verb)
         match obstacle:
             case "wiped":
