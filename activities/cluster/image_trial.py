@@ -16,7 +16,7 @@ from quorate.remote.command import build_node
 def add_image_problems(
     hosts: RemoteNodes, name: str, cluster: Cluster, seen: ClusterState, states: Mapping[str, NodeState]
 ) -> ClusterState:
-    """Mark the nodes whose image yields no program. `states` has the nodes with the etcd that they run or will run."""
+    """Mark the nodes whose image yields no program. `states` has the nodes with the etcd that they will run."""
     images = {member: find_local_image(cluster.etcd, state) for member, state in states.items()}
 
     def try_image(member: str) -> bytes:

@@ -1,4 +1,4 @@
-"""Decide which members the undo of a restore starts: also one that has exited on a full disk, but none without data."""
+"""Decide which members the undo of a restore starts: one that has exited by itself, but none without data."""
 
 from dataclasses import replace
 
