@@ -32,7 +32,7 @@ BUILDS = (
         ),
     ),
     Build("etcd 3.6.4", 90, ("test_lab_shapes.py", "test_sandbox_with_stored_tool.py", "during_a_soak")),
-    Build("containerd", 180, ("test_current_containerd.py",)),
+    Build("containerd", 210, ("test_current_containerd.py",)),
     Build("the Temporal server", 200, ("test_company_temporal.py", "test_compose.py")),
     Build("the images of Compose", 100, ("test_compose.py",)),
     Build("the image of Quorate", 120, ("test_compose.py", "test_container_image.py", "test_helm_chart.py")),
