@@ -39,6 +39,10 @@ class UnparsedSettings:
     path: Path
     state: Path
 
+    @property
+    def operations(self) -> Path:
+        return self.state / "operations"
+
 
 @dataclass(frozen=True, slots=True)
 class Settings:

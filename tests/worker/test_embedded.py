@@ -19,7 +19,10 @@ from tests.support.repository import ROOT
 from worker.daemon.state_guard import StateGuard
 from worker.daemon.temporal.server_connection import connect_to_server
 from worker.inventory_file import Settings, load_settings
+from worker.inventory_versions import WatchedFiles
 from worker.runtime import daemon_status
+from worker.runtime.inventory_status import APPLIED, InventoryStatus, write_inventory_status
+from worker.runtime.namespace_ownership import prepare_ownership
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.run_index import RUN_STATES, list_runs_if_idle
 from worker.runtime.temporal_connection import read_retention_s
@@ -100,6 +103,7 @@ async def test_idle_embedded_server_lists_the_same_runs_without_the_sdk(settings
     settings.state.mkdir(mode=0o700)
     async with AsyncExitStack() as stack:
         stack.enter_context(daemon_status.lock_state_directory(settings))
+        prepare_ownership(settings)
         daemon_status.write_ready(settings)
         client = await connect_to_server(settings, stack, StateGuard(lambda: settings))
         operations = OperationsClient(settings, client)
@@ -115,7 +119,10 @@ async def test_idle_embedded_server_lists_the_same_runs_without_the_sdk(settings
         await wait_for_indexed_states(operations, "terminated", "terminated")
         for limit in (0, 1):
             assert list_runs_if_idle(settings, limit) == await operations.list_recent_runs(limit)
-        assert list_loaded_modules(settings.path, "operations ls") & {"grpc", "temporalio"} == {"grpc"}
+        for sha256, parser in (("of another text", {"yaml"}), (WatchedFiles(settings.path, ()).hash_contents(), ())):
+            write_inventory_status(settings.state, InventoryStatus(str(settings.path), APPLIED, sha256))
+            loaded = list_loaded_modules(settings.path, "operations ls")
+            assert loaded & {"grpc", "temporalio", "yaml"} == {"grpc", *parser}
 
         stop_server(read_last_server(settings.state))
         assert list_runs_if_idle(settings, 0) is None

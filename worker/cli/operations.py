@@ -44,11 +44,13 @@ def ls(
     """
     from worker.cli.views.operations_list import format_operation_list
     from worker.service.json.operations import operation_list_json
-    from worker.service.operations.operations_list import list_operations
+    from worker.service.operations.operations_list import list_operations, list_operations_if_idle
+    from worker.service.settings import open_settings_in_force
 
-    cli = get_cli_context(ctx)
-    operations = asyncio.run(
-        list_operations(cli.open_settings(), kind=kind, limit=0 if everything else limit, warn=print_warning)
+    cli, limit = get_cli_context(ctx), 0 if everything else limit
+    settings = open_settings_in_force(cli.config) or cli.open_settings()
+    operations = list_operations_if_idle(settings, kind=kind, limit=limit) or asyncio.run(
+        list_operations(cli.settings or cli.open_settings(), kind=kind, limit=limit, warn=print_warning)
     )
     if output is OutputForm.JSON:
         print_json(operation_list_json(operations, cli.format_advice))

@@ -77,7 +77,7 @@ def describe_daemon(settings: Settings) -> str:
     return f"pid {record.get('pid')}, since {record.get('started')}, with {record.get('config')}"
 
 
-def is_daemon_ready(settings: Settings) -> bool:
+def is_daemon_ready(settings: HasState) -> bool:
     """Whether the daemon that holds the lock polls for work and is not ending."""
     record = read_daemon_record(settings)
     return bool(record.get("ready")) and is_daemon_running(settings) and not is_process_ending(record.get("pid"))
@@ -129,7 +129,8 @@ def read_status_file(path: Path) -> dict[str, object]:
 
 
 def write_ready(settings: Settings) -> None:
-    write_status(settings, ready=True)
+    temporal = settings.inventory.temporal
+    write_status(settings, ready=True, embedded_namespace="" if temporal.address else temporal.namespace)
 
 
 def write_status(settings: Settings, **fields: object) -> None:

@@ -5,7 +5,7 @@ import secrets
 from dataclasses import dataclass
 
 from quorate.schedule.temporal_names import ServerNames
-from worker.inventory_file import Settings
+from worker.inventory_file import HasState, Settings
 from worker.runtime.daemon_status import read_status_file
 from worker.runtime.temporal_server import replace_file
 
@@ -21,7 +21,7 @@ class NamespaceOwnership:
     names: ServerNames
 
 
-def read_recorded_ownership(settings: Settings) -> NamespaceOwnership | None:
+def read_recorded_ownership(settings: HasState) -> NamespaceOwnership | None:
     """Read the names that the last daemon used; None before the first one, or if its version knew no `id`."""
     record = read_status_file(settings.state / OWNERSHIP_FILE)
     return (

@@ -9,9 +9,9 @@ from urllib.parse import quote
 
 from quorate.protobuf import encode_protobuf_field, read_protobuf_fields, read_protobuf_integers
 from quorate.schedule.temporal_names import DUE_WORKFLOWS, ServerNames
-from worker.inventory_file import Settings
-from worker.runtime.daemon_status import is_daemon_ready
-from worker.runtime.namespace_ownership import read_ownership
+from worker.inventory_file import HasState
+from worker.runtime.daemon_status import is_daemon_ready, read_daemon_record
+from worker.runtime.namespace_ownership import read_recorded_ownership
 from worker.runtime.operation_status import OperationRun, build_operation_run
 from worker.runtime.temporal_server import get_socket_path, read_last_server
 
@@ -34,14 +34,15 @@ def build_run_query(names: ServerNames, *conditions: str) -> str:
     return " AND ".join((f"WorkflowId STARTS_WITH '{names.prefix}'", *conditions))
 
 
-def list_runs_if_idle(settings: Settings, limit: int) -> tuple[OperationRun, ...] | None:
+def list_runs_if_idle(settings: HasState, limit: int) -> tuple[OperationRun, ...] | None:
     """Return what `OperationsClient.list_recent_runs` returns, if no operation runs.
 
     None means that the caller needs that client: for the status of a running operation, for the credentials of an
     external server, or to explain a failure.
     """
-    server = None if settings.inventory.temporal.address else read_last_server(settings.state)
-    if not server or not is_daemon_ready(settings):
+    namespace = str(read_daemon_record(settings).get("embedded_namespace", ""))
+    server, ownership = read_last_server(settings.state), read_recorded_ownership(settings)
+    if not (namespace and server and ownership and is_daemon_ready(settings)):
         return None
     import grpc  # without a daemon, a listing does not need it
 
@@ -49,18 +50,19 @@ def list_runs_if_idle(settings: Settings, limit: int) -> tuple[OperationRun, ...
     try:
         with grpc.insecure_channel(target, CHANNEL_OPTIONS) as channel:
             list_runs = channel.unary_unary(LIST_METHOD, request_serializer=None, response_deserializer=None)
-            if decode_runs(list_runs(encode_list_request(settings, 1, IS_RUNNING), timeout=ANSWER_S)):
+            running = list_runs.future(encode_list_request(namespace, ownership.names, 1, IS_RUNNING), ANSWER_S)
+            runs = decode_runs(list_runs(encode_list_request(namespace, ownership.names, limit), ANSWER_S))
+            if decode_runs(running.result()):
                 return None
-            runs = decode_runs(list_runs(encode_list_request(settings, limit), timeout=ANSWER_S))
     except (grpc.RpcError, ValueError):
         return None
     return None if any(each.is_open for each in runs) else runs
 
 
-def encode_list_request(settings: Settings, limit: int, *conditions: str) -> bytes:
-    query = build_run_query(read_ownership(settings).names, NO_SCHEDULED_RUNS, *conditions)
+def encode_list_request(namespace: str, names: ServerNames, limit: int, *conditions: str) -> bytes:
+    query = build_run_query(names, NO_SCHEDULED_RUNS, *conditions)
     return (
-        encode_protobuf_field(NAMESPACE_FIELD, settings.inventory.temporal.namespace.encode())
+        encode_protobuf_field(NAMESPACE_FIELD, namespace.encode())
         + encode_protobuf_field(PAGE_SIZE_FIELD, min(limit or LIST_LIMIT, LIST_LIMIT))
         + encode_protobuf_field(QUERY_FIELD, query.encode())
     )

@@ -4,6 +4,7 @@
 """
 
 import gc
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -12,7 +13,7 @@ from typing import TYPE_CHECKING
 from quorate.errors import BadInput
 
 if TYPE_CHECKING:
-    from worker.inventory_file import Settings
+    from worker.inventory_file import Settings, UnparsedSettings
 
 
 def open_settings(config: Path | None) -> "Settings":
@@ -20,6 +21,29 @@ def open_settings(config: Path | None) -> "Settings":
     from worker.state.state_directory import enter_state_directory
 
     settings = read_settings(config)
+    enter_state_directory(settings.state, settings.path)
+    return settings
+
+
+def open_settings_in_force(config: Path | None) -> "UnparsedSettings | None":
+    """Find the state directory without parsing, if a daemon has accepted this very file and it includes no other."""
+    from worker.inventory_versions import WatchedFiles
+    from worker.runtime.inventory_status import read_inventory_status
+
+    if not (settings := open_unparsed_settings(config)):
+        return None
+    status, sha256 = read_inventory_status(settings.state), WatchedFiles(settings.path, ()).hash_contents()
+    return settings if status and not status.problem and sha256 and status.sha256 == sha256 else None
+
+
+def open_unparsed_settings(config: Path | None) -> "UnparsedSettings | None":
+    """Read only `state_dir`. None unless a daemon has run there; Denied if another account owns it."""
+    from worker.inventory_file import find_inventory_path, read_unparsed_settings
+    from worker.state.state_directory import enter_state_directory
+
+    path = find_inventory_path(config)
+    if not os.path.isfile(path) or not (settings := read_unparsed_settings(path)):  # noqa: PTH113 - Path's can raise
+        return None  # a pipe can be read only once
     enter_state_directory(settings.state, settings.path)
     return settings
 

@@ -9,7 +9,7 @@ from typing import Any, Literal
 
 from pydantic import BaseModel, TypeAdapter, ValidationError
 
-from worker.inventory_file import HasState, Settings, UnparsedSettings, find_inventory_path, read_unparsed_settings
+from worker.inventory_file import HasState, Settings, UnparsedSettings
 from worker.inventory_versions import WatchedFiles
 from worker.runtime.daemon_status import is_daemon_running, is_standby, read_daemon_record
 from worker.runtime.inventory_status import STATUS_FILE, read_inventory_status
@@ -18,7 +18,7 @@ from worker.runtime.temporal_server import replace_file
 from worker.service.health.cluster_summary import ClusterSummary
 from worker.service.health.fleet import FEW_CLUSTERS, Fleet, FleetFilter
 from worker.service.health.overview import Overview, build_fleet_overview, build_server_state, find_machine_findings
-from worker.state.state_directory import enter_state_directory
+from worker.service.settings import open_unparsed_settings
 
 FLEET_FILE = "fleet.json"  # relative to the state directory
 STALE_S = 30.0
@@ -91,10 +91,8 @@ def read_overview_without_parsing(config: Path | None, fleet_filter: FleetFilter
 
     To parse a thousand clusters takes longer than the rest of the command.
     """
-    path = find_inventory_path(config)
-    if not os.path.isfile(path) or not (settings := read_unparsed_settings(path)):  # noqa: PTH113 - Path's can raise
-        return None  # a pipe can be read only once
-    enter_state_directory(settings.state, settings.path)
+    if not (settings := open_unparsed_settings(config)):
+        return None
     contents = read_current_file(settings)
     if contents and len(contents.clusters) > FEW_CLUSTERS and was_in_force(settings, contents):
         return build_published_overview(settings, contents, fleet_filter)

@@ -4,8 +4,9 @@ import asyncio
 import heapq
 import json
 from collections.abc import Callable, Collection, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from quorate.audit import find_requester
@@ -20,7 +21,7 @@ from worker.state.record_names import list_record_names
 
 if TYPE_CHECKING:
     from quorate.engine.runbook import RunbookResult
-    from worker.inventory_file import Settings
+    from worker.inventory_file import Settings, UnparsedSettings
     from worker.runtime.operations_client import OperationRun, OperationsClient, OperationStatus
 
 
@@ -49,23 +50,32 @@ async def list_operations(
         asyncio.to_thread(lambda: list_record_names(settings.operations) if among is None else among),
     )
     runs = tuple(each for each in runs if among is None or each.operation in among)
-    names, older_count = await asyncio.to_thread(choose_operations, record_names, runs, kind, limit)
-    records = (read_local_record(settings.operations, name) for name in names)
-    return OperationList(
-        records=await asyncio.to_thread(lambda: [each for each in records if each]),
-        runs=[each for each in runs if each.operation in names],
-        statuses=[each for each in statuses if each.run.operation in names],
-        older_count=older_count,
-        server_error=server_error,
-    )
+    operations = await asyncio.to_thread(read_newest_records, settings.operations, record_names, runs, kind, limit)
+    statuses = tuple(each for each in statuses if each.run.operation in {run.operation for run in operations.runs})
+    return replace(operations, statuses=statuses, server_error=server_error)
+
+
+def list_operations_if_idle(
+    settings: "Settings | UnparsedSettings", *, kind: str, limit: int
+) -> OperationList | None:
+    """List as `list_operations` does, without Temporal's client and the inventory. None if they are needed."""
+    if (runs := list_runs_if_idle(settings, 0 if kind else limit)) is None:
+        return None
+    return read_newest_records(settings.operations, list_record_names(settings.operations), runs, kind, limit)
+
+
+def read_newest_records(
+    root: Path, record_names: Iterable[str], runs: "Sequence[OperationRun]", kind: str, limit: int
+) -> OperationList:
+    names, older_count = choose_operations(record_names, runs, kind, limit)
+    records = [record for name in names if (record := read_local_record(root, name))]
+    return OperationList(records, [each for each in runs if each.operation in names], (), older_count, None)
 
 
 async def query_runs(
     settings: "Settings", limit: int, warn: Callable[[str], None]
 ) -> "tuple[tuple[OperationRun, ...], tuple[OperationStatus, ...], QuorateError | None]":
-    """Return what `read_runs` returns, or why it is unknown. Temporal's client is loaded only if it is needed."""
-    if (runs := await asyncio.to_thread(list_runs_if_idle, settings, limit)) is not None:
-        return runs, (), None
+    """Return what `read_runs` returns, or why it is unknown."""
     try:
         return *await query_server(settings, lambda client: read_runs(client, limit), warn), None
     except QuorateError as error:
