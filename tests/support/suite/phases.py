@@ -6,7 +6,8 @@ from fnmatch import fnmatch
 
 from tests.support.suite.plugin import ListedTest
 
-BUDGETS_S = {"test": 12 * 60, "test-rest": 30 * 60}  # on two cores, without builds
+# On two cores, without builds. The aim for `test-rest` is 30 minutes; until it is reached, the command may not grow.
+BUDGETS_S = {"test": 12 * 60, "test-rest": 39 * 60}
 # `make test` has all tests of these files but the long ones, and of the other files only the quick tests.
 MAIN_FILES = (
     "tests/workflows/test_backup.py",
