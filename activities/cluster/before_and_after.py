@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from temporalio import activity
 
 from activities.cluster.cluster_observer import ClusterObserver
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.comparison.descriptions import Comparison, describe_differences
 from quorate.comparison.observations import Kind, Look
 from quorate.comparison.regressions import Verdict, add_unset_fields, compare_looks, list_unknown_reasons
@@ -20,17 +19,16 @@ PASSING_KINDS = (Kind.UNIT, Kind.STATIC_POD, Kind.API_SERVER)  # may recover by 
 @dataclass(frozen=True)
 class ComparisonActivities:
     observer: ClusterObserver
+    tick: Heartbeat
     clock: Clock = time
 
     @activity.defn(name="comparison.look", no_thread_cancel_exception=True)
     def look(self, task: LookInput) -> Look:
-        return run_with_heartbeat(
-            lambda _tick: self.observer.look(task.cluster, task.settings, within_s=LOOK_S), activity.heartbeat
-        )
+        return self.observer.look(task.cluster, task.settings, within_s=LOOK_S)
 
     @activity.defn(name="comparison.compare", no_thread_cancel_exception=True)
     def compare(self, task: LookInput) -> Comparison:
-        return run_with_heartbeat(lambda tick: self.compare_until_settled(task, tick), activity.heartbeat)
+        return self.compare_until_settled(task, self.tick)
 
     def compare_until_settled(self, task: LookInput, tick: Heartbeat) -> Comparison:
         """Look again while something seems worse: an API server needs a moment to find a restarted etcd."""

@@ -14,7 +14,6 @@ from activities.cluster.queries import PARALLEL, try_asking
 from activities.cluster.rejoin_survey import read_servers
 from activities.cluster.restore_survey import RestoreSurveyor
 from activities.cluster.rolling_survey import add_api_machines, read_hashes
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.cluster.late_answers import LONGER_LOOK_S
 from quorate.cluster.state import ClusterState
 from quorate.converge import Clock
@@ -76,13 +75,13 @@ class PlanActivities:
     list_tried: Callable[[], Collection[str]] = tuple  # the distributions on which a drill has passed
 
     def make_activity(self, runbook: Runbook) -> Callable[[OperationRequest], Plan]:
-        """Make the activity `plan.NAME`. Its heartbeats cover reads that wait: without a quorum they take long."""
+        """Make the activity `plan.NAME`."""
 
-        @activity.defn(name=f"plan.{runbook.name}")
+        @activity.defn(name=f"plan.{runbook.name}", no_thread_cancel_exception=True)
         def plan(request: OperationRequest) -> Plan:
             is_patient = request.timeout_s > LONGER_LOOK_S
             planning = self.with_timeout(request.timeout_s) if self.with_timeout and is_patient else self
-            return run_with_heartbeat(lambda _tick: planning.plan(runbook, request), activity.heartbeat)
+            return planning.plan(runbook, request)
 
         return plan
 

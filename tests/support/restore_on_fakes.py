@@ -22,6 +22,7 @@ from activities.cluster.before_and_after import ComparisonActivities
 from activities.engine.approvals import ApprovalActivities
 from activities.engine.decisions import DecisionActivities
 from activities.engine.error_mapping import ErrorInterceptor
+from activities.engine.heartbeats import HeartbeatInterceptor
 from activities.engine.registration import collect_activities
 from activities.restore.lost_node_files import LostFilesActivities
 from activities.restore.node_activities import NodeActivities
@@ -161,7 +162,7 @@ class FakeComparison:
     may_end: threading.Event | None = None
 
     def activities(self) -> list[Any]:
-        comparison = ComparisonActivities(self, ManualClock())  # type: ignore[arg-type]
+        comparison = ComparisonActivities(self, activity.heartbeat, ManualClock())  # type: ignore[arg-type]
         return [comparison.look, comparison.compare]
 
     def look(self, *_: object, within_s: float) -> Look:
@@ -255,7 +256,7 @@ class RestoreOnFakes:
                 activity_executor=pool,
                 max_concurrent_activities=16,
                 max_cached_workflows=cached,
-                interceptors=[ErrorInterceptor()],
+                interceptors=[HeartbeatInterceptor(), ErrorInterceptor()],
             )
             async with worker:
                 yield worker

@@ -8,7 +8,6 @@ import structlog
 from temporalio import activity
 from temporalio.common import RawValue
 
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.admission.requests import AnyRequest, admit_adoption, admit_request, admit_restore, check_request_names
 from quorate.engine.operation import OperationRequest
 from quorate.errors import OtherInventory, Refusal
@@ -32,7 +31,7 @@ class AdmissionActivity:
     inventory: InventoryInForce
     read_traces: Callable[[str, Cluster], NodeTraces]
 
-    @activity.defn(name=ADMIT_ACTIVITY)
+    @activity.defn(name=ADMIT_ACTIVITY, no_thread_cancel_exception=True)
     def admit(self, type_name: str, raw_request: RawValue) -> Any:
         """Return the request to work with."""
         request = activity.payload_converter().from_payload(raw_request.payload, REQUEST_TYPES[type_name])
@@ -40,7 +39,7 @@ class AdmissionActivity:
         try:
             if isinstance(request, DueRun):
                 return find_due_run(self.inventory.settings, request, workflow_id)
-            return run_with_heartbeat(lambda _: self.admit_operation(kind, request), activity.heartbeat)
+            return self.admit_operation(kind, request)
         except Refusal as error:
             log.warning("request refused", workflow=workflow_id, reason=str(error))
             raise

@@ -83,7 +83,7 @@ def list_step_activities(wiring: Wiring) -> Activities:
         PreflightActivities(order_search_attributes).situation,  # its other activity has a queue of its own
         ApprovalActivities(services, lambda: wiring.settings.console_url),
         DecisionActivities(services.journals),
-        ComparisonActivities(ClusterObserver(wiring.hosts, apis, wiring.certificate_reader)),
+        ComparisonActivities(ClusterObserver(wiring.hosts, apis, wiring.certificate_reader), services.tick),
         wiring.record_writer,
         # Restores and replacements.
         NodeActivities(services, restored_states=wiring.restored_states),
