@@ -128,7 +128,8 @@ class PlannedOperation(PlanExecution):
         return 60
 
     async def make_plan(self) -> Plan:
-        self.comparison.start_look(LookInput(self.request.cluster, self.request.settings))
+        look = LookInput(self.request.cluster, self.request.settings, for_operation=self.request.operation)
+        self.comparison.start_look(look)
         options = timeouts.build_step_options(self.get_planning_s() + WAITS_OF_A_SURVEY * self.request.timeout_s)
         plan: Plan = await workflow.execute_activity(
             f"plan.{self.runbook.name}", self.request, result_type=Plan, **options

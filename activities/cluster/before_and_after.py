@@ -1,11 +1,12 @@
 """Look at what works in a cluster before an operation, and compare at its end. Nothing is changed."""
 
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from temporalio import activity
 
 from activities.cluster.cluster_observer import ClusterObserver
+from activities.cluster.fresh_plans import FreshPlans
 from quorate.comparison.descriptions import Comparison, describe_differences
 from quorate.comparison.observations import Kind, Look
 from quorate.comparison.regressions import Verdict, add_unset_fields, compare_looks, list_unknown_reasons
@@ -21,9 +22,12 @@ class ComparisonActivities:
     observer: ClusterObserver
     tick: Heartbeat
     clock: Clock = time
+    fresh_plans: FreshPlans = field(default_factory=FreshPlans)
 
     @activity.defn(name="comparison.look", no_thread_cancel_exception=True)
     def look(self, task: LookInput) -> Look:
+        if begun_look := self.fresh_plans.take_look(task):
+            return begun_look.result()
         return self.observer.look(task.cluster, task.settings, within_s=LOOK_S)
 
     @activity.defn(name="comparison.compare", no_thread_cancel_exception=True)

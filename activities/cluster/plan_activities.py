@@ -10,6 +10,7 @@ from temporalio import activity
 
 from activities.cluster.bundle_reader import open_bundle
 from activities.cluster.certificate_survey import CertificateSurveyor
+from activities.cluster.fresh_plans import FreshPlans
 from activities.cluster.queries import PARALLEL, try_asking
 from activities.cluster.rejoin_survey import read_servers
 from activities.cluster.restore_survey import RestoreSurveyor
@@ -74,11 +75,14 @@ class PlanActivities:
     with_timeout: "Callable[[float], PlanActivities] | None" = None  # the same, waiting so long for each answer
     list_tried: Callable[[], Collection[str]] = tuple  # the distributions on which a drill has passed
 
-    def make_activity(self, runbook: Runbook) -> Callable[[OperationRequest], Plan]:
-        """Make the activity `plan.NAME`."""
+    def make_activity(self, runbook: Runbook, fresh_plans: FreshPlans) -> Callable[[OperationRequest], Plan]:
+        """Make the activity `plan.NAME`. It surveys, unless the daemon has just planned for this request."""
 
         @activity.defn(name=f"plan.{runbook.name}", no_thread_cancel_exception=True)
         def plan(request: OperationRequest) -> Plan:
+            if fresh_plan := fresh_plans.take_plan(request):
+                activity.logger.info("%s uses the plan that its command has shown", request.operation)
+                return fresh_plan
             is_patient = request.timeout_s > LONGER_LOOK_S
             planning = self.with_timeout(request.timeout_s) if self.with_timeout and is_patient else self
             return planning.plan(runbook, request)

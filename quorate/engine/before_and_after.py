@@ -22,6 +22,7 @@ class LookInput:
     before: Look | None = None
     announced: tuple[Announcement, ...] = ()
     settle_s: float = 0.0
+    for_operation: str = ""  # the daemon may have begun its look already, beside the plan for its command
 
 
 def list_announcements(plan: Plan) -> Iterator[Announcement]:

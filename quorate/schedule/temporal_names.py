@@ -26,7 +26,7 @@ class ServerNames:
 
     @property
     def prefix(self) -> str:
-        """The prefix of all workflow and schedule ids."""
+        """The prefix of the ids of all operations and schedules."""
         return f"{self.root}/"
 
     @property
@@ -52,6 +52,10 @@ class ServerNames:
     def workflow(self, cluster: str, slot: str) -> str:
         """Return the fixed workflow id of a cluster's slot, which allows one operation at a time."""
         return f"{self.prefix}{cluster}/{slot}"
+
+    def get_plan_query_id(self, operation: str) -> str:
+        """Return the workflow id of a query for a plan. It lacks `prefix`, so no version lists it as an operation."""
+        return f"plan-query/{self.root}/{operation}"
 
     def schedule(self, cluster: str, task: str = BACKUP_TASK) -> str:
         """Return the id of the schedule of a cluster's backups, of its maintenance or of one drill."""

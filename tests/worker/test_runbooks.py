@@ -71,6 +71,7 @@ def test_every_workflow_has_a_runbook_page_and_vice_versa() -> None:
         "admission",
         "linear",
         "plan-execution",
+        "plan-query",
         "rolling-operation",
         "timeouts",
         "uncancellable",

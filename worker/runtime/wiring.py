@@ -59,6 +59,8 @@ if TYPE_CHECKING:
     from activities.backup.snapshot_import import SnapshotImport
     from activities.cluster.api_rights import ApiRights
     from activities.cluster.claim_scan import ClaimScan
+    from activities.cluster.cluster_observer import ClusterObserver
+    from activities.cluster.fresh_plans import FreshPlans
     from activities.cluster.health_details import HealthDetails
     from activities.cluster.host_key_trust import HostKeyTrust
     from activities.cluster.plan_activities import PlanActivities
@@ -316,6 +318,26 @@ class Wiring(StoreWiring):
     @cached_property
     def plan_activities(self) -> "PlanActivities":
         return self._build_planning(self.surveyor)
+
+    @cached_property
+    def fresh_plans(self) -> "FreshPlans":
+        from activities.cluster.fresh_plans import FreshPlans
+
+        return FreshPlans()
+
+    @cached_property
+    def observer(self) -> "ClusterObserver":
+        from activities.cluster.cluster_observer import ClusterObserver
+        from activities.cluster.tunnels import ForwardedApis
+
+        return ClusterObserver(self.hosts, ForwardedApis(self.kube_apis, self.hosts), self.certificate_reader)
+
+    def build_command_planning(
+        self, stores: ConfiguredStores, timeout_s: float, report_progress: Callable[[str], None]
+    ) -> "PlanActivities":
+        """Build planners with the connections of this process, and the time limits of a command."""
+        surveyor = replace(self.surveyor, stores=stores, timeouts=OPERATION_TIMEOUTS, report_progress=report_progress)
+        return self._build_planning(surveyor.extend_timeouts(self._build_patient_clients(timeout_s), timeout_s))
 
     def _build_patient_planning(self, timeout_s: float) -> "PlanActivities":
         return self._build_planning(self.surveyor.extend_timeouts(self._build_patient_clients(timeout_s), timeout_s))

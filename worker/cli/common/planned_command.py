@@ -60,7 +60,8 @@ def run_planned_command(
         if not shared.dry_run:
             check_requester(cli, request)
             check_confirmation(cli, name, cluster, shared.confirm)
-        planned = asyncio.run(plan_operation(wiring, name, request))
+        starts_at_once = bool(shared.confirm) and not shared.dry_run
+        planned = asyncio.run(plan_operation(wiring, name, request, starts_at_once=starts_at_once))
         plan = planned.plan
         fields |= {field: value for field, value in planned_result_json(plan).items() if field in fields}
         if plan.refusals:

@@ -7,7 +7,6 @@ from activities.backup.preflight import PreflightActivities
 from activities.backup.snapshot_copy import CopyActivities
 from activities.backup.snapshot_upload import SnapshotActivities
 from activities.cluster.before_and_after import ComparisonActivities
-from activities.cluster.cluster_observer import ClusterObserver
 from activities.cluster.tunnels import ForwardedApis, ForwardedDisks
 from activities.drill.availability_probe import ProbeActivities
 from activities.drill.damaged_backup import DamagedBackupActivities
@@ -48,6 +47,7 @@ from quorate.runbooks import list_runbooks
 from worker.runtime.temporal_connection import order_search_attributes
 from worker.runtime.wiring import Wiring
 from worker.service.kit.archive import read_kit_settings
+from workflows.plan_query import PlanQueryWorkflow
 from workflows.scheduled_backup import ScheduledBackup
 from workflows.scheduled_drill import ScheduledDrill
 from workflows.scheduled_maintenance import ScheduledMaintenance
@@ -63,7 +63,13 @@ def load_workflow(runbook: Runbook) -> type:
     return workflow_class
 
 
-WORKFLOWS = (*map(load_workflow, list_runbooks()), ScheduledBackup, ScheduledDrill, ScheduledMaintenance)
+WORKFLOWS = (
+    *map(load_workflow, list_runbooks()),
+    ScheduledBackup,
+    ScheduledDrill,
+    ScheduledMaintenance,
+    PlanQueryWorkflow,
+)
 BACKUP_WORKFLOWS = tuple(load_workflow(runbook) for runbook in list_runbooks() if runbook.moves_backups)
 
 
@@ -79,11 +85,15 @@ def list_step_activities(wiring: Wiring) -> Activities:
     restarts = RestartActivities(rolling, apis)
     return collect_activities(
         # Around every operation.
-        *(wiring.plan_activities.make_activity(runbook) for runbook in list_runbooks() if runbook.changes_nodes),
+        *(
+            wiring.plan_activities.make_activity(runbook, wiring.fresh_plans)
+            for runbook in list_runbooks()
+            if runbook.changes_nodes
+        ),
         PreflightActivities(order_search_attributes).situation,  # its other activity has a queue of its own
         ApprovalActivities(services, lambda: wiring.settings.console_url),
         DecisionActivities(services.journals),
-        ComparisonActivities(ClusterObserver(wiring.hosts, apis, wiring.certificate_reader), services.tick),
+        ComparisonActivities(wiring.observer, services.tick, fresh_plans=wiring.fresh_plans),
         wiring.record_writer,
         # Restores and replacements.
         NodeActivities(services, restored_states=wiring.restored_states),

@@ -25,6 +25,7 @@ from worker.daemon.monitoring.periodic_checks import PeriodicCheck, start_thread
 from worker.daemon.process.task_threads import ThreadPerTask
 from worker.daemon.temporal.admission import AdmissionActivity
 from worker.daemon.temporal.namespace import build_worker_identity
+from worker.daemon.temporal.plan_answers import PlanAnswerActivity
 from worker.daemon.temporal.registry import (
     BACKUP_WORKFLOWS,
     WORKFLOWS,
@@ -72,11 +73,10 @@ def build_workers(
     stack.enter_context(node_wiring.object_handover.accept_objects())
     identity = build_worker_identity(wiring.settings, ownership)
     heads = ChainHeads(wiring.journals.head)
-    admit = AdmissionActivity(inventory, node_wiring.claim_scan.found).admit
-    step_activities, stream_activities = (
-        [*list_step_activities(node_wiring), admit],
-        [*list_stream_activities(wiring), admit],
-    )
+    admission = AdmissionActivity(inventory, node_wiring.claim_scan.found)
+    answer_query = PlanAnswerActivity(admission, node_wiring).answer_query
+    step_activities: Activities = [*list_step_activities(node_wiring), admission.admit, answer_query]
+    stream_activities: Activities = [*list_stream_activities(wiring), admission.admit]
     return [
         build_queue_workers(
             client,

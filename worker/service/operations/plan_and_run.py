@@ -1,13 +1,14 @@
 """Plan an operation that changes nodes, and run it with the approval of the plan that was shown."""
 
 import asyncio
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from quorate.advice import advise
 from quorate.engine.operation import AdoptedOperation, OperationRequest
 from quorate.engine.options import TidyOptions
 from quorate.engine.plan import Plan
+from quorate.engine.plan_query import PlanQuery
 from quorate.engine.runbook import RunbookResult
 from quorate.errors import Busy, QuorateError
 from quorate.restore.untried_distributions import add_untried_gate
@@ -19,6 +20,7 @@ from worker.service.operations.changed_members import complete_member_change
 from worker.service.operations.requests import approve_shown_plan, build_adoption_request
 from worker.service.operations.waiting import Waiting, run_operation
 from worker.service.server_query import list_open_operations
+from worker.service.settings import gc_disabled
 from worker.service.threads import start_thread
 
 if TYPE_CHECKING:
@@ -42,16 +44,21 @@ def make_plan(wiring: Wiring, runbook: str, request: OperationRequest[Any]) -> P
     return wiring.plan_activities.plan(get_runbook(runbook), request)
 
 
-async def plan_operation(wiring: Wiring, runbook: str, request: OperationRequest[Any]) -> PlannedRequest:
-    """Make the plan, and ask the server meanwhile whether a daemon is free.
+async def plan_operation(
+    wiring: Wiring, runbook: str, request: OperationRequest[Any], *, starts_at_once: bool = False
+) -> PlannedRequest:
+    """Get the plan from the daemon, or else make it here. Ask the server meanwhile whether a daemon is free.
 
+    `starts_at_once` says that no person is asked before the start, so the operation needs no second survey.
     Busy if an operation runs on the cluster. It is the reason even if the plan failed too.
     """
-    # This loads Temporal's library first, because two threads that do so at once can wait for each other.
-    planning = await start_thread(lambda: wiring.plan_activities)
+    query = PlanQuery(runbook, replace(request, timeout_s=wiring.timeout_s), starts_at_once)
     daemon_query = asyncio.create_task(has_free_daemon(wiring.settings, request.cluster))
     try:
-        plan = await start_thread(lambda: planning.plan(get_runbook(runbook), request))
+        if not (plan := await ask_daemon_for_plan(wiring, query)):
+            # This thread loads Temporal's library, because two threads that do so at once can wait for each other.
+            planning = wiring.plan_activities
+            plan = await start_thread(lambda: planning.plan(get_runbook(runbook), request))
     except QuorateError:
         await daemon_query
         raise
@@ -59,6 +66,15 @@ async def plan_operation(wiring: Wiring, runbook: str, request: OperationRequest
         return PlannedRequest(request, plan, await daemon_query, wiring.timeout_s)
     finally:
         daemon_query.cancel()
+
+
+async def ask_daemon_for_plan(wiring: Wiring, query: PlanQuery) -> Plan | None:
+    """Return the daemon's plan; None if there is no daemon, or if it makes none."""
+    if not (wiring.settings.inventory.temporal.address or daemon_status.is_daemon_ready(wiring.settings)):
+        return None
+    with gc_disabled():
+        from worker.service.operations.daemon_plan import fetch_daemon_plan  # it loads Temporal's library
+    return await fetch_daemon_plan(wiring.settings, query, wiring.report_progress)
 
 
 async def run_planned_operation(settings: Settings, planned: PlannedRequest, waiting: Waiting) -> RunbookResult:

@@ -1,0 +1,89 @@
+"""Ask the daemon for a plan. This module loads Temporal's library."""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+from temporalio.client import WorkflowFailureError, WorkflowHandle
+from temporalio.service import RPCError
+
+from quorate.advice import decode_advice
+from quorate.engine.plan import Plan
+from quorate.engine.plan_query import QUERY_TIMEOUT, QUERY_WORKFLOW, PlanAnswer, PlanQuery
+from quorate.errors import QuorateError, list_error_kinds
+from worker.inventory_file import Settings
+from worker.runtime.operations_client import POLL_S, OperationsClient, connect_client
+from worker.runtime.temporal_connection import DATA_CONVERTER
+from worker.service.server_query import check_daemon_polls
+
+SILENT_S = 5.0  # without a sign that the daemon works on the query
+WITHDRAW_S = 1.0
+QueryHandle = WorkflowHandle[Any, PlanAnswer]
+
+
+@dataclass(slots=True)
+class MessageRelay:
+    """Reports each message of the daemon once. Every heartbeat, and the answer, repeats the earlier ones."""
+
+    report_progress: Callable[[str], None]
+    reported_count: int = 0
+
+    def report_new(self, messages: Sequence[str]) -> None:
+        for message in messages[self.reported_count :]:
+            self.report_progress(message)
+            self.reported_count += 1
+
+
+async def fetch_daemon_plan(
+    settings: Settings, query: PlanQuery, report_progress: Callable[[str], None]
+) -> Plan | None:
+    """Return the daemon's plan, or raise the error of its planner. None if the daemon makes no plan."""
+    relay = MessageRelay(report_progress)
+    try:
+        answer = await wait_for_answer(await start_query(settings, query), relay)
+    except (QuorateError, RPCError, TimeoutError, WorkflowFailureError):
+        return None
+    relay.report_new(answer.messages)
+    if error := answer.error:
+        error_class = next((each for each in list_error_kinds() if each.kind == error.kind), QuorateError)
+        raise error_class(error.message, next=decode_advice(error.next))
+    return answer.plan
+
+
+async def start_query(settings: Settings, query: PlanQuery) -> QueryHandle:
+    async with asyncio.timeout(SILENT_S):
+        operations = OperationsClient(settings, await connect_client(settings))
+        await check_daemon_polls(operations)
+        return await operations.client.start_workflow(
+            QUERY_WORKFLOW,
+            query,
+            id=operations.names.get_plan_query_id(query.request.operation),
+            task_queue=operations.names.steps_queue,
+            result_type=PlanAnswer,
+            execution_timeout=QUERY_TIMEOUT,
+        )
+
+
+async def wait_for_answer(handle: QueryHandle, relay: MessageRelay) -> PlanAnswer:
+    """Wait as long as the daemon works on the query, else TimeoutError. A query that is given up is terminated."""
+    answer = asyncio.ensure_future(handle.result())
+    try:
+        async with asyncio.timeout(SILENT_S) as limit:
+            while True:
+                await asyncio.wait([answer], timeout=POLL_S)
+                if answer.done():
+                    return answer.result()
+                status = (await handle.describe()).raw_description
+                if status.pending_workflow_task.attempt > 1:  # a daemon of 0.4.0 does not know the workflow
+                    return PlanAnswer()
+                for pending in status.pending_activities:  # the server removes one whose heartbeats have ended
+                    if details := await DATA_CONVERTER.decode(pending.heartbeat_details.payloads):
+                        limit.reschedule(asyncio.get_running_loop().time() + SILENT_S)
+                        relay.report_new(details[0])
+    finally:
+        if answer.cancel():
+            with suppress(RPCError, TimeoutError):
+                await asyncio.wait_for(handle.terminate(reason="the command no longer waits"), WITHDRAW_S)
+        await asyncio.gather(answer, return_exceptions=True)
