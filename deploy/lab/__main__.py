@@ -10,7 +10,7 @@ from dataclasses import asdict
 from docker.errors import DockerException
 
 from deploy.lab import lab as labs
-from deploy.lab.spec import CONTROL_PLANES, ETCD, MEMBERS, SHAPES, VARIANTS
+from deploy.lab.spec import CONTROL_PLANES, ETCD, LINKS, MEMBERS, SHAPES, VARIANTS
 from deploy.lab.wreck import KINDS
 
 
@@ -50,6 +50,7 @@ def add_options(verb: str, one: argparse.ArgumentParser) -> None:
         one.add_argument("--shape", default="plain", choices=SHAPES)
         one.add_argument("--variant", choices=VARIANTS, default="", help="another usual installation of the shape")
         one.add_argument("--control-plane", choices=CONTROL_PLANES, help="what fits the shape when left out")
+        one.add_argument("--link", choices=LINKS, default="", help="a delay and a rate between Quorate and the lab")
         one.add_argument("--sandbox", action="store_true", help="one more machine, where backups are proved")
         one.add_argument("--spares", type=int, default=0, choices=range(7), help="machines that may become members")
         one.add_argument("--data-tmpfs-mib", type=int, help="bound the data filesystem, for fill-disk")
@@ -76,6 +77,7 @@ def up(asked: argparse.Namespace) -> None:
         asked.spares,
         asked.next_etcd,
         variant=asked.variant,
+        link=asked.link,
     )
     labs.up(spec, say)
 

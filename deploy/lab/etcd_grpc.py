@@ -10,7 +10,7 @@ import grpc
 from google.protobuf.json_format import MessageToDict, ParseDict
 
 from deploy.lab.etcd_messages import create_message
-from deploy.lab.https import TIMEOUT_S, NoAnswerError
+from deploy.lab.https import NEAR_DSCP, TIMEOUT_S, NoAnswerError
 
 if TYPE_CHECKING:
     from deploy.lab.https import Identity
@@ -30,6 +30,7 @@ OPTIONS = (
     ("grpc.max_receive_message_length", -1),
     ("grpc.use_local_subchannel_pool", 1),  # a new channel does not inherit the backoff of an older one
     ("grpc.enable_http_proxy", 0),
+    ("grpc.dscp", NEAR_DSCP),
 )
 
 

@@ -18,6 +18,7 @@ from deploy.lab.digest import Digest, digest
 from deploy.lab.distributions import find_distribution
 from deploy.lab.errors import LabError
 from deploy.lab.kubeconfig import format_kubeconfig
+from deploy.lab.link import find_link_process, require_root, start_link, stop_link
 from deploy.lab.load import load
 from deploy.lab.node_access import get_container, node_exec, run_checked
 from deploy.lab.node_files import (
@@ -33,7 +34,7 @@ from deploy.lab.pki import create_authority, signing_pair, write_secret
 from deploy.lab.process import poll_until
 from deploy.lab.quorate_yaml import quorate_yaml
 from deploy.lab.ready import ADMINS, await_ready, find_unready
-from deploy.lab.spec import HOME, LABEL, Etcd, Lab, LabSpec, Node, check_name, load_lab
+from deploy.lab.spec import HOME, LABEL, LINKS, Etcd, Lab, LabSpec, Node, check_name, load_lab
 from deploy.lab.ssh import SshKey, ssh_key, write_identity, write_known_hosts
 from deploy.lab.supervised import STATIC_POD
 from deploy.lab.trust import Trust
@@ -73,10 +74,12 @@ def ignore_progress(_: str) -> None:
 
 def up(spec: LabSpec, say: Say = ignore_progress) -> Lab:
     """A healthy lab of this shape; an existing one is not changed."""
+    if spec.link:
+        require_root()
     with lock_cache(f"lab-{spec.name}"):
         if lab := find_healthy_lab(spec):
             say(f"lab: {spec.name} is up already")
-            return lab
+            return add_link(lab)
         client = engine.connect_engine(say)
         node_image = make_image_and_programs(spec, client, say)
         began = time.monotonic()
@@ -85,7 +88,13 @@ def up(spec: LabSpec, say: Say = ignore_progress) -> Lab:
         say(f"lab: starting {spec.name}: {describe_shape(spec)}{usual}")
         lab = assemble_lab(spec, client, node_image)
         say(f"lab: {spec.name} is up after {time.monotonic() - began:.0f} s; config: {lab.config}")
-        return lab
+        return add_link(lab)
+
+
+def add_link(lab: Lab) -> Lab:
+    if lab.spec.link and not find_link_process(lab.folder):
+        start_link(lab, LINKS[lab.spec.link])
+    return lab
 
 
 def make_image_and_programs(spec: LabSpec, client: DockerClient, say: Say) -> str:
@@ -109,7 +118,8 @@ def describe_shape(spec: LabSpec) -> str:
     bound = f", data on {spec.data_tmpfs_mib} MiB" if spec.data_tmpfs_mib else ""
     beside = ", a sandbox" if spec.sandbox else ""
     like = "" if spec.shape == "plain" else f" of shape {spec.shape}"
-    return f"{spec.members} x etcd {spec.etcd}{like}, control plane: {spec.control_plane}{bound}{beside}"
+    link = f", link: {spec.link}" if spec.link else ""
+    return f"{spec.members} x etcd {spec.etcd}{like}, control plane: {spec.control_plane}{bound}{beside}{link}"
 
 
 def find_healthy_lab(spec: LabSpec) -> Lab | None:
@@ -293,6 +303,7 @@ def remove_machines(name: str, client: DockerClient) -> bool:
     for network in networks:
         network.remove()
     folder = HOME / name
+    stop_link(folder)
     s3.stop_store(folder / "s3")
     there = folder.exists()
     shutil.rmtree(folder, ignore_errors=True)

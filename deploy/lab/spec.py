@@ -39,6 +39,23 @@ LABEL = "quorate-lab"
 
 
 @dataclass(frozen=True, slots=True)
+class Link:
+    """The link between Quorate and a lab. The nodes and the store share its rate, which it has in each direction."""
+
+    round_trip_s: float
+    mbit_s: float
+    drop_every_s: float = 0.0  # 0 if it never drops by itself
+    drop_s: float = 20.0
+
+    @property
+    def bytes_s(self) -> float:
+        return self.mbit_s * 1e6 / 8
+
+
+LINKS = {"region": Link(0.08, 100), "far": Link(0.3, 20), "edge": Link(0.6, 5, drop_every_s=180)}
+
+
+@dataclass(frozen=True, slots=True)
 class LabSpec:
     """The shape of a lab; two of them differ in nothing but this."""
 
@@ -54,6 +71,7 @@ class LabSpec:
     next_etcd: str | None = None  # a second version to upgrade to: its release is built, and nodes have its image
     encrypts_secrets: bool = False  # for kubeadm; K3s always does
     variant: str = ""  # another usual installation of the shape
+    link: str = ""  # one of LINKS; without one, the lab is as near as loopback
 
     def __post_init__(self) -> None:
         check_name(self.name)
@@ -63,6 +81,7 @@ class LabSpec:
             (self.next_etcd or ETCD[-1], ETCD[1:], "the next etcd"),
             (self.control_plane, CONTROL_PLANES, "control plane"),
             (self.shape, tuple(SHAPES), "shape"),
+            (self.link or "far", tuple(LINKS), "the link"),
         ):
             if value not in allowed:
                 raise LabError(f"{what} may be {', '.join(map(str, allowed))}; not {value}")
