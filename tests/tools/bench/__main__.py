@@ -20,9 +20,11 @@ from deploy.demo.narration import StoryError
 from deploy.lab.cache import get_cache
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import LabError
+from deploy.lab.spec import LINKS
 from tests.tools.bench import (
     catalogue,
     change_log,
+    distance,
     extract,
     fleet,
     follower,
@@ -57,7 +59,8 @@ JUDGED = (Shape(100), Shape(700), Shape(700, "static-pods"))  # their targets ar
 SIZES = tuple(Shape(mib, members=1) for mib in (700, 2048, 7400))  # the last is as much as etcd's 8 GiB take
 ONLY = ("restore", "backup", "latency", "memory", "ssh", "lost")  # of one lab
 UNDELETE_MIB, ROUNDS = 100, 5
-BY_NAME_ONLY = ("thousand-hours", *(f"thousand-{name}" for name in thousand_views.VIEWS))
+LINK_ROUNDS, ON_LINK = 3, ("link", "log-delay")
+BY_NAME_ONLY = (*ON_LINK, "round-trips", "thousand-hours", *(f"thousand-{name}" for name in thousand_views.VIEWS))
 SHORT_MINUTES = 10
 NEEDED = ("ssh", "scp", "zstd")
 
@@ -65,7 +68,11 @@ NEEDED = ("ssh", "scp", "zstd")
 def main() -> int:
     """0 when everything was measured, reached or not; a missed target is said in its row."""
     signal.signal(signal.SIGTERM, raise_interrupt)
-    asked = build_parser().parse_args()
+    parser = build_parser()
+    asked = parser.parse_args()
+    asked.only = asked.only or ("link" if asked.link else "")
+    if bool(asked.link) != (asked.only in ON_LINK):
+        parser.error(f"--link goes with --only {' or '.join(ON_LINK)}, and these need it")
     if absent := [program for program in NEEDED if not shutil.which(program)]:
         print(f"bench: the script needs {', '.join(absent)}: apt-get install openssh-client zstd", file=sys.stderr)
         return 2
@@ -94,10 +101,20 @@ def separate_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, Mea
     """Title and measurement of what has clusters of its own."""
     mib = asked.mib[0] if asked.mib else JUDGED_MIB
     sizes = Sizes(
-        mib, asked.log_mib or mib, asked.times or ROUNDS, asked.seconds, asked.clusters or fleet.CLUSTERS, asked.rate
+        mib,
+        asked.log_mib or mib,
+        asked.times or ROUNDS,
+        asked.seconds,
+        asked.clusters or fleet.CLUSTERS,
+        asked.rate,
+        asked.link,
     )
     small = sizes if asked.mib else replace(sizes, mib=UNDELETE_MIB)
+    distant = replace(small, times=asked.times or LINK_ROUNDS)
     return {
+        "link": (f"the link {asked.link}, {small.mib} MiB", partial(distance.measure_link, sizes=distant)),
+        "log-delay": (f"the change log on the link {asked.link}", partial(distance.measure_log_delay, sizes=sizes)),
+        "round-trips": ("the outage of a restore", partial(distance.measure_round_trips, sizes=distant)),
         "catalogue": ("ten thousand backups", catalogue.measure_catalogue),
         "fleet": ("a hundred clusters, one daemon", fleet.measure_fleet),
         "wave": ("a restore among a hundred backups", wave.measure_wave),
@@ -148,6 +165,7 @@ def build_parser() -> argparse.ArgumentParser:
     top.add_argument(
         "--times", type=int, help="rounds, of which the median is shown; default: see docs/reference/performance.md"
     )
+    top.add_argument("--link", choices=LINKS, default="", help="measure a backup and restores over this link")
     top.add_argument("--log-mib", type=int, help="moment: the size of the log; default: that of the database")
     top.add_argument("--seconds", type=float, default=60, help="follower, heartbeats: the length of a round")
     top.add_argument("--rate", type=int, default=500, help="follower: writes a second")

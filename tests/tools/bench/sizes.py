@@ -15,3 +15,4 @@ class Sizes:
     seconds: float
     clusters: int
     rate: int
+    link: str = ""

@@ -49,6 +49,8 @@ def build_environment(lab: Lab, work: Path) -> dict[str, str]:
         "KEY": lab.etcd.key,
         "SSH_KEY": str(lab.folder / "ssh" / "id_ed25519"),
         "KNOWN_HOSTS": str(lab.folder / "ssh" / "known_hosts"),
+        "NODE_TLS": "--cacert /etc/etcd/pki/ca.crt --cert /etc/etcd/pki/peer.crt --key /etc/etcd/pki/peer.key",
+        "ANSWER": "10s" if lab.spec.link else "2s",
         "WORK": str(work),
         "ETCDCTL": str(ETCD[lab.spec.etcd].path("etcdctl")),
         "AGE": str(AGE.path("age")),

@@ -2,7 +2,10 @@
 # Backup and restore the way operators do it by hand, without mistakes and without dawdling.
 #   usual.sh backup    snapshot of one member, packed, encrypted, into S3
 #   usual.sh restore   fetch, open, copy to every node, stop, move aside, restore node by node, start, wait for health
+#   usual.sh far_backup, far_restore_backup, far_restore_survivor
+#                      the same over a link: the nodes pack and unpack, so that only compressed data crosses it
 # Given by the environment: NODES ("name=address ..."), ENDPOINTS, CA CERT KEY, SSH_KEY KNOWN_HOSTS, WORK,
+# NODE_TLS (the options of etcdctl on a node), ANSWER (the wait for a member),
 # ETCDCTL, AGE, RECIPIENTS and IDENTITY (a file), OBJECT, UPLOAD and DOWNLOAD (commands: FILE OBJECT, OBJECT FILE),
 # DATA_DIR OWNER, CONTROL_PLANE (names or empty). With units no more; with static pods MANIFESTS (the kubelet's directory), ASIDE (where a manifest is out of its
 # sight, %s its name) and ETCDUTL (a program to bring along: kubeadm puts none on a node).
@@ -66,12 +69,29 @@ wait_for() {
 }
 
 backup() {
-  local one=${ENDPOINTS%%,*} each recipients=()
-  for each in $RECIPIENTS; do recipients+=(-r "$each"); done
+  local one=${ENDPOINTS%%,*}
   say snapshot
   "$ETCDCTL" --endpoints "$one" --cacert "$CA" --cert "$CERT" --key "$KEY" snapshot save "$WORK/usual.db" >/dev/null
   say pack
   zstd -q -f -3 -T0 "$WORK/usual.db" -o "$WORK/usual.db.zst"
+  store
+}
+
+far_backup() {
+  local first=${NODES%% *}
+  pack_on_node "${first#*=}" "$WORK/usual.db.zst"
+  store
+}
+
+pack_on_node() {
+  say snapshot
+  on "$1" "sudo etcdctl --endpoints https://$1:2379 $NODE_TLS snapshot save /tmp/saved.db >/dev/null 2>&1 \
+    && sudo zstd -q -3 -T0 -c /tmp/saved.db && sudo rm /tmp/saved.db" >"$2"
+}
+
+store() {
+  local each recipients=()
+  for each in $RECIPIENTS; do recipients+=(-r "$each"); done
   say encrypt
   "$AGE" "${recipients[@]}" -o "$WORK/usual.db.zst.age" "$WORK/usual.db.zst"
   say upload
@@ -80,12 +100,7 @@ backup() {
 }
 
 restore() {
-  local cluster="" token="restored-$(date +%s)" node name address
-  for node in $NODES; do
-    name=${node%%=*} address=${node#*=}
-    cluster+="${cluster:+,}$name=https://$address:2380"
-  done
-
+  local node
   say fetch
   $DOWNLOAD "$OBJECT" "$WORK/fetched.db.zst.age"
   "$AGE" -d -i "$IDENTITY" "$WORK/fetched.db.zst.age" | zstd -q -f -d -o "$WORK/fetched.db"
@@ -94,6 +109,35 @@ restore() {
   for node in $NODES; do
     scp "${ssh_options[@]}" "$WORK/fetched.db" "quorate@${node#*=}:/tmp/usual.db"
     [[ -z $ETCDUTL ]] || scp "${ssh_options[@]}" "$ETCDUTL" "quorate@${node#*=}:$etcdutl"
+  done
+  replace_data
+}
+
+far_restore_backup() {
+  say fetch
+  $DOWNLOAD "$OBJECT" "$WORK/fetched.db.zst.age"
+  "$AGE" -d -i "$IDENTITY" "$WORK/fetched.db.zst.age" >"$WORK/fetched.db.zst"
+  unpack_on_nodes
+  replace_data
+}
+
+far_restore_survivor() {
+  pack_on_node "${NODES##*=}" "$WORK/fetched.db.zst"
+  unpack_on_nodes
+  replace_data
+}
+
+unpack_on_nodes() {
+  local node
+  say copy
+  for node in $NODES; do on "${node#*=}" "zstd -q -f -d -o /tmp/usual.db" <"$WORK/fetched.db.zst"; done
+}
+
+replace_data() {
+  local cluster="" token="restored-$(date +%s)" node name address
+  for node in $NODES; do
+    name=${node%%=*} address=${node#*=}
+    cluster+="${cluster:+,}$name=https://$address:2380"
   done
 
   if [[ -n $CONTROL_PLANE ]]; then
@@ -119,7 +163,7 @@ restore() {
   start etcd
 
   say wait
-  until "${etcdctl[@]}" endpoint health --command-timeout=2s >/dev/null 2>&1; do sleep 0.2; done
+  until "${etcdctl[@]}" endpoint health --command-timeout="$ANSWER" --dial-timeout="$ANSWER" >/dev/null 2>&1; do sleep 0.2; done
 
   if [[ -n $CONTROL_PLANE ]]; then
     say start the control plane

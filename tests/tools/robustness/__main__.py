@@ -16,6 +16,7 @@ from docker.errors import DockerException
 
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import LabError, LabSpec, down, up
+from deploy.lab.spec import LINKS
 from deploy.lab.wreck import run_checked
 from tests.tools.robustness.faults import FAULTS, K3S_FAULTS, LOCKS
 from tests.tools.robustness.moments import COUNTED, OF_SHAPE
@@ -30,7 +31,7 @@ from tests.tools.robustness.run_report import (
     judge_series,
     list_errors,
 )
-from tests.tools.robustness.seeded_cases import COUNT, at_each, list_cases
+from tests.tools.robustness.seeded_cases import COUNT, add_link, at_each, list_cases
 from tests.tools.robustness.writers import load_base_keys
 
 if TYPE_CHECKING:
@@ -41,7 +42,7 @@ if TYPE_CHECKING:
 
 ROOM_MIB = 768
 LOCKS_MIB = 2
-MINUTES_PER_RUN = 3
+MINUTES_PER_RUN, MINUTES_ON_LINK = 3, 10
 
 
 def main() -> int:
@@ -50,7 +51,7 @@ def main() -> int:
     asked = parse_arguments(build_parser())
     drawn = list(draw_cases(asked, asked.seed))
     substitutes = iter(()) if asked.at else draw_cases(asked, asked.seed + asked.runs)
-    minutes = asked.minutes or MINUTES_PER_RUN * len(drawn)
+    minutes = asked.minutes or (MINUTES_ON_LINK if asked.link else MINUTES_PER_RUN) * len(drawn)
     done: list[Ran] = []
     try:
         for ran in run_cases(asked.lab, drawn, substitutes, minutes, keep=asked.keep):
@@ -71,7 +72,7 @@ def main() -> int:
 
 def draw_cases(asked: argparse.Namespace, first_seed: int) -> Iterator[Case]:
     for case in list_cases(first_seed, asked.runs, asked.only, asked.at, asked.faults, asked.control_plane):
-        yield replace(case, lost=asked.lost)
+        yield add_link(replace(case, lost=asked.lost), asked.link)
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -95,7 +96,8 @@ def build_parser() -> argparse.ArgumentParser:
         "--control-plane", choices=OF_SHAPE, default="none", help="with one its API servers are written to"
     )
     top.add_argument("--lost", action="store_true", help="a majority is killed and wiped before each restore")
-    top.add_argument("--minutes", type=float, help="no run begins later; default: 3 for each run")
+    top.add_argument("--minutes", type=float, help="no run begins later; default: 3 for each run, or 10 on a link")
+    top.add_argument("--link", choices=LINKS, default="", help="between Quorate and the lab")
     top.add_argument("--record", type=Path, help="append to this file, and sum up everything in it")
     top.add_argument("--lab", default="robustness", help="its name")
     top.add_argument("--keep", action="store_true", help="leave the lab as it is where a run fails, and stop there")
@@ -155,9 +157,9 @@ def prepare_lab(name: str, case: Case) -> World:
     """Three members, a few MiB, the daemon."""
     down(name)
     if case.control_plane == "k3s":
-        lab = up(LabSpec(name, control_plane="distribution", shape="k3s"), say)
+        lab = up(LabSpec(name, control_plane="distribution", shape="k3s", link=case.link), say)
     else:
-        lab = up(LabSpec(name, 3, "3.6", case.control_plane, ROOM_MIB if case.bounded else None), say)
+        lab = up(LabSpec(name, 3, "3.6", case.control_plane, ROOM_MIB if case.bounded else None, link=case.link), say)
     if case.bounded:
         for node in lab.nodes:
             run_checked(lab, node, "sh", "-c", f"mkdir -p {LOCKS}; mount -t tmpfs -o size={LOCKS_MIB}m tmpfs {LOCKS}")

@@ -7,6 +7,7 @@ import re
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from deploy.lab.spec import LINKS
 from tests.tools.robustness.faults import FAULTS
 from tests.tools.robustness.moments import COUNTED, NOTING, OF_SHAPE, STEPS, Moment
 
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 
 # From the first record of a restore to its end, by the control plane. On K3s, every moment belongs to a step.
 USUAL_S = {"none": 6.0, "systemd": 16.0}
+USUAL_ROUND_TRIPS = 70
 JITTER_S = 0.3
 WHENEVER = 0.4  # of all instants are at no step in particular
 COUNT = re.compile(rf"(?P<when>{'|'.join(COUNTED)}):(?P<first>[1-9][0-9]*)(?:-(?P<last>[1-9][0-9]*))?")
@@ -41,6 +43,7 @@ class Case:
     at: str = ""  # the first moment, where it was asked for and not drawn
     control_plane: str = "none"
     lost: bool = False  # quorum, before the restore begins
+    link: str = ""
 
     @property
     def name(self) -> str:
@@ -60,8 +63,21 @@ class Case:
         at = f" --at {self.at}" if self.at else ""
         faults = f" --faults {len(self.strikes)}" if len(self.strikes) > 1 else ""
         shape = f" --control-plane {self.control_plane}" if self.control_plane != "none" else ""
+        shape += f" --link {self.link}" if self.link else ""
         only, lost = self.strikes[0].fault.name, " --lost" if self.lost else ""
         return f"python -m tests.tools.robustness --seed {self.seed} --runs 1 --only {only}{at}{faults}{shape}{lost}"
+
+
+def add_link(case: Case, link: str) -> Case:
+    """Spread the moments that belong to no step over the longer restore."""
+
+    def stretch(strike: Strike) -> Strike:
+        if strike.moment.when:
+            return strike
+        factor = 1 + USUAL_ROUND_TRIPS * LINKS[link].round_trip_s / USUAL_S[case.control_plane]
+        return replace(strike, moment=replace(strike.moment, later_s=strike.moment.later_s * factor))
+
+    return replace(case, link=link, strikes=tuple(map(stretch, case.strikes))) if link else case
 
 
 def list_fault_steps(fault: Fault, control_plane: str) -> tuple[str, ...]:

@@ -5,12 +5,14 @@ from __future__ import annotations
 import argparse
 import signal
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 from docker.errors import DockerException
 
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import LabError, up
+from deploy.lab.spec import LINKS
 from tests.tools.robustness.__main__ import raise_interrupt, say
 from tests.tools.robustness.product import remove_lab
 from tests.tools.year.lab_spec import build_spec
@@ -48,13 +50,14 @@ def main() -> int:
     except KeyboardInterrupt:
         say("year: interrupted")
         return 130
-    say(format_summary(origin, options.lab, steps, results))
+    say(format_summary(origin, options.lab, steps, results, options.link))
     return 1 if any(each.flaws for each in results) else 0
 
 
 def build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m tests.tools.year", description="Operations and faults in a row.")
     parser.add_argument("--lab", choices=LABS, default="kubeadm")
+    parser.add_argument("--link", choices=LINKS, default="", help="between Quorate and the lab")
     parser.add_argument("--seed", type=int, default=1, help="draws the sequence")
     parser.add_argument("--steps", type=int, default=LENGTH, help="how many steps are drawn")
     parser.add_argument("--sequence", help="run these steps instead, such as upgrade,restore:0,scale:5")
@@ -80,7 +83,7 @@ def run_on_new_lab(options: argparse.Namespace, steps: tuple[Step, ...], results
     remove_lab(options.name)
     kept = False
     try:
-        lab = up(build_spec(options.name, options.lab, steps), say)
+        lab = up(replace(build_spec(options.name, options.lab, steps), link=options.link), say)
         continuous = any(step.kind in LOG_KINDS for step in steps)
         for result in begin_run(lab, options.record, continuous=continuous).run_sequence(steps):
             results.append(result)
@@ -98,14 +101,14 @@ def format_result(result: StepResult) -> str:
     return "\n      ".join([head, *result.flaws])
 
 
-def format_summary(origin: str, lab: str, steps: tuple[Step, ...], results: list[StepResult]) -> str:
+def format_summary(origin: str, lab: str, steps: tuple[Step, ...], results: list[StepResult], link: str = "") -> str:
     minutes = sum(each.duration_s for each in results) / 60
     if not (failed := [each.number for each in results if each.flaws]):
         return f"year: {origin}: no failure in {len(steps)} steps and {minutes:.0f} minutes"
     numbers = ", ".join(map(str, failed))
     return (
         f"year: {origin}: FAILED at step {numbers}; {results[-1].number} of {len(steps)} were run\n"
-        f"  again: make year ON={lab} SEQUENCE={format_sequence(steps)}"
+        f"  again: make year ON={lab} SEQUENCE={format_sequence(steps)}{link and f' LINK={link}'}"
     )
 
 
