@@ -43,7 +43,7 @@ class Receipt:
 
 RemainingActs: TypeAlias = tuple[A, ...] | Wait  # () means done
 Decide: TypeAlias = Callable[[S, float], RemainingActs[A]]  # the float: seconds since the last act
-Heartbeat: TypeAlias = Callable[[str], None]  # called at least once a second while work goes on
+Heartbeat: TypeAlias = Callable[[str], None]  # reports progress, and raises if the work has to stop
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,6 +17,7 @@ from quorate.etcd.transactions import GuardedWrite, StoredRecord
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store
+from quorate.link import Link
 from quorate.node.facts.certificates import Certificate
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.facts.stored_tool import StoredTool
@@ -152,6 +153,10 @@ class ReleaseFiles(Protocol):
 
 class RemoteNode(ConvergeTarget[NodeState, Command], Protocol):
     """One node under one ticket. Looking raises the claim's ticket; the node refuses acts under an older one."""
+
+    @property
+    def link(self) -> Link:
+        """The link to the node, as far as it is measured."""
 
     def look(self) -> NodeState: ...
 
@@ -291,6 +296,9 @@ class DiskStatsReader(Protocol):
 
     def read(self, target: EtcdTarget) -> DiskStats:
         """Read them within a few seconds; Unreachable or Denied if the member does not serve them."""
+
+    def connect(self, target: EtcdTarget) -> AbstractContextManager[Callable[[], DiskStats]]:
+        """Yield a function that reads them like `read`, but always on the same connection."""
 
 
 class LatencyReader(Protocol):

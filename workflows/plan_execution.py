@@ -77,6 +77,7 @@ class PlanExecution:
         self.error: OperationError | None = None
         self.hold_choice: asyncio.Future[HoldChoice] = asyncio.Future()
         self.steps: list[StepRecord] = []
+        self.unplanned_titles: dict[str, str] = {}  # of steps after those of the plan, by key
         self.answers: dict[str, list[StepAnswer]] = {}
         self.digested: tuple[ApprovedPlan | None, str] = None, ""
 
@@ -432,7 +433,7 @@ class PlanExecution:
             phase=self.phase,
             title=self.title,
             steps=tuple(self.steps),
-            titles={**adoption_titles, **{step.key: step.title for step in steps}},
+            titles={**adoption_titles, **{step.key: step.title for step in steps}, **self.unplanned_titles},
             hold=self.hold,
             awaiting=self.awaited_approval,
             digest=self.compute_digest(self.plan) if self.plan else "",

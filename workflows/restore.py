@@ -1,5 +1,6 @@
 """Restore a cluster, from a snapshot, from a moment of the change log, or from the present data of one member."""
 
+import asyncio
 from dataclasses import replace
 
 from temporalio import workflow
@@ -11,11 +12,13 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.options import RestoreOptions
     from quorate.engine.plan import Plan
     from quorate.engine.runbook import Outcome
+    from quorate.engine.step_input import LOCAL_COPY_FACT
     from quorate.errors import NotApproved
     from quorate.restore.data_locations import describe_data_locations
+    from quorate.restore.estimates import SENDING_STEPS
     from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
     from quorate.restore.outage import close_loss_account, measure_client_outage
-    from quorate.runbooks.restore import RUNBOOK
+    from quorate.runbooks.restore import RUNBOOK, UPLOAD_STEP
     from quorate.runbooks.restore_from_member import decode_snapshot_ref
     from workflows.planned_operation import PlannedOperation
 
@@ -39,6 +42,29 @@ class Restore(PlannedOperation):
         if (source := approved_plan.chosen.moment) and isinstance(self.request.options, RestoreOptions):
             self.request = replace(self.request, options=self.request.options.pin_moment(source.moment))
         return await super().plan_again(approved_plan)
+
+    async def run_steps(self, plan: Plan, steps: tuple[Step, ...]) -> str:
+        """Upload a member's snapshot that waits in the state directory, unless that would delay the next restore."""
+        outcome = await super().run_steps(plan, steps)
+        if outcome == self.runbook.success and any(
+            LOCAL_COPY_FACT in each.facts for each in self.list_receipts("take")
+        ):
+            self.unplanned_titles[UPLOAD_STEP.key] = UPLOAD_STEP.title
+            await self.run_everywhere(plan, UPLOAD_STEP, UPLOAD_STEP.verb)
+        return outcome
+
+    async def run_everywhere(self, plan: Plan, step: Step, verb: str) -> list[OperationError]:
+        """On a distant link, list the keys while the snapshot is sent. Without a quorum, they do not change."""
+        if step.key == "list" and any("unlisted" not in each.facts for each in self.list_receipts("list")):
+            return []
+        listing = next((each for each in plan.chosen.steps if each.key == "list"), None)
+        is_sending = step.key in SENDING_STEPS and verb == step.verb and "list" not in self.answers
+        if not (listing and is_sending and plan.estimate and plan.estimate.link.is_distant) or plan.had_quorum:
+            return await super().run_everywhere(plan, step, verb)
+        _, errors = await asyncio.gather(
+            super().run_everywhere(plan, listing, listing.verb), super().run_everywhere(plan, step, verb)
+        )
+        return errors
 
     def update_plan(self, plan: Plan, step: Step) -> Plan:
         """Pass on what later steps need: the snapshot that was taken or folded, and the revision of the key list."""

@@ -2,7 +2,7 @@
 
 A step on a node can be repeated at any time, so the step of a killed worker is retried until its time is used up.
 DidNotConverge and refusals are not retried. `activities/engine/attempt_times.py` measures the time where the step
-runs, because Temporal's own timeout would continue while no daemon runs.
+runs, because Temporal's own timeout would continue while no daemon runs, and would end a large transfer.
 """
 
 from datetime import timedelta
@@ -64,7 +64,7 @@ def build_step_options(patience_s: float) -> dict[str, Any]:
     return {
         "task_queue": get_server_names().steps_queue,
         "schedule_to_close_timeout": UNATTENDED_TIME + timedelta(seconds=2 * patience_s) + GRACE,
-        "start_to_close_timeout": timedelta(seconds=patience_s) + GRACE,
+        "start_to_close_timeout": UNATTENDED_TIME + timedelta(seconds=patience_s) + GRACE,
         "heartbeat_timeout": HEARTBEAT,
         "retry_policy": RetryPolicy(
             initial_interval=timedelta(milliseconds=500),

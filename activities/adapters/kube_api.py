@@ -12,6 +12,7 @@ import urllib3
 
 from activities.adapters.local.kubeconfig_files import read_kubeconfig
 from activities.adapters.tls import open_memory_file
+from activities.links import MeasuredLinks
 from quorate.errors import AlreadyThere, Denied, Failed, Forbidden, Refusal, Unreachable
 from quorate.kubernetes.kubeconfig import Kubeconfig
 from quorate.kubernetes.readiness import describe_failed_checks
@@ -49,15 +50,17 @@ PROTOBUF = "application/vnd.kubernetes.protobuf"
 INTERNAL_ERROR = 500
 REJECTION_STATUSES = frozenset({400, 403, 404, 405, 409, 413, 422, INTERNAL_ERROR})  # 500: a webhook does not answer
 REFUSAL_STATUSES = {401: Denied, 403: Forbidden}
-TIMEOUT = urllib3.Timeout(connect=2.0, read=5.0)
-PROMPT_TIMEOUT = urllib3.Timeout(connect=1.0, read=2.0)  # for a probe
-OBJECT_TIMEOUT = urllib3.Timeout(connect=2.0, read=40.0)  # an admission webhook may take 30 s
+# The seconds for a connection, and for an answer.
+TIMEOUT = (2.0, 5.0)
+PROMPT_TIMEOUT = (1.0, 2.0)  # for a probe
+OBJECT_TIMEOUT = (2.0, 40.0)  # an admission webhook may take 30 s
 
 
 @dataclass(frozen=True, slots=True)
 class KubeApis:
     secrets: SecretResolver
-    timeout: urllib3.Timeout = TIMEOUT
+    timeout: tuple[float, float] = TIMEOUT
+    links: MeasuredLinks = field(default_factory=MeasuredLinks)
 
     def at(self, kubeconfig: str, url: str, dial: str = "") -> ApiServerClient:
         return self._connect(kubeconfig, url, dial, self.timeout)
@@ -65,7 +68,9 @@ class KubeApis:
     def open_objects(self, kubeconfig: str, url: str, dial: str = "") -> KubeObjectClient:
         return self._connect(kubeconfig, url, dial, OBJECT_TIMEOUT)
 
-    def _connect(self, kubeconfig: str, url: str, dial: str, timeout: urllib3.Timeout) -> "KubeApi":
+    def _connect(self, kubeconfig: str, url: str, dial: str, waits_s: tuple[float, float]) -> "KubeApi":
+        connect_s, read_s = map(self.links.find_farthest((urlsplit(url).hostname or "",)).extend_wait, waits_s)
+        timeout = urllib3.Timeout(connect=connect_s, read=read_s)
         found = read_kubeconfig(self.secrets, kubeconfig)
         if dial:
             found = replace(found, proxy="", server_name=found.server_name or urlsplit(url).hostname or "")

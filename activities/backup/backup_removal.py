@@ -11,7 +11,6 @@ from temporalio import activity
 from activities.continuous.change_log import ChangeLog
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.advice import advise
 from quorate.backup.catalogue import MANIFEST_FILE, Manifest, get_snapshot_id, strip_revision
 from quorate.backup.cluster_listing import list_hidden_objects
@@ -53,9 +52,7 @@ class PruneActivities:
     def judge(self, task: PruneStepInput) -> PruneDecision:
         """Decide which backups to remove; change nothing."""
         store = self.services.stores.at(task.request.store, build_ticket(task))
-        return run_with_heartbeat(
-            lambda _tick: build_prune_decision(task.request, *self.look(store, task.request)), self.services.tick
-        )
+        return build_prune_decision(task.request, *self.look(store, task.request))
 
     @activity.defn(name="snapshots.prune", no_thread_cancel_exception=True)
     def prune(self, task: PruneStepInput) -> PruneResult:
@@ -64,7 +61,7 @@ class PruneActivities:
         A backup that has become the newest, protected or used stays. A retry continues.
         """
         ticket = build_ticket(task)
-        return run_with_heartbeat(lambda tick: self._prune(task, ticket, tick), self.services.tick)
+        return self._prune(task, ticket, self.services.tick)
 
     def look(
         self, store: ObjectStore, request: PruneRequest

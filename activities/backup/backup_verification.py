@@ -11,7 +11,6 @@ from activities.cluster.bundle_reader import bundle_defect
 from activities.continuous.change_log import open_change_log
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
-from activities.streams.pipeline import run_with_heartbeat
 from activities.streams.snapshot_reader import verify_snapshot
 from quorate.backup.catalogue import Manifest
 from quorate.backup.manifest_signature import find_untrusted_backups
@@ -39,13 +38,13 @@ class VerifyActivities:
     @activity.defn(name="snapshots.due", no_thread_cancel_exception=True)
     def due(self, task: VerifyStepInput) -> DueVerifications:
         store = self.services.stores.at(task.request.store, build_ticket(task))
-        return run_with_heartbeat(lambda _tick: self._due(store, task.request), self.services.tick)
+        return self._due(store, task.request)
 
     @activity.defn(name="snapshots.verify", no_thread_cancel_exception=True)
     def verify(self, task: VerifyStepInput) -> VerifyResult:
         """Verify all chosen backups, then prove the change log. A retry fetches only what has no mark."""
         ticket = build_ticket(task)
-        return run_with_heartbeat(lambda tick: self._verify(task, ticket, tick), self.services.tick)
+        return self._verify(task, ticket, self.services.tick)
 
     def proved(self, store: ObjectStore, manifest: Manifest, identities: tuple[str, ...], ticket: Ticket) -> None:
         """Mark the backup as verified. If it is damaged twice in a row, mark it as quarantined and raise Corrupt."""

@@ -1,12 +1,12 @@
 """Upload the bundle: files that a snapshot lacks are read from the nodes, packed in memory, encrypted and stored."""
 
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
 
 from temporalio import activity
 
+from activities.attempt import AttemptThreads
 from activities.cluster.bundle_reader import hash_bundle
 from activities.cluster.queries import try_asking
 from activities.engine.services import Services
@@ -14,7 +14,6 @@ from activities.engine.step_ticket import build_ticket
 from activities.streams.checksums import StreamChecksum
 from activities.streams.compression import compress_zstd
 from activities.streams.encryption import encrypt_stream
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.backup import bundle
 from quorate.backup.bundle import NODE_BYTES_MAX, NodeBundle, StoredBundle
 from quorate.backup.bundle_script import build_bundle_script
@@ -22,6 +21,7 @@ from quorate.backup.catalogue import join_key
 from quorate.backup.request import BundleRequest
 from quorate.converge import Heartbeat
 from quorate.errors import Corrupt, NoAnswer, QuorateError, Unreachable
+from quorate.link import STEP_ROUND_TRIPS
 from quorate.node.facts.probe import NodeState
 from quorate.node.flags.flag_comparison import mask_flag_value
 from quorate.node.tar_archive import PackedFile, build_tar_command, unpack_tar
@@ -44,7 +44,7 @@ class BundleActivities:
     def bundle(self, task: BackupStepInput) -> StoredBundle:
         """Upload the bundle. A missing file is a finding, because the snapshot is useful without it."""
         ticket = build_ticket(task)
-        return run_with_heartbeat(lambda tick: self._bundle(task, ticket, tick), self.services.tick)
+        return self._bundle(task, ticket, self.services.tick)
 
     def _bundle(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> StoredBundle:
         tick("reading the nodes")
@@ -62,7 +62,7 @@ class BundleActivities:
     def _nodes(self, task: BackupStepInput, ticket: Ticket) -> tuple[tuple[NodeBundle, ...], tuple[str, ...]]:
         """Return the files of nodes that answered, and the errors of the others."""
         gathering = NodeFileReader(self.services, get_bundle_request(task), ticket)
-        with ThreadPoolExecutor(NODES_AT_ONCE, "bundle") as pool:
+        with AttemptThreads(NODES_AT_ONCE, "bundle") as pool:
             answers = tuple(pool.map(partial(try_asking, gathering.of), task.request.nodes))
         return (
             tuple(each for each in answers if isinstance(each, NodeBundle)),
@@ -111,11 +111,12 @@ class NodeFileReader:
     ticket: Ticket
 
     def of(self, node: Node) -> NodeBundle:
-        limit = self.services.clock.monotonic() + NODE_S
+        limit_s = self.services.links.get_link(node.host).extend_wait(NODE_S, STEP_ROUND_TRIPS)
+        limit = self.services.clock.monotonic() + limit_s
 
         def printed(command: Command) -> bytes:
             if self.services.clock.monotonic() > limit:
-                raise Unreachable(f"it took longer than {NODE_S:.0f} s")
+                raise Unreachable(f"it took longer than {limit_s:.0f} s")
             return self.services.hosts.read_output(node, command, self.ticket, 4 * NODE_BYTES_MAX)
 
         seen = self.services.hosts.survey(node, self.wanted.look)

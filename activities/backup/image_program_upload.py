@@ -1,12 +1,11 @@
 """Copy programs from the images on a cluster's nodes into the store, for a sandbox that has none."""
 
-import math
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
 
-from activities.backup.tool_upload import ProgramUpload, abandon_dead_uploads, drop_progress, upload_in_time
+from activities.backup.tool_upload import ProgramUpload, abandon_dead_uploads, upload_unless_stalled
 from activities.cluster.queries import ask_all
 from activities.engine.audited import AuditedHosts
 from activities.engine.services import Services
@@ -26,6 +25,7 @@ from quorate.backup.request import BackupRequest
 from quorate.converge import Heartbeat
 from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import get_minor_version
+from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.programs.restore_tool import build_image_read_command
 from quorate.ports import ObjectStore, RemoteNodes
@@ -43,7 +43,7 @@ def keep_sandbox_programs(
         return ()
     store = services.stores.at(request.store, ticket)
     upload = ImageProgramUpload(services, store, request.cluster, request.images, ticket)
-    return upload_in_time("a program for the sandbox", upload.store_missing, services.clock, tick)
+    return upload_unless_stalled("a program for the sandbox", upload.store_missing, services, tick)
 
 
 @dataclass(frozen=True)
@@ -59,14 +59,15 @@ class ImageProgramUpload:
     def read_records(self) -> tuple[ProgramRecord, ...]:
         return tuple(read_program_records(self.store, self.cluster, self.services.find_signers(self.cluster)))
 
-    def store_missing(self, limit: float) -> None:
-        """Store every program that the store lacks in this minor version and architecture, until the time `limit`."""
+    def store_missing(self, tick: Heartbeat) -> None:
+        """Store every program that the store lacks in this minor version and architecture."""
         abandon_dead_uploads(self.store, format_programs_prefix(self.cluster), self.services.clock)
         records = list(self.read_records())
-        for found in survey_images(self.services.hosts, self.sources, BACKUP_SURVEY_S).programs:
+        survey_s = self.services.links.extend_wait(BACKUP_SURVEY_S, SURVEY_ROUND_TRIPS)
+        for found in survey_images(self.services.hosts, self.sources, survey_s).programs:
             kind, minor = get_program_kind(found.program), get_minor_version(found.version)
             if not any(map(WantedProgram(kind, found.architecture, (minor,)).fits, records)):
-                records.append(self._store(found, limit, drop_progress))
+                records.append(self._store(found, tick))
 
     def store_wanted(self, wanted: WantedProgram, tick: Heartbeat) -> ProgramRecord:
         """Store a program from any node that has it. Refusal says what each node has instead."""
@@ -74,16 +75,16 @@ class ImageProgramUpload:
         sources = tuple(each for each in self.sources if each.supplies(wanted.kind))
         survey = survey_images(self.services.hosts, sources, SURVEY_S)
         if found := next(filter(wanted.fits, survey.programs), None):
-            return self._store(found, math.inf, tick)
+            return self._store(found, tick)
         raise Refusal(f"the store has no trusted {wanted}, and no node has it in an image ({survey.describe()})")
 
-    def _store(self, found: ImageProgram, limit: float, tick: Heartbeat) -> ProgramRecord:
+    def _store(self, found: ImageProgram, tick: Heartbeat) -> ProgramRecord:
         ticket, clock = self.ticket, self.services.clock
         command = build_image_read_command(found.image, found.program)
-        upload = ProgramUpload(partial(self.services.hosts.read, found.node, command), self.store, clock, limit, tick)
+        upload = ProgramUpload(partial(self.services.hosts.read, found.node, command), self.store, tick)
         attempt = f"{ticket.operation}-{ticket.turn}-{ticket.attempt}"
         prefix = format_program_prefix(self.cluster, found)
-        # An upload that ran out of time may have left its object. Without this, every backup would leave another.
+        # An upload that stalled may have left its object. Without this, every backup would leave another.
         left = max((each.key for each in self.store.ls(prefix) if each.key.endswith(".zst")), default="")
         stored = upload.finished(left) or upload.put(f"{prefix}{attempt}.zst")
         record = ProgramRecord(

@@ -22,18 +22,25 @@ class KeyCounts:
 
 
 def count_keys(
-    etcd: EtcdClient, revision: int, keys: int, size_bytes: int, clock: Clock, tick: Heartbeat
+    etcd: EtcdClient,
+    revision: int,
+    keys: int,
+    size_bytes: int,
+    clock: Clock,
+    tick: Heartbeat,
+    *,
+    limit_s: float = COUNT_S,
 ) -> KeyCounts:
     """Count the keys at the revision. `keys` and `size_bytes` describe the database."""
     if keys > KEYS_MAX:
         return build_uncounted(f"there are {keys}, at most {KEYS_MAX} are counted")
-    counted, limit = PrefixCounter(), clock.monotonic() + COUNT_S
+    counted, limit = PrefixCounter(), clock.monotonic() + limit_s
     try:
         for page in etcd.key_pages(revision, choose_page_keys(keys, size_bytes)):
             counted.add(page)
             tick(f"{counted.keys} keys counted")
             if clock.monotonic() > limit:
-                return build_uncounted(f"counting {counted.keys} of them took longer than {COUNT_S:.0f} s")
+                return build_uncounted(f"counting {counted.keys} of them took longer than {limit_s:.0f} s")
     except QuorateError as error:
         return build_uncounted(str(error))
     return KeyCounts(counted.live())

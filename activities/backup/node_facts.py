@@ -2,14 +2,16 @@
 
 import time
 from collections.abc import Mapping
-from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from concurrent.futures import FIRST_COMPLETED, Future, wait
 from dataclasses import dataclass, field
 
+from activities.attempt import AttemptThreads
 from activities.cluster.queries import try_asking
 from activities.engine.services import Services
 from quorate.backup.request import BackupRequest
 from quorate.backup.restore_tools import list_node_tools
 from quorate.errors import NoAnswer
+from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.node.facts.probe import NodeState
 from quorate.remote.command import Node
 from quorate.runbooks.backup import NodeInformation, collect_etcd_flags, find_backup_clock_skew
@@ -31,10 +33,10 @@ class NodeFactsReader:
         def heard(node: Node) -> NodeAnswer:
             return self.services.hosts.survey(node, request.look), self.services.clock.time()
 
-        at, pool = self.services.clock.time(), ThreadPoolExecutor(len(request.nodes) or 1, "nodes")
+        at, pool = self.services.clock.time(), AttemptThreads(len(request.nodes) or 1, "nodes")
         asked = {node.name: pool.submit(heard, node) for node in request.nodes}
         pool.shutdown(wait=False)
-        return PendingNodeFacts(request, at, asked)
+        return PendingNodeFacts(request, at, asked, self.services.links.extend_wait(ANSWER_S_MAX, SURVEY_ROUND_TRIPS))
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +44,7 @@ class PendingNodeFacts:
     request: BackupRequest
     at: float
     answers: Mapping[str, Future[NodeAnswer]]
+    longest_s: float = ANSWER_S_MAX
     began: float = field(default_factory=time.monotonic)
 
     def wait_for_answers(self) -> None:
@@ -50,12 +53,12 @@ class PendingNodeFacts:
         The others get twice that time and a margin. So slow nodes are heard, and a dead one among fast ones is not
         waited for long.
         """
-        earliest, limit_s = time.monotonic() + NODES_S, ANSWER_S_MAX
+        earliest, limit_s = time.monotonic() + NODES_S, self.longest_s
         pending = set(self.answers.values())
         while pending and (left_s := max(earliest, self.began + limit_s) - time.monotonic()) > 0:
             done, pending = wait(pending, left_s, FIRST_COMPLETED)
             if any(each.exception() is None for each in done):
-                limit_s = min(ANSWER_S_MAX, 2 * (time.monotonic() - self.began) + ANSWER_MARGIN_S)
+                limit_s = min(self.longest_s, 2 * (time.monotonic() - self.began) + ANSWER_MARGIN_S)
 
     def told(self) -> NodeInformation:
         """Return the answers. A node that has not answered after a short wait counts as silent."""

@@ -18,7 +18,7 @@ from quorate.schedule.due_runs import BEGIN_SIGNAL, PLACE_ACTIVITY, ScheduleSitu
 from quorate.schedule.temporal_names import ServerNames
 
 HARMLESS_KINDS = {"tidy"}  # it claims the nodes but changes nothing that a backup reads
-ANSWER_TIMEOUT = timedelta(seconds=4)  # less than a heartbeat may take
+ANSWER_TIMEOUT = timedelta(seconds=4)
 PUT_OFF_S = 60.0  # the longest delay for steps on nodes, because those of a drill may take hours
 BEAT_S = 1.0  # how soon a place is free after its backup has ended
 STALLED_S = 6.0  # without progress; then the next backup begins beside this one
@@ -72,7 +72,6 @@ class PreflightActivities:
                 if stall.done():
                     stall.result()  # raises its error
                     return
-                activity.heartbeat()
                 with suppress(TimeoutError):
                     await asyncio.wait_for(activity.wait_for_worker_shutdown(), BEAT_S)
         except asyncio.CancelledError:
@@ -86,8 +85,7 @@ class PreflightActivities:
     async def wait_for_steps(self) -> None:
         """Wait up to a minute while steps change nodes, because backups at the same time double an outage."""
         deadline = time.monotonic() + self.put_off_s
-        while self.is_changing_nodes() and time.monotonic() < deadline:
-            activity.heartbeat()
+        while self.is_changing_nodes() and time.monotonic() < deadline:  # noqa: ASYNC110 - another loop runs them
             await asyncio.sleep(BEAT_S / 2)
 
 

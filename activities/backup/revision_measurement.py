@@ -1,10 +1,11 @@
 """Measure a snapshot's revision on the members while the store processes the snapshot."""
 
 from collections.abc import Callable
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
 from dataclasses import dataclass
 
-from activities.backup.key_counts import count_keys
+from activities.attempt import AttemptThreads
+from activities.backup.key_counts import COUNT_S, count_keys
 from activities.cluster.queries import try_asking
 from activities.engine.services import Services
 from quorate.converge import Heartbeat
@@ -12,6 +13,7 @@ from quorate.database.snapshot_check import SnapshotProperties
 from quorate.errors import NoAnswer, QuorateError
 from quorate.etcd.hash_comparison import MemberAgreement, compare_member_hashes
 from quorate.etcd.members import HashKV
+from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.ports import EtcdClient
 from quorate.remote.command import Ticket
 from quorate.runbooks.backup import (
@@ -40,10 +42,13 @@ class RevisionMeasurement:
         choice = task.choice
         assert choice is not None, "measured before it was chosen"
         try:
-            with self.services.etcds.at(choice.target, ticket) as etcd, ThreadPoolExecutor(1, "compare") as pool:
+            with self.services.etcds.at(choice.target, ticket) as etcd, AttemptThreads(1, "compare") as pool:
                 keys, hash_kv, found = measure_revision(etcd, put.revision)
                 comparing = pool.submit(MemberHashReader(self.services).of, task, ticket, put, hash_kv, tick)
-                counted = count_keys(etcd, put.revision, keys.get("", 0), put.size_bytes, self.services.clock, tick)
+                limit_s = self.services.links.extend_wait(COUNT_S, SURVEY_ROUND_TRIPS)
+                counted = count_keys(
+                    etcd, put.revision, keys.get("", 0), put.size_bytes, self.services.clock, tick, limit_s=limit_s
+                )
                 alike = comparing.result()
         except QuorateError as error:
             return SnapshotMeasurements(findings=(format_unmeasured(put.revision, error),))
@@ -61,7 +66,7 @@ class EarlyMeasurement:
     """A measurement that starts as soon as the sent revision is known, while the store completes the upload."""
 
     ask: Callable[[SnapshotProperties], SnapshotMeasurements]
-    pool: ThreadPoolExecutor
+    pool: AttemptThreads
     answer: Future[SnapshotMeasurements] | None = None
 
     def known(self, facts: SnapshotProperties) -> None:
@@ -104,12 +109,13 @@ class MemberHashReader:
             allowed = f"at most {most_bytes >> 20} MiB are compared (backup.compare_mib)"
             return MemberAgreement(notes=(f"the members were not compared: {put.size_bytes >> 20} MiB, {allowed}",))
         said: dict[str, HashKV | NoAnswer] = {}
-        limit = self.services.clock.monotonic() + COMPARE_S
+        limit_s = self.services.links.extend_wait(COMPARE_S, SURVEY_ROUND_TRIPS)
+        limit = self.services.clock.monotonic() + limit_s
         for name in choice.others:
             tick(f"comparing {name}")
             late = self.services.clock.monotonic() > limit
             said[name] = (
-                NoAnswer(f"the time limit of {COMPARE_S:.0f} s was reached")
+                NoAnswer(f"the time limit of {limit_s:.0f} s was reached")
                 if late
                 else try_asking(self._hash, task, ticket, name, put.revision)
             )

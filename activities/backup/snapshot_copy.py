@@ -12,7 +12,7 @@ from activities.backup.upload_cleanup import clean_up_uploads
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.streams.checksums import StreamChecksum, drain_stream, verify_sha256
-from activities.streams.pipeline import prefetch_chunks, run_with_heartbeat
+from activities.streams.pipeline import prefetch_chunks
 from quorate.backup.catalogue import MANIFEST_FILE, Manifest, join_key, parse_manifest, read_small_object
 from quorate.backup.restore_tools import ToolManifest, format_tools_prefix, list_object_sizes, read_signed_tools
 from quorate.converge import Heartbeat
@@ -31,7 +31,7 @@ class CopyActivities:
     def copy(self, task: BackupStepInput) -> BackupResult:
         """Copy to every store. A refusal is a finding, because the backup and the other copies exist."""
         ticket = build_ticket(task)
-        return run_with_heartbeat(lambda tick: self._copied(task, ticket, tick), self.services.tick)
+        return self._copied(task, ticket, self.services.tick)
 
     def _copied(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> BackupResult:
         assert task.result, "copied before it was published"

@@ -1,13 +1,14 @@
 """Upload a snapshot and read it back: without a temporary file, and with a few megabytes of memory at any size."""
 
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Executor
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 
 from temporalio import activity
 
+from activities.attempt import AttemptThreads, show_transfer
 from activities.backup.image_program_upload import keep_sandbox_programs
 from activities.backup.node_facts import NodeFactsReader
 from activities.backup.revision_measurement import EarlyMeasurement, RevisionMeasurement
@@ -15,6 +16,7 @@ from activities.backup.stream_check import StreamCheck, require_steady_leader
 from activities.backup.throttle import BackupThrottle, find_defragmenting, note_unwatched_disk, read_disks
 from activities.backup.tool_upload import RestoreToolUpload
 from activities.backup.upload_cleanup import clean_up_uploads
+from activities.cluster.link_survey import LinkSurveyor
 from activities.cluster.queries import ask_all, try_asking
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
@@ -23,7 +25,13 @@ from activities.streams.checksums import StreamChecksum, drain_stream
 from activities.streams.compression import ZSTD_LEVEL, compress_zstd, decompress_zstd
 from activities.streams.encryption import decrypt_stream
 from activities.streams.page_walk import PageWalk, read_page_uses
-from activities.streams.pipeline import RateLimit, prefetch_chunks, run_both, run_with_heartbeat
+from activities.streams.pipeline import (
+    RateLimit,
+    StreamFilter,
+    StreamGuards,
+    prefetch_chunks,
+    run_both,
+)
 from quorate.backup.catalogue import (
     ENCRYPTED_SNAPSHOT_FILE,
     MANIFEST_FILE,
@@ -58,6 +66,7 @@ from quorate.runbooks.backup_quorum_check import explain_failed_reads, require_t
 from quorate.runbooks.backup_shrink_check import BackupBaseline, find_backup_baseline
 
 CHUNKS_AHEAD = 1  # buffered chunk between the threads that read, check and compress; a second one gains nothing
+RATE_SAMPLE_S, RATE_SAMPLE_BYTES = 1.0, 4 << 20
 LOOK_AGAIN_S = 0.5
 SETTLE_S = 10.0  # for an election, or a member that catches up
 ReadBackProof = Callable[[BackupStepInput, Ticket, Heartbeat], ReadBackResult]
@@ -79,13 +88,18 @@ class SnapshotActivities:
     uploads: UploadRegistry
     disks: DiskStatsReader | None = None  # not needed for an import, or if the cluster is down
     patient_etcds: EtcdClients | None = None  # they wait longer for each answer; for attempts after the first
+    link_surveyor: LinkSurveyor | None = None
+    copy_compressed: StreamFilter = iter  # sees the snapshot before it is encrypted
+    start_guard_threads: Callable[[], Executor] = AttemptThreads
 
     @activity.defn(name="backup.choose", no_thread_cancel_exception=True)
     def choose(self, task: BackupStepInput) -> BackupSource:
         """Choose the source. Retry for a while, because an election or a short lag is no reason to fail."""
         ticket = build_ticket(task)
         steps = self._for_attempt(ticket)
-        return run_with_heartbeat(lambda tick: steps.choose_source(task, ticket, tick), self.services.tick)
+        if self.link_surveyor:  # the stream is compressed only on a link that is known to need it
+            self.link_surveyor.start_round_trips(task.request.nodes)
+        return steps.choose_source(task, ticket, self.services.tick)
 
     @activity.defn(name="snapshots.stream", no_thread_cancel_exception=True)
     def stream(self, task: BackupStepInput) -> StreamedSnapshot:
@@ -103,8 +117,8 @@ class SnapshotActivities:
                 lambda: find_backup_baseline(store, cluster, cluster_id),
             )
 
-        put, before = run_with_heartbeat(sent, self.services.tick)
-        nodes = run_with_heartbeat(lambda _: asked.told(), self.services.tick)
+        put, before = sent(self.services.tick)
+        nodes = asked.told()
         return replace(put, nodes=nodes, before=before)
 
     @activity.defn(name="snapshots.read_back", no_thread_cancel_exception=True)
@@ -114,7 +128,7 @@ class SnapshotActivities:
         Measure members that were not measured before.
         """
         ticket = build_ticket(task)
-        return run_with_heartbeat(lambda tick: self._proof(task, ticket, tick), self.services.tick)
+        return self._proof(task, ticket, self.services.tick)
 
     @activity.defn(name="snapshots.publish", no_thread_cancel_exception=True)
     def publish(self, task: BackupStepInput) -> BackupResult:
@@ -123,7 +137,7 @@ class SnapshotActivities:
         An existing one must be equal. Then store the restore tool and the programs for the sandbox.
         """
         ticket = build_ticket(task)
-        published = run_with_heartbeat(lambda tick: self._publish(task, ticket, tick), self.services.tick)
+        published = self._publish(task, ticket, self.services.tick)
         toolbox = RestoreToolUpload(self.services)
 
         def keep_programs(tick: Heartbeat) -> tuple[tuple[str, ...], tuple[str, ...]]:
@@ -132,7 +146,9 @@ class SnapshotActivities:
                 lambda: keep_sandbox_programs(self.services, task.request, ticket, tick),
             )
 
-        tool_notes, program_notes = run_with_heartbeat(keep_programs, self.services.tick)
+        tool_notes, program_notes = keep_programs(self.services.tick)
+        if self.link_surveyor:  # so that the plan of a restore need not wait for it
+            self.link_surveyor.renew_rate(task.request.nodes)
         return replace(published, notes=(*published.notes, *tool_notes, *program_notes))
 
     def taken(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> Manifest:
@@ -243,20 +259,26 @@ class SnapshotActivities:
 
     def upload(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> StreamedSnapshot:
         request, choice = task.request, get_choice(task)
-        with self.services.etcds.at(choice.target, ticket) as etcd:
-            easing = BackupThrottle(self.disks, choice.target, self.services.clock)
-            (started, floor), _ = run_both(
-                lambda: (int(self.services.clock.time()), get_lowest_revision(etcd, choice)),
-                lambda: easing.begin(ticket.attempt),
+        clock = self.services.clock
+        throttle = BackupThrottle(self.disks, choice.target, clock)
+        with (
+            throttle.connection,
+            self.start_guard_threads() as threads,
+            self.services.etcds.at(choice.target, ticket) as etcd,
+        ):
+            started, guards = int(clock.time()), StreamGuards(threads, clock)
+            (floor, status), _ = run_both(
+                lambda: run_both(lambda: get_lowest_revision(etcd, choice), etcd.look),
+                lambda: throttle.begin(ticket.attempt),
             )
             measuring = RevisionMeasurement(self.services)
 
             def sent() -> Iterator[bytes]:
-                pace = RateLimit(request.rate_bytes_s, self.services.clock)
-                blobs = require_steady_leader(pace.of(etcd.snapshot()), etcd, choice.target.name, self.services.clock)
-                return join_blobs(easing.over(blobs, pace))
+                pace = RateLimit(request.rate_bytes_s, clock)
+                blobs = require_steady_leader(pace.of(etcd.snapshot()), etcd, status, choice.target.name, guards)
+                return show_transfer("read", join_blobs(throttle.over(blobs, pace, guards)), status.db_bytes)
 
-            with ThreadPoolExecutor(1, "measure") as pool:
+            with AttemptThreads(1, "measure") as pool:
                 early = EarlyMeasurement(lambda facts: measuring.of(task, ticket, facts, tick), pool)
                 return early.told(self._put(task, sent, started, floor, ticket, tick, early.known))
 
@@ -291,7 +313,9 @@ class SnapshotActivities:
         ):
             try:
                 with self.uploads.storing(place, join_key(where, name)):
-                    stored = store.put(join_key(where, name), passing.out(sealed(compress_zstd(pieces))), tick)
+                    stored = store.put(
+                        join_key(where, name), passing.out(sealed(self.copy_compressed(compress_zstd(pieces)))), tick
+                    )
             except AlreadyThere as error:
                 raise Failed(f"{error}: another attempt started in the same second") from error
         facts = passing.known()
@@ -336,7 +360,7 @@ class SnapshotActivities:
         stored, sent = StreamChecksum(), StreamChecksum()
         store = self.services.stores.at(request.store, ticket)
         if request.recipients and not request.identities:
-            with prefetch_chunks(store.get(wanted.key), CHUNKS_AHEAD, tick) as chunks:
+            with prefetch_chunks(self._download(task, store), CHUNKS_AHEAD, tick) as chunks:
                 drain_stream(stored.of(chunks))
             return require_same_bytes(
                 ReadBackResult(wanted.size_bytes, wanted.sha256, stored.sha256, decrypted=False), wanted
@@ -353,7 +377,7 @@ class SnapshotActivities:
     ) -> Iterator[Iterator[bytes]]:
         """Fetch, decrypt and decompress the object, in threads with about equal work."""
         request, key = task.request, get_streamed(task).key
-        with prefetch_chunks(store.get(key), CHUNKS_AHEAD, tick) as chunks:
+        with prefetch_chunks(self._download(task, store), CHUNKS_AHEAD, tick) as chunks:
             clear = decrypt_stream(
                 self.services.cipher, stored.of(chunks), request.recipients, request.identities, key
             )
@@ -362,6 +386,14 @@ class SnapshotActivities:
                 prefetch_chunks(sent.of(whole), CHUNKS_AHEAD, tick) as pieces,
             ):
                 yield pieces
+
+    def _download(self, task: BackupStepInput, store: ObjectStore) -> Iterator[bytes]:
+        """Read the stored snapshot. If it is large enough to show the rate of the store, note that."""
+        put, began = get_streamed(task), self.services.clock.monotonic()
+        yield from show_transfer("read back", store.get(put.key), put.stored_bytes)
+        elapsed_s = self.services.clock.monotonic() - began
+        if self.link_surveyor and elapsed_s >= RATE_SAMPLE_S and put.stored_bytes >= RATE_SAMPLE_BYTES:
+            self.services.links.note_rate((task.request.store.place,), put.stored_bytes / elapsed_s)
 
     def _uses(self, task: BackupStepInput, store: ObjectStore, tick: Heartbeat) -> bytes:
         """Read the snapshot again to learn how its pages are used.

@@ -3,10 +3,12 @@
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 
+from activities.cluster.queries import try_asking
 from activities.streams.checksums import StreamChecksum
-from quorate.converge import Clock
+from activities.streams.pipeline import StreamGuards
 from quorate.database.snapshot_check import SnapshotCheck, SnapshotProperties
-from quorate.errors import Corrupt, Unreachable
+from quorate.errors import Corrupt, NoAnswer, Unreachable
+from quorate.etcd.members import EtcdStatus
 from quorate.ports import EtcdClient
 
 STEADY_S = 1.0  # interval between two checks of the leader
@@ -42,18 +44,20 @@ class StreamCheck:
         return self.facts
 
 
-def require_steady_leader(chunks: Iterator[bytes], etcd: EtcdClient, name: str, clock: Clock) -> Iterator[bytes]:
+def require_steady_leader(
+    chunks: Iterator[bytes], etcd: EtcdClient, before: EtcdStatus, name: str, guards: StreamGuards
+) -> Iterator[bytes]:
     """Yield the same chunks while the leader stays the same, because a backup must not burden an election.
 
-    Raise Unreachable, a retryable error, as soon as the member reports another leader.
+    Raise Unreachable, a retryable error, as soon as the member reports another leader. On a slow link, an answer
+    waits behind the chunks. So a late one is no reason to stop: the stream shows whether the member is there.
     """
-    before, looked = etcd.look(), clock.monotonic()
-    for chunk in chunks:
-        yield chunk
-        if clock.monotonic() - looked >= STEADY_S:
-            now, looked = etcd.look(), clock.monotonic()
-            if (now.leader, now.raft_term) != (before.leader, before.raft_term):
-                raise Unreachable(
-                    f"the leader changed from {before.leader or 'none'} in term {before.raft_term} to "
-                    f"{now.leader or 'none'} in term {now.raft_term} while {name} was sending: stopped"
-                )
+
+    def judge(now: EtcdStatus | NoAnswer) -> None:
+        if isinstance(now, EtcdStatus) and (now.leader, now.raft_term) != (before.leader, before.raft_term):
+            raise Unreachable(
+                f"the leader changed from {before.leader or 'none'} in term {before.raft_term} to "
+                f"{now.leader or 'none'} in term {now.raft_term} while {name} was sending: stopped"
+            )
+
+    return guards.guard_stream(chunks, STEADY_S, lambda: try_asking(etcd.look), judge)

@@ -1,14 +1,15 @@
 """Slow a backup down if its member's disk is overloaded, and stop it if that does not help."""
 
-from collections.abc import Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field
 from functools import partial
 
+from activities.attempt import AttemptThreads
 from activities.cluster.queries import try_asking
-from activities.streams.pipeline import RateLimit
+from activities.streams.pipeline import RateLimit, StreamGuards
 from quorate.converge import Clock
-from quorate.errors import NoAnswer, Unreachable
+from quorate.errors import NoAnswer, QuorateError, Unreachable
 from quorate.etcd.disk_latency import (
     BEFORE_S,
     HALVINGS,
@@ -33,6 +34,8 @@ class BackupThrottle:
     clock: Clock
     last: DiskStats | None = None
     usual: float | None = None
+    connection: ExitStack = field(default_factory=ExitStack)  # the caller closes it
+    read_stats: Callable[[], DiskStats] | None = None
 
     def begin(self, attempt: int = 1) -> None:
         """Measure the normal latency: the mean since the member's start.
@@ -49,20 +52,15 @@ class BackupThrottle:
         if (now := self.look()) is not None:
             self.last, self.usual = now, compute_usual_fsync_s(before, now)
 
-    def over(self, chunks: Iterator[bytes], pace: RateLimit) -> Iterator[bytes]:
+    def over(self, chunks: Iterator[bytes], pace: RateLimit, guards: StreamGuards) -> Iterator[bytes]:
         """Yield the chunks at the permitted rate.
 
         Raise Unreachable, a retryable error, if the disk stays overloaded.
         """
-        looked = self.clock.monotonic()
-        for chunk in chunks:
-            yield chunk
-            if self.last is not None and self.clock.monotonic() - looked >= WINDOW_S:
-                looked = self.clock.monotonic()
-                self.judge(pace)
+        return guards.guard_stream(chunks, WINDOW_S, self.look, partial(self.judge, pace)) if self.last else chunks
 
-    def judge(self, pace: RateLimit) -> None:
-        before, now, name = self.last, self.look(), self.target.name
+    def judge(self, pace: RateLimit, now: DiskStats | None) -> None:
+        before, name = self.last, self.target.name
         if before is None or now is None:
             return
         if now.defragmenting:
@@ -82,8 +80,11 @@ class BackupThrottle:
         pace.halve()
 
     def look(self) -> DiskStats | None:
-        told = read_disk(self.disks, self.target)
-        return told if isinstance(told, DiskStats) else None
+        with suppress(QuorateError):
+            if self.disks:
+                self.read_stats = self.read_stats or self.connection.enter_context(self.disks.connect(self.target))
+                return self.read_stats()
+        return None
 
 
 def read_disk(disks: DiskStatsReader | None, target: EtcdTarget) -> DiskStats | NoAnswer | None:
@@ -95,7 +96,7 @@ def read_disks(
     disks: DiskStatsReader | None, targets: tuple[EtcdTarget, ...]
 ) -> dict[str, DiskStats | NoAnswer | None]:
     """Read the disk metrics of all members at the same time."""
-    with ThreadPoolExecutor(len(targets), "disks") as pool:
+    with AttemptThreads(len(targets), "disks") as pool:
         return dict(zip((each.name for each in targets), pool.map(partial(read_disk, disks), targets), strict=True))
 
 

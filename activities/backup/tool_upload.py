@@ -1,13 +1,13 @@
 """Upload a restore tool from a node or from this machine into the store: compressed, and read back."""
 
-import math
 from collections.abc import Callable, Iterable, Iterator
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import wait
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
 
+from activities.attempt import AttemptThreads
 from activities.backup.upload_cleanup import abandon_upload, list_open_uploads
 from activities.engine.services import Services
 from activities.streams.checksums import StreamChecksum, drain_stream
@@ -25,31 +25,43 @@ from quorate.backup.restore_tools import (
 )
 from quorate.converge import Clock, Heartbeat
 from quorate.errors import AlreadyThere, Corrupt, Missing, Unreachable
+from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.node.facts.probe import Probe
 from quorate.node.programs.restore_tool import RestoreTool, check_release_tool
 from quorate.ports import ObjectStore
 from quorate.remote.command import Command, Ticket
 from quorate.runbooks.backup import BackupStepInput, get_node_information
 
-KEEP_S = 30.0  # half of the step's time, because the snapshot is already published
-BEAT_S = 1.0
+STALL_S = 30.0  # half of the step's time, because the snapshot is already published
+POLL_S = 1.0
 # Clusters share the tools, so an upload may belong to another backup. None takes this long, and no clock is so wrong.
 DEAD_S = 86400.0
 ReadProgram = Callable[[], Iterable[bytes]]
 
 
-def upload_in_time(what: str, upload: Callable[[float], None], clock: Clock, tick: Heartbeat) -> tuple[str, ...]:
-    """Run an upload, which gets the time at which it has to stop. Return a note if it fails or is too slow."""
-    limit = clock.monotonic() + KEEP_S
-    pool = ThreadPoolExecutor(1, "tool")
-    running_upload = pool.submit(upload, limit)
+def upload_unless_stalled(
+    what: str, upload: Callable[[Heartbeat], None], services: Services, tick: Heartbeat
+) -> tuple[str, ...]:
+    """Run an upload for as long as it reports something new. Return a note if it fails or stalls."""
+    clock, limit_s = services.clock, services.links.extend_wait(STALL_S, SURVEY_ROUND_TRIPS)
+    last_report, deadline, stall = "", clock.monotonic() + limit_s, f"it made no progress for {limit_s:.0f} s"
+
+    def note_progress(report: str) -> None:
+        nonlocal last_report, deadline
+        if clock.monotonic() >= deadline:
+            raise Unreachable(stall)
+        if report != last_report:
+            last_report, deadline = report, clock.monotonic() + limit_s
+
+    pool = AttemptThreads(1, "tool")
+    running_upload = pool.submit(upload, note_progress)
     pool.shutdown(wait=False)
-    while not wait([running_upload], BEAT_S).done and clock.monotonic() < limit:
-        tick(f"storing {what}")
+    while not wait([running_upload], POLL_S).done and clock.monotonic() < deadline:
+        tick(f"{last_report} of {what}" if last_report else f"storing {what}")
     try:
         running_upload.result(0)
     except TimeoutError:
-        return (f"{what} was not copied to the store: it took longer than {KEEP_S:.0f} s",)
+        return (f"{what} was not copied to the store: {stall}",)
     except Exception as error:  # noqa: BLE001 - the snapshot exists, whatever is wrong with a tool
         return (f"{what} was not copied to the store: {error}",)
     return ()
@@ -77,16 +89,16 @@ class RestoreToolUpload:
         """Store the tool. Return why it is missing after all; a failure does not affect the backup."""
         if not task.request.tool:
             return ()
-        return upload_in_time("the restore tool", partial(self._keep, task, ticket), self.services.clock, tick)
+        return upload_unless_stalled("the restore tool", partial(self._keep, task, ticket), self.services, tick)
 
     def store_fetched_tool(
         self, store: ObjectStore, offer: NodeTool, read: ReadProgram, cluster: str, ticket: Ticket
     ) -> None:
-        upload = ProgramUpload(read, store, self.services.clock, math.inf, drop_progress)
+        upload = ProgramUpload(read, store, drop_progress)
         sizes = list_object_sizes(store, format_tools_prefix(offer.version))
         self._store(upload, offer, find_undescribed_tool(sizes, offer), cluster, ticket)
 
-    def _keep(self, task: BackupStepInput, ticket: Ticket, limit: float) -> None:
+    def _keep(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> None:
         assert task.choice, "published before it was chosen"
         store = self.services.stores.at(task.request.store, ticket)
         abandon_dead_uploads(store, f"{TOOLS_PREFIX}/", self.services.clock)
@@ -97,15 +109,15 @@ class RestoreToolUpload:
         for offer in on_nodes:
             node = next(node for node in task.request.nodes if node.name == offer.node)
             read = partial(self.services.hosts.read, node, Command(("cat", "--", offer.path)))
-            upload = ProgramUpload(read, store, self.services.clock, limit, drop_progress)
+            upload = ProgramUpload(read, store, tick)
             self._store(upload, offer, find_undescribed_tool(sizes, offer), task.request.cluster, ticket)
-        if task.request.programs and not on_nodes and (release_tool := self._try_release(task, signed, ticket)):
+        if task.request.programs and not on_nodes and (release_tool := self._try_release(task, signed, ticket, tick)):
             offer, read_release = release_tool
-            upload = ProgramUpload(read_release, store, self.services.clock, limit, drop_progress)
+            upload = ProgramUpload(read_release, store, tick)
             self._store(upload, offer, find_undescribed_tool(sizes, offer), task.request.cluster, ticket)
 
     def _try_release(
-        self, task: BackupStepInput, signed: list[str], ticket: Ticket
+        self, task: BackupStepInput, signed: list[str], ticket: Ticket, tick: Heartbeat
     ) -> tuple[NodeTool, ReadProgram] | None:
         """Run the tool of `etcd.programs` on the node that has sent the snapshot; None if the store has a tool.
 
@@ -118,7 +130,7 @@ class RestoreToolUpload:
         if find_tool_key(signed, version, architecture):
             return None
         read = partial(releases.read_program, source, releases.find_program(source, RestoreTool("", version).program))
-        output = self.services.hosts.try_program(node, ("version",), read(), ticket)
+        output = self.services.hosts.try_program(node, ("version",), report_chunks(read(), "tested", tick), ticket)
         return NodeTool(node.name, source, check_release_tool(source, output, version), architecture), read
 
     def _store(self, upload: "ProgramUpload", offer: NodeTool, left: str, cluster: str, ticket: Ticket) -> None:
@@ -160,8 +172,6 @@ class ProgramUpload:
 
     read: ReadProgram
     store: ObjectStore
-    clock: Clock
-    limit: float
     tick: Heartbeat
 
     def put(self, key: str) -> StoredProgram:
@@ -186,18 +196,21 @@ class ProgramUpload:
 
     def _laid(self, key: str) -> StoredProgram:
         laid = StoredProgram(key, StreamChecksum(), StreamChecksum())
-        drain_stream(laid.program.of(decompress_zstd(self._within(laid.packed.of(self.store.get(key))), key)))
+        chunks = report_chunks(laid.packed.of(self.store.get(key)), "read back", self.tick)
+        drain_stream(laid.program.of(decompress_zstd(chunks, key)))
         return laid
 
     def _program(self) -> Iterator[bytes]:
-        return self._within(self.read())
+        return report_chunks(self.read(), "read", self.tick)
 
-    def _within(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
-        for chunk in chunks:
-            if self.clock.monotonic() > self.limit:
-                raise Unreachable(f"it took longer than {KEEP_S:.0f} s")
-            yield chunk
+
+def report_chunks(chunks: Iterable[bytes], verb: str, tick: Heartbeat) -> Iterator[bytes]:
+    size_bytes = 0
+    for chunk in chunks:
+        size_bytes += len(chunk)
+        tick(f"{size_bytes} bytes {verb}")
+        yield chunk
 
 
 def drop_progress(_progress: str) -> None:
-    """Drop the progress, because the waiting thread reports it."""
+    """Drop the progress, which nobody waits for."""

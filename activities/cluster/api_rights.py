@@ -1,12 +1,14 @@
 """Check whether API servers permit the requests that verify a restore and that change kubeadm's record."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from activities.cluster.queries import ask_all
 from activities.cluster.tunnels import ForwardedApis
+from activities.links import MeasuredLinks
 from quorate.advice import advise
 from quorate.errors import Denied, Forbidden, NoAnswer, QuorateError, Refusal
 from quorate.inventory.models import Cluster
+from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.node.supervision.supervised_processes import may_any_be_from_kubeadm
 from quorate.ports import ApiServerClient, ApiServerClients
 from quorate.remote.command import build_node
@@ -19,6 +21,7 @@ class ApiRights:
     """The rights of a cluster's kubeconfig."""
 
     apis: ForwardedApis
+    links: MeasuredLinks = field(default_factory=MeasuredLinks)
 
     def check(self, name: str, cluster: Cluster, url: str, *, for_changes: bool = False) -> None:
         """Refusal names the missing rights. Unreachable if the server is not ready, and so permits nothing.
@@ -39,7 +42,8 @@ class ApiRights:
     def why_none(self, name: str, cluster: Cluster) -> str:
         """Return why the ready API servers could not verify a restore; empty if they can."""
         urls = cluster.kubernetes.api_urls if cluster.kubernetes else ()
-        found = ask_all(urls, lambda url: self.check(name, cluster, url), PROMPT_S)
+        limit_s = self.links.extend_wait(PROMPT_S, SURVEY_ROUND_TRIPS)
+        found = ask_all(urls, lambda url: self.check(name, cluster, url), limit_s)
         known = {Refusal.kind, Denied.kind}
         return "; ".join(each.reason for each in found.values() if isinstance(each, NoAnswer) and each.kind in known)
 

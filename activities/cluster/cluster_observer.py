@@ -2,12 +2,13 @@
 
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeVar
 
 from activities.cluster.queries import ask_all
 from activities.cluster.tunnels import ForwardedApis
 from activities.cluster.unread_certificates import add_unread_certificates
+from activities.links import MeasuredLinks
 from quorate.comparison import kubernetes_observations, node_observations
 from quorate.comparison.observations import (
     NO_SECRETS,
@@ -27,6 +28,7 @@ from quorate.inventory.machines import ApiServer, Member
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.kubeadm_fields import RunningImages
 from quorate.kubernetes.readiness import ETCD_CHECK_PASSES
+from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.node.facts.file_users import build_user_listing, parse_file_users
 from quorate.node.facts.probe import NodeState
 from quorate.node.facts.running_services import build_service_listing, parse_service_listing
@@ -44,6 +46,7 @@ class ClusterObserver:
     hosts: RemoteNodes
     apis: ForwardedApis
     certificates: Certificates
+    links: MeasuredLinks = field(default_factory=MeasuredLinks)
 
     def look(self, cluster: str, settings: Cluster, *, within_s: float) -> Look:
         """Observe everything. What fails, or does not answer in time, becomes a gap."""
@@ -57,6 +60,7 @@ class ClusterObserver:
         return self._look(cluster, settings, earlier, within_s)
 
     def _look(self, cluster: str, settings: Cluster, earlier: Earlier, within_s: float) -> Look:
+        within_s = self.links.extend_wait(within_s, SURVEY_ROUND_TRIPS)
         machines: tuple[Member | ApiServer, ...] = (*settings.members, *settings.api_servers)
         nodes = {each.name: build_node(cluster, settings, each) for each in machines}
         names = select_sources(nodes, earlier, lambda each: each.node if each.kind in NODE_KINDS else "")
@@ -144,7 +148,7 @@ class ClusterObserver:
         answers = ask_all(
             readers,
             lambda what: self._ask_api(settings, nodes, ready_urls[0], readers[what]),
-            OBJECTS_S,
+            self.links.extend_wait(OBJECTS_S, SURVEY_ROUND_TRIPS),
         )
         kinds = ((Kind.LABEL, Kind.TAINTS), (Kind.KUBEADM,))
         return merge_looks(

@@ -1,8 +1,8 @@
 """Examine a cluster whose members are silent: how far their logs reach, and which nodes reach each other."""
 
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
+from activities.attempt import AttemptThreads
 from activities.cluster.queries import ask_all, try_asking
 from activities.streams.compression import decompress_any
 from quorate.cluster.answers import NOT_ASKED
@@ -24,11 +24,12 @@ class OutageSurveyor:
     name: str
     cluster: Cluster
     timeout_s: float | None
+    is_distant: bool = False  # a log has up to 64 MB, so its transfer then ends only if it stalls
 
     def survey(self, seen: ClusterState) -> OutageDetails:
         """Ask what the first answers leave open. A healthy cluster is not asked, so it gets no load from surveys."""
         is_any_silent = any(isinstance(each, NoAnswer) for each in seen.etcd.values())
-        with ThreadPoolExecutor(2) as pool:
+        with AttemptThreads(2) as pool:
             disks = pool.submit(self._read_log_positions, seen) if is_any_silent or not seen.has_quorum else None
             dials = pool.submit(self._test_connections, seen) if needs_connection_tests(seen) else None
         return OutageDetails(
@@ -50,7 +51,7 @@ class OutageSurveyor:
         return ask_all(
             logs,
             lambda name: read_data_position(self.hosts, nodes[name], log=logs[name], database=database),
-            self.timeout_s,
+            None if self.is_distant else self.timeout_s,
         )
 
     def _test_connections(self, seen: ClusterState) -> dict[str, dict[str, str] | NoAnswer]:
@@ -69,7 +70,7 @@ def read_data_position(hosts: RemoteNodes, node: Node, *, log: str, database: st
     def read_database(offset: int, size_bytes: int) -> bytes:
         return b"".join(hosts.read(node, build_file_part_command(database, offset, size_bytes)))
 
-    with ThreadPoolExecutor(1) as pool:
+    with AttemptThreads(1) as pool:
         search = pool.submit(try_asking, find_last_revision, read_database)
         segment = decompress_any(hosts.read(node, build_last_segment_command(log)), f"the log of {node.name}")
         position = read_log_position(segment)

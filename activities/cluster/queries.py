@@ -5,10 +5,11 @@ An error becomes a NoAnswer, so that a silent one hides no other answer.
 
 import time
 from collections.abc import Callable, Iterable, Mapping
-from concurrent.futures import Future, ThreadPoolExecutor, wait
+from concurrent.futures import Future, wait
 from contextlib import AbstractContextManager
 from typing import TypeVar
 
+from activities.attempt import AttemptThreads
 from quorate.errors import NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdTarget
 from quorate.ports import (
@@ -22,7 +23,7 @@ PARALLEL = 32
 
 def ask_all(names: Iterable[str], ask: Callable[[str], T], within_s: float | None = None) -> dict[str, T | NoAnswer]:
     """Ask all at the same time, and return every answer."""
-    pool = ThreadPoolExecutor(PARALLEL)
+    pool = AttemptThreads(PARALLEL)
     asked = {name: pool.submit(try_asking, ask, name) for name in names}
     pool.shutdown(wait=False)
     return collect_answers(asked, time.monotonic(), within_s)

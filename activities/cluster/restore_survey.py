@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from activities.cluster.image_trial import add_image_problems
 from activities.cluster.leave_survey import add_leave_gate
+from activities.cluster.link_survey import LinkSurveyor
 from activities.cluster.outage_survey import read_data_position
 from activities.cluster.queries import ask_all
 from activities.cluster.start_survey import survey_start
@@ -47,6 +48,7 @@ from quorate.node.programs.temporary_etcd import find_etcd_program
 from quorate.node.tls.leaf_files import get_unit
 from quorate.ports import ObjectStore
 from quorate.remote.command import Command, Node, build_node
+from quorate.restore.estimates import RestoreVolume, estimate_restore, estimate_stored_bytes
 from quorate.restore.gates import list_doubtful_versions
 from quorate.restore.kept_data import find_kept_data
 from quorate.restore.moments import offer_moment_before_shrink
@@ -89,6 +91,7 @@ class RestoreSurveyor(ClusterSurveyor):
     read_removed: Callable[[str], tuple[RemovedMember, ...]] = lambda _cluster: ()  # as the daemon has noted them
     fold_directory: Path = DEFAULT_FOLD_DIRECTORY  # for the encrypted copy of data whose keys a plan reads
     plan_other_cluster: "Callable[[RestoreSurveyor, OperationRequest[RestoreOptions]], Plan] | None" = None
+    link_surveyor: LinkSurveyor | None = None
 
     def plan(self, request: OperationRequest[RestoreOptions]) -> Plan:
         """Survey the cluster, then plan a restore. Commands and workers use the same code.
@@ -96,7 +99,8 @@ class RestoreSurveyor(ClusterSurveyor):
         Members that an operation has removed are left out, even if the inventory still lists them.
         """
         if self.plan_other_cluster and request.options.get_other_cluster(request.cluster):
-            return self.plan_other_cluster(self, request)
+            plan = self.plan_other_cluster(self, request)
+            return self._add_estimate(plan, plan.snapshot.size_bytes, plan.snapshot.stored_bytes)
         removed = select_listed(request.settings, self.read_removed(request.cluster))
         narrowed = leave_out_removed(request, removed)
         seen = self._survey_until_settled(narrowed)
@@ -106,6 +110,17 @@ class RestoreSurveyor(ClusterSurveyor):
         plan = self._plan_surveyed(narrowed, seen)
         notices = () if narrowed is request else tuple(map(describe_removed_member, still))
         return replace(plan, afterwards=(*notices, *plan.afterwards))
+
+    def _add_estimate(self, plan: Plan, size_bytes: int, stored_bytes: int) -> Plan:
+        shares = plan.chosen.shares
+        if not (size_bytes and self.link_surveyor):
+            return plan
+        self.link_surveyor.renew_rate([] if plan.refusals else [each.node for each in shares])
+        program_bytes = sum(each.pushed.size_bytes for each in shares if each.pushed)
+        volume = RestoreVolume(size_bytes, stored_bytes, len(shares), program_bytes)
+        link = self.links.find_farthest(each.node.host for each in shares)
+        store = self.links.get_link(plan.chosen.store.place)
+        return replace(plan, estimate=estimate_restore(plan.chosen.steps, volume, link, store))
 
     def survey_backup(self, request: OperationRequest[RestoreOptions]) -> ClusterState:
         """Survey the nodes, and test whether the requested backup can be read and its restore be verified.
@@ -157,7 +172,9 @@ class RestoreSurveyor(ClusterSurveyor):
         ways = find_recovery_options(exclude_left_out_nodes(case))
         ways = offer_moment_before_shrink(request.cluster, seen.restore.moment_survey or None, ways)
         plan = replace(plan_restore(request, seen, case.now.timestamp()), ways=ways)
-        return add_leave_gate(plan, self, context, self.fold_directory)
+        plan, size_bytes = add_leave_gate(plan, self, context, self.fold_directory), context.origin.size_bytes
+        stored_bytes = plan.snapshot.stored_bytes or estimate_stored_bytes(size_bytes, seen.counting)
+        return self._add_estimate(plan, size_bytes, stored_bytes)
 
     def add_moment_survey(
         self, request: OperationRequest[RestoreOptions], choice: MomentChoice, seen: ClusterState
@@ -353,7 +370,8 @@ class RestoreSurveyor(ClusterSurveyor):
 
     def _explain_undecryptable(self, store: ObjectStore, key: str, identities: tuple[str, ...]) -> str:
         try:
-            pieces = self.cipher.decrypted(read_beginning(store.get(key)), identities, key)
+            beginning = list(read_beginning(store.get(key)))  # this ends the download
+            pieces = self.cipher.decrypted(iter(beginning), identities, key)
             next(pieces, b"")
         except QuorateError as error:
             return str(error)

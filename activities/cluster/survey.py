@@ -18,6 +18,7 @@ from activities.cluster.unread_certificates import add_unread_certificates
 from activities.continuous.change_log import ChangeLog
 from activities.continuous.moment_search import find_latest_moment, find_suspect_moment
 from activities.continuous.moment_snapshot import open_log_for_reading
+from activities.links import MeasuredLinks
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.manifest_signature import find_signature_problem
 from quorate.backup.restore_tools import choose_stored_tool
@@ -40,6 +41,7 @@ from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
+from quorate.link import SURVEY_ROUND_TRIPS, Link
 from quorate.node.facts.certificates import Certificate, normalize_address
 from quorate.node.facts.etcd_config import build_config_probe
 from quorate.node.facts.probe import NodeState
@@ -107,6 +109,16 @@ class SurveyTimeouts:
         )
         return replace(self, node_s=node_s, store_s=store_s, outage_s=outage_s, timeout_s=timeout_s)
 
+    def add_round_trips(self, link: Link) -> "SurveyTimeouts":
+        node_s, store_s, outage_s = (
+            each and link.extend_wait(each, SURVEY_ROUND_TRIPS) for each in (self.node_s, self.store_s, self.outage_s)
+        )
+        read_s, log_s = (
+            self.read_s and link.extend_wait(self.read_s),
+            link.extend_wait(self.log_s, SURVEY_ROUND_TRIPS),
+        )
+        return replace(self, read_s=read_s, node_s=node_s, store_s=store_s, outage_s=outage_s, log_s=log_s)
+
 
 @dataclass(frozen=True, slots=True)
 class PatientClients:
@@ -139,6 +151,12 @@ class ClusterSurveyor:
     read_follower: Callable[[str], FollowerState | None] = lambda _cluster: None
     releases: ReleaseFiles | None = None
     log_listing_locks: dict[str, Lock] = field(default_factory=dict, repr=False, compare=False)  # by cluster
+    links: MeasuredLinks = field(default_factory=MeasuredLinks)
+
+    @property
+    def limits(self) -> SurveyTimeouts:
+        """The time-outs with the round trip, which the first survey of a machine measures while it runs."""
+        return self.timeouts.add_round_trips(self.links.find_farthest())
 
     def survey(self, name: str, cluster: Cluster, store: Store, gone: Collection[str] = ()) -> ClusterState:
         """Query everything in parallel. A part that does not answer hides no other answer.
@@ -183,11 +201,11 @@ class ClusterSurveyor:
         }
         stored = pool.submit(try_asking, self._read_store, name, cluster, store)
         asked |= nodes | {f"etcd on {member}": each for member, each in etcd.items()} | {STORE_NAME: stored}
-        statuses = collect_answers(etcd, began, self.timeouts.node_s)
-        node_states = self._note_logins(name, cluster, collect_answers(nodes, began, self.timeouts.node_s))
+        statuses = collect_answers(etcd, began, self.limits.node_s)
+        node_states = self._note_logins(name, cluster, collect_answers(nodes, began, self.limits.node_s))
         read = self._collect_reads(cluster, node_states, statuses, reads, began)
         is_cached = not stored.done() and self.open_backup_index(store, name).recalls
-        store_s = self.timeouts.store_s if is_cached else None
+        store_s = self.limits.store_s if is_cached else None
         contents = collect_answers({STORE_NAME: stored}, began, store_s)[STORE_NAME]
         listing, lineages = (contents, ()) if isinstance(contents, NoAnswer) else contents
         for each in (readers, pool):
@@ -215,7 +233,8 @@ class ClusterSurveyor:
         if may_be_electing(seen, read):
             seen = self._wait_for_election(cluster, seen)
         seen = self._renew_outdated_answers(cluster, seen)
-        outage = OutageSurveyor(self.hosts, name, cluster, self.timeouts.outage_s).survey(seen)
+        link = self.links.find_farthest(each.host for each in cluster.members)
+        outage = OutageSurveyor(self.hosts, name, cluster, self.limits.outage_s, link.is_distant).survey(seen)
         seen = self._add_restore_tools(cluster, store, replace(seen, outage=outage))
         if seen.has_quorum and not find_impostor_evidence(seen):
             return seen
@@ -232,13 +251,13 @@ class ClusterSurveyor:
         """Wait for the reads as long as one may succeed."""
         if has_too_few_running(cluster, nodes, statuses):
             return collect_answers(reads, began, 0.0, "too few members run for a quorum")
-        return collect_answers(reads, began, self.timeouts.node_s if has_leader(statuses) else self.timeouts.read_s)
+        return collect_answers(reads, began, self.limits.node_s if has_leader(statuses) else self.limits.read_s)
 
     def _renew_outdated_answers(self, cluster: Cluster, seen: ClusterState) -> ClusterState:
         """Ask members again whose nodes contradict them. If too few are left, only a new read shows a quorum."""
         targets = {member.name: build_etcd_target(cluster, member) for member in cluster.members}
         doubtful = list_doubtful_members(cluster, seen)
-        statuses = ask_all(doubtful, lambda name: self._read_status(targets[name]), self.timeouts.node_s)
+        statuses = ask_all(doubtful, lambda name: self._read_status(targets[name]), self.limits.node_s)
         exited = select_exited_members(statuses)
         seen = replace_reads(replace(seen, etcd={**seen.etcd, **exited}), exited)
         if not is_quorum_doubtful(cluster, seen):
@@ -265,7 +284,7 @@ class ClusterSurveyor:
         """
         if seen.writes.latest_moment is not NOT_ASKED or seen.store_error or not seen.counting:
             return seen
-        limit_s = min(self.timeouts.store_s or math.inf, max(self.timeouts.log_s, self.timeouts.timeout_s))
+        limit_s = min(self.limits.store_s or math.inf, max(self.limits.log_s, self.timeouts.timeout_s))
         lock, counting_lock = (self.log_listing_locks.setdefault(key, Lock()) for key in (name, f"{name}/keys"))
         moments: list[Moment | None] = []  # it counts also if the look at its keys is late or fails
 
@@ -359,14 +378,17 @@ class ClusterSurveyor:
             for member in cluster.members
             if member.name in seen.answering
         }
-        until, read = time.monotonic() + (self.timeouts.outage_s or ELECTION_S), dict[str, int]()
+        until, read = (
+            time.monotonic() + self.links.extend_wait(self.timeouts.outage_s or ELECTION_S),
+            dict[str, int](),
+        )
         while not read and (left_s := until - time.monotonic()) > 0:
             found = ask_all(asked, lambda name: self._read_revision(asked[name]), left_s)
             read = {name: each for name, each in found.items() if isinstance(each, int)}
             time.sleep(0 if read else POLL_S)  # a member may refuse at once
         if not read:
             return seen
-        statuses = ask_all(asked, lambda name: self._read_status(asked[name]), self.timeouts.node_s)
+        statuses = ask_all(asked, lambda name: self._read_status(asked[name]), self.limits.node_s)
         read_errors = {name: why for name, why in seen.read_errors.items() if name not in read}
         return replace(seen, etcd={**seen.etcd, **statuses}, reads=read, read_errors=read_errors)
 

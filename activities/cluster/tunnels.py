@@ -1,7 +1,7 @@
 """Reach members and API servers through their nodes, because their ports may be closed to other machines."""
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from typing import Protocol, TypeVar
 from urllib.parse import urlsplit
@@ -29,14 +29,18 @@ def tunnel_to_member(tunnels: Tunnels, node: Node, target: EtcdTarget, host: str
         yield replace(target, dial=dial)
 
 
-def read_metrics(tunnels: Tunnels, target: EtcdTarget, read: Callable[[EtcdTarget], T]) -> T:
-    """Read a member's metrics, through its node if only the node reaches them or the inventory says so."""
+@contextmanager
+def reach_metrics(tunnels: Tunnels, target: EtcdTarget) -> Iterator[EtcdTarget]:
+    """Yield the address of a member's metrics. It leads through the node if they are not reached directly."""
     if target.metrics:
         target = EtcdTarget(target.name, target.metrics.url, through=target.metrics.node)
-    if target.through is None:
-        return read(target)
-    with tunnel_to_member(tunnels, target.through, target) as dialled:
-        return read(dialled)
+    with tunnel_to_member(tunnels, target.through, target) if target.through else nullcontext(target) as reached:
+        yield reached
+
+
+def read_metrics(tunnels: Tunnels, target: EtcdTarget, read: Callable[[EtcdTarget], T]) -> T:
+    with reach_metrics(tunnels, target) as reached:
+        return read(reached)
 
 
 def forwarding_refusal(tunnels: Tunnels, node: Node, host: str, port: int) -> str:
@@ -86,6 +90,11 @@ class ForwardedDisks:
 
     def read(self, target: EtcdTarget) -> DiskStats:
         return read_metrics(self.tunnels, target, self.disks.read)
+
+    @contextmanager
+    def connect(self, target: EtcdTarget) -> Iterator[Callable[[], DiskStats]]:
+        with reach_metrics(self.tunnels, target) as reached, self.disks.connect(reached) as read:
+            yield read
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,7 +43,7 @@ class MemberRotation:
 
         A machine without power or network closes no connection, and the others go on without it.
         """
-        await asyncio.sleep(LATE_S)
+        await asyncio.sleep(self.members.find_link(watched).extend_wait(LATE_S, round_trips=2))
         others = (self._wait_for_newer_write(each, recorder) for each in self.targets if each != watched)
         ahead = await run_until_first_ends(*others)
         self.turn = self.targets.index(ahead)

@@ -98,6 +98,7 @@ class MemberWatch:
         """Read the changes of one revision; none if the member does not deliver them."""
         if self.backlog:
             return dict((await anext(self.backlog.read_answers(revision))).revisions).get(revision, ())
+        wait_s = self.rotation.members.find_link(self.target).extend_wait(wait_s)
         with suppress(TimeoutError):
             async with asyncio.timeout(wait_s), aclosing(self._open_watch(revision)) as answers:
                 async for answer in answers:

@@ -27,6 +27,10 @@ class StoredSnapshot:
     manifest: Manifest
     read_chunks: Callable[[], Iterator[bytes]]
 
+    @property
+    def size_bytes(self) -> int:
+        return self.manifest.size_bytes
+
 
 class FoldedSnapshot:
     """The snapshot of a moment. Each reading folds it anew, and gives the same bytes."""
@@ -35,6 +39,7 @@ class FoldedSnapshot:
         self._backup, self._fold = backup, fold
         self._manifest: Manifest | None = None
         self._page_uses = b""
+        self.size_bytes = fold.size_bytes  # known without a reading
 
     @property
     def manifest(self) -> Manifest:

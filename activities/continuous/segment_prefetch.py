@@ -6,8 +6,9 @@ interpreter, so it takes longer if threads do it side by side.
 
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
 
+from activities.attempt import AttemptThreads
 from quorate.continuous.segment import SegmentHeader, SegmentName
 from quorate.errors import QuorateError
 
@@ -25,7 +26,7 @@ def open_segments_ahead(
     names: Iterable[SegmentName], fetch: Callable[[str], bytes], open_fetched: SegmentOpener
 ) -> Generator[Opening, None, None]:
     """Yield the segments in their order. `fetch` takes a key, and runs in other threads."""
-    pool = ThreadPoolExecutor(READERS, "segments")
+    pool = AttemptThreads(READERS, "segments")
     fetches: Fetches = deque()
     try:
         for batch in _divide_into_batches(names):

@@ -9,12 +9,13 @@ from typing import Generic, TypeVar
 
 from temporalio import activity
 
+from activities.attempt import get_attempt
 from activities.cluster.tunnels import ForwardedApis
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from quorate.converge import ActRun
-from quorate.drill.probe_log import ProbeLog, resume_probe_log
+from quorate.drill.probe_log import SLOW_TRY_S, ProbeLog, resume_probe_log
 from quorate.engine.recovery_times import ProbeResult, ProbeSurface, ProbeVerb
 from quorate.errors import QuorateError
 from quorate.ports import ApiServerClient, EtcdClient, EtcdClients
@@ -25,6 +26,7 @@ EVERY_S = 0.1  # interval after a successful round
 RETRY_S = 0.05  # interval after a failed one
 API_EVERY_S = 0.25
 CANARY_LEASE = "quorate-canary"  # the same name as after every restore
+CONNECTION_ROUND_TRIPS = 5  # of a try on a new connection; they are no outage
 BEAT_S = 1.0
 
 
@@ -80,7 +82,8 @@ class ProbeActivities:
     @activity.defn(name="drill.probe", no_thread_cancel_exception=True)
     def probe(self, task: DrillStepInput) -> ProbeResult:
         """Run until the activity is cancelled. The audit trail has one record for all writes."""
-        log = self._log()
+        log, link = self._log(), self.services.links.find_farthest(each.host for each in task.request.nodes)
+        log.slow_s = link.extend_wait(SLOW_TRY_S, CONNECTION_ROUND_TRIPS)
         journal = self.services.journals(task.request.operation)
         pen = AuditWriter(journal, build_ticket(task), "cluster", self.services.clock)
 
@@ -108,7 +111,7 @@ class ProbeActivities:
         for each in threads:
             each.start()
         try:
-            while not activity.is_cancelled() and all(each.is_alive() for each in threads):
+            while not is_attempt_over() and all(each.is_alive() for each in threads):
                 with one_at_a_time:
                     note = log.note(self.services.clock.time())
                 self.beat(f"{sum(log.made.values())} writes and reads", note)
@@ -175,3 +178,7 @@ class ProbeActivities:
         with one:
             log.tried(key, since, self.services.clock.time(), why)
         return why
+
+
+def is_attempt_over() -> bool:
+    return activity.is_cancelled() or get_attempt().build_stop_error is not None

@@ -8,7 +8,6 @@ from temporalio import activity
 
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.backup.catalogue import (
     LATEST,
     Manifest,
@@ -39,13 +38,13 @@ class DamagedBackupActivities:
         It is signed, because an unsigned one would not be trusted; only its bytes differ from the manifest.
         """
         ticket = build_ticket(task)
-        return run_with_heartbeat(lambda tick: self._spoil(task, ticket, tick), self.services.tick)
+        return self._spoil(task, ticket, self.services.tick)
 
     @activity.defn(name="drill.unspoil", no_thread_cancel_exception=True)
     def unspoil(self, task: DamageInput) -> None:
         """Remove the copy with its marks, and check that it is gone."""
         ticket = build_ticket(task)
-        run_with_heartbeat(lambda _: self._unspoil(task, ticket), self.services.tick)
+        self._unspoil(task, ticket)
 
     def _spoil(self, task: DamageInput, ticket: Ticket, tick: Heartbeat) -> DamagedBackup:
         request = task.request

@@ -1,18 +1,17 @@
 """The steps of a drill: survey, wait until the cluster is steady, inject a fault, observe, lift it, judge."""
 
 from collections.abc import Callable, Iterable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TypeVar
 
 from temporalio import activity
 
+from activities.attempt import AttemptThreads
 from activities.cluster.queries import ask_all, ask_any_member, try_asking
 from activities.cluster.tunnels import ForwardedApis
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.continuous.follower_state import FollowerState
 from quorate.converge import Decide, Heartbeat, Receipt, converge
 from quorate.diagnosis.change_log import estimate_least_loss
@@ -66,13 +65,13 @@ class DrillActivities:
 
     @activity.defn(name="drill.look", no_thread_cancel_exception=True)
     def look(self, task: DrillStepInput) -> DrillSituation:
-        return run_with_heartbeat(lambda _: self._look(task.request), self.services.tick)
+        return self._look(task.request)
 
     @activity.defn(name="drill.steady", no_thread_cancel_exception=True)
     def steady(self, task: DrillStepInput) -> tuple[Check, ...]:
         """Repeat the checks until all pass or the time is over, and return the last results."""
         ticket = build_ticket(task)
-        return run_with_heartbeat(lambda tick: self._steady(task, ticket, tick), self.services.tick)
+        return self._steady(task, ticket, self.services.tick)
 
     @activity.defn(name="drill.lay", no_thread_cancel_exception=True)
     def lay(self, task: FaultInput) -> Receipt:
@@ -80,7 +79,7 @@ class DrillActivities:
 
     @activity.defn(name="drill.watch", no_thread_cancel_exception=True)
     def watch(self, task: WatchInput) -> WatchResult:
-        return run_with_heartbeat(lambda tick: self._watch(task, tick), self.services.tick)
+        return self._watch(task, self.services.tick)
 
     @activity.defn(name="drill.lift", no_thread_cancel_exception=True)
     def lift(self, task: FaultInput) -> Receipt:
@@ -88,9 +87,7 @@ class DrillActivities:
         claim = NodeClaim(task.node.lock_dir, DRILL_OPERATION, task.holder)
         receipt = self._converged(task, task.laid.lift, LIFT_S)
         host = self.services.hosts.at(task.node, claim.look(), build_claim_ticket(task))
-        released = run_with_heartbeat(
-            lambda tick: converge(host, claim.release, RELEASE_S, self.services.clock, tick), self.services.tick
-        )
+        released = converge(host, claim.release, RELEASE_S, self.services.clock, self.services.tick)
         return Receipt(
             (*receipt.ran, *released.receipt.ran), receipt.started, receipt.duration_s + released.receipt.duration_s
         )
@@ -99,7 +96,7 @@ class DrillActivities:
     def clean(self, task: DrillStepInput) -> None:
         """Remove the probe's keys through any member."""
         ticket = build_ticket(task)
-        run_with_heartbeat(lambda _: self._clean(task, ticket), self.services.tick)
+        self._clean(task, ticket)
 
     @activity.defn(name="drill.lost", no_thread_cancel_exception=True)
     def lost(self, task: DrillStepInput) -> DataLoss:
@@ -108,13 +105,11 @@ class DrillActivities:
         A drill that restores nothing on the cluster counts the change log too, as far as the store has it now.
         """
         ticket = build_ticket(task)
-        return run_with_heartbeat(lambda _: self._lost(task, ticket), self.services.tick)
+        return self._lost(task, ticket)
 
     def _converged(self, task: FaultInput, decide: Decide[NodeState, Command], budget_s: float) -> Receipt:
         host = self.services.hosts.at(task.node, task.laid.look(), build_claim_ticket(task))
-        return run_with_heartbeat(
-            lambda tick: converge(host, decide, budget_s, self.services.clock, tick).receipt, self.services.tick
-        )
+        return converge(host, decide, budget_s, self.services.clock, self.services.tick).receipt
 
     def _look(self, request: DrillRequest) -> DrillSituation:
         settings = request.settings
@@ -213,7 +208,7 @@ class DrillActivities:
 
     def _glance(self, task: WatchInput) -> FaultObservation:
         at = self.services.clock.time()
-        with ThreadPoolExecutor(4) as pool:
+        with AttemptThreads(4) as pool:
             members = pool.submit(self._members, task.request)
             reads = pool.submit(self._reads, task.request)
             refused = pool.submit(self._refused, task)

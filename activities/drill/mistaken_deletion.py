@@ -11,7 +11,6 @@ from temporalio import activity
 from activities.cluster.queries import ask_any_member
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.converge import Heartbeat
 from quorate.ports import EtcdClient
 from quorate.runbooks.drill import KeyFingerprint, MistakeInput
@@ -50,9 +49,7 @@ class MistakenDeletionActivities:
 
     def _through_any(self, task: MistakeInput, ask: Callable[[EtcdClient, Heartbeat], T]) -> T:
         at = partial(self.services.etcds.at, ticket=build_ticket(task))
-        return run_with_heartbeat(
-            lambda tick: ask_any_member(at, task.request.targets, lambda etcd: ask(etcd, tick)), self.services.tick
-        )
+        return ask_any_member(at, task.request.targets, lambda etcd: ask(etcd, self.services.tick))
 
 
 def fingerprint_keys(etcd: EtcdClient, prefix: str, tick: Heartbeat) -> KeyFingerprint:

@@ -7,7 +7,6 @@ from temporalio import activity
 from activities.cluster.queries import ask_all
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.advice import advise
 from quorate.backup import bundle
 from quorate.backup.catalogue import LATEST, Manifest, find_backup
@@ -30,7 +29,7 @@ class RemovableFilesActivities:
     def exposed(self, task: DrillStepInput) -> ApiServerFiles:
         """Return the files. Refusal, before any fault, if no backup that counts has a bundle."""
         ticket = build_ticket(task)
-        return run_with_heartbeat(lambda _: self._exposed(task, ticket), self.services.tick)
+        return self._exposed(task, ticket)
 
     def _exposed(self, task: DrillStepInput, ticket: Ticket) -> ApiServerFiles:
         request, settings = task.request, task.request.settings

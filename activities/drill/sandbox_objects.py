@@ -2,11 +2,12 @@
 
 import json
 from collections.abc import Iterator
-from concurrent.futures import Executor, ThreadPoolExecutor
+from concurrent.futures import Executor
 from dataclasses import dataclass
 from difflib import get_close_matches
 from urllib.parse import quote
 
+from activities.attempt import AttemptThreads
 from activities.drill.sandbox_session import ServedBackup
 from quorate.advice import NO_ADVICE, Advice
 from quorate.errors import BadInput, CommandFailed
@@ -49,7 +50,7 @@ class NamespaceObjects:
         home = self._read_namespace(namespace)
         definitions = tuple(add_kind(DEFINITION, each) for each in iterate_items(self.backup, DEFINITIONS))
         custom = tuple(kind for each in definitions if (kind := parse_custom_kind(each)))
-        with ThreadPoolExecutor(AT_ONCE, "objects") as pool:
+        with AttemptThreads(AT_ONCE, "objects") as pool:
             built_in, elsewhere = self._find_built_in_kinds({kind.group for kind in custom}, pool)
             asked = parse_object_selectors(words, (*built_in, *custom))
             lists = add_related_kinds(asked) or tuple(map(ObjectSelector, (*built_in, *custom)))

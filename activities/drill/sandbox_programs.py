@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from activities.backup.image_program_upload import ImageProgramUpload
 from activities.engine.services import Services
-from activities.streams.node_upload import send_release_program, send_restore_tool
+from activities.streams.node_upload import send_program, send_restore_tool
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
 from quorate.backup.image_programs import RESTORE_TOOL, ProgramRecord, WantedProgram, choose_program
@@ -86,14 +86,14 @@ class SandboxPrograms:
             seen = self.services.hosts.survey(request.node, Probe(spaces=(request.data_dir,)))
             upload = UploadedTool(self._find(WantedProgram(kind, seen.architecture, minors)).stored, folder)
             store = self.services.stores.at(request.store, self.ticket)
-            send_restore_tool(self._prepare_folder(upload), upload, store, self.ticket, self.tick)
+            send_restore_tool(self._prepare_folder(upload), upload, store, self.tick)
         else:
             program = find_release_program(self.services.releases, request.programs, kind)
             upload, chunks = (
                 program.get_upload(folder),
                 self.services.releases.read_program(request.programs, program),
             )
-            send_release_program(self._prepare_folder(upload), upload, chunks, self.ticket, self.tick)
+            send_program(self._prepare_folder(upload), upload, chunks, self.tick)
         return self.copy_on_node(upload.path, kind) if request.placement and kind != RESTORE_TOOL else upload.path
 
     def find_running(self, program: str) -> NodeProcess | None:

@@ -16,9 +16,9 @@ from activities.engine.audited import AuditedStores
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.streams.checksums import drain_stream
-from activities.streams.node_upload import send_restore_tool, send_to_node
+from activities.streams.node_upload import FileSource, send_file, send_restore_tool
 from activities.streams.page_walk import PageWalk
-from activities.streams.pipeline import RateLimit, run_with_heartbeat
+from activities.streams.pipeline import RateLimit
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, ManifestContent, parse_manifest, read_small_object
 from quorate.backup.image_programs import ETCD, RESTORE_TOOL
@@ -74,19 +74,19 @@ class SandboxActivities:
 
     @activity.defn(name="sandbox.choose", no_thread_cancel_exception=True)
     def choose(self, task: ProveStepInput) -> ProofBackup:
-        return self._beaten(task, self._choose)
+        return self._run_step(task, self._choose)
 
     @activity.defn(name="sandbox.claim", no_thread_cancel_exception=True)
     def claim(self, task: ProveStepInput) -> None:
         """Claim the sandbox. Busy names the operation that has it, because a terminated one would keep it forever."""
         request, trial = task.request, task.request.trial
         try:
-            self._beaten(task, lambda _, at, tick: self._converge(task, at, tick, trial.look(), trial.claim.hold))
+            self._run_step(task, lambda _, at, tick: self._converge(task, at, tick, trial.look(), trial.claim.hold))
         except Busy as error:
             if other := self.services.hosts.survey(request.node, trial.claim.look()).holder:
                 raise Busy(f"{error}; {describe_sandbox_owner(request, other)}", next=error.advice) from error
             raise
-        self._beaten(task, self._prepare_member)
+        self._run_step(task, self._prepare_member)
 
     @activity.defn(name="sandbox.restore", no_thread_cancel_exception=True)
     def restore(self, task: ProveStepInput) -> RestoredBackup:
@@ -112,21 +112,21 @@ class SandboxActivities:
     @activity.defn(name="sandbox.clear", no_thread_cancel_exception=True)
     def clear(self, task: ProveStepInput) -> None:
         """Remove everything, but keep the claim for another try."""
-        self._beaten(task, self._clear)
-        self._beaten(task, self._prepare_member)
+        self._run_step(task, self._clear)
+        self._run_step(task, self._prepare_member)
 
     @activity.defn(name="sandbox.remove", no_thread_cancel_exception=True)
     def remove(self, task: ProveStepInput) -> None:
         """Remove everything, and check that it is gone before the claim is released."""
-        self._beaten(task, self._remove)
+        self._run_step(task, self._remove)
 
     @activity.defn(name="sandbox.mark", no_thread_cancel_exception=True)
     def mark(self, task: ProveStepInput) -> ProveResult:
-        return self._beaten(task, self._mark)
+        return self._run_step(task, self._mark)
 
-    def _beaten(self, task: ProveStepInput, work: Callable[[ProveStepInput, Ticket, Heartbeat], T]) -> T:
+    def _run_step(self, task: ProveStepInput, work: Callable[[ProveStepInput, Ticket, Heartbeat], T]) -> T:
         ticket = self.ticket(task)
-        return run_with_heartbeat(lambda tick: work(task, ticket, tick), self.services.tick)
+        return work(task, ticket, self.services.tick)
 
     def _choose(self, task: ProveStepInput, ticket: Ticket, _tick: Heartbeat) -> ProofBackup:
         request = task.request
@@ -204,16 +204,17 @@ class SandboxActivities:
             tick=tick,
         ) as snapshot:
             size_bytes = snapshot.manifest.size_bytes
-            if trial.needs_snapshot(host.look(), size_bytes):
+            if trial.needs_snapshot(seen := host.look(), size_bytes):
                 if request.placement and size_bytes > request.placement.snapshot_bytes:
                     larger = replace(request.placement, snapshot_bytes=size_bytes)
                     SandboxMembers(services, request, ticket).check_gates(larger)
-                arriving = trial.arriving(ticket.turn, ticket.attempt)
+                file = trial.get_incoming(size_bytes)
                 pace = RateLimit(trial.limits.write_bytes_s if trial.limits else 0, services.clock)
-                send_to_node(
-                    host, trial.receive(arriving, size_bytes), pace.of(snapshot.read_chunks()), backup.key, tick
+                check = file.check_sha256(snapshot.manifest.sha256)
+                send_file(
+                    host, seen, file, FileSource(backup.key, lambda: pace.of(snapshot.read_chunks()), check), tick
                 )
-                require_success(host.do((trial.arrived(arriving),), tick))
+                require_success(host.do((trial.arrived(file.path),), tick))
             return snapshot.manifest
 
     def _provide_etcd(self, programs: SandboxPrograms, host: RemoteNode) -> str:
@@ -287,7 +288,7 @@ class SandboxActivities:
                 ),
             )
         pushed = UploadedTool(kept, request.trial.home)
-        send_restore_tool(self._host(task, ticket, pushed.look()), pushed, store, ticket, tick)
+        send_restore_tool(self._host(task, ticket, pushed.look()), pushed, store, tick)
         self._converge(task, ticket, tick, pushed.look(), pushed.proved)
         return pushed.path
 
@@ -411,18 +412,15 @@ class SandboxActivities:
 def run_guarded_step(
     services: Services, task: ProveStepInput, ticket: Ticket, work: Callable[[ProveStepInput, Ticket, Heartbeat], T]
 ) -> T:
-    """Run a step with heartbeats. On a member's node, the member is watched meanwhile."""
+    """Run a step. On a member's node, the member is watched meanwhile."""
     guard = MemberGuard(SandboxMembers(services, task.request, ticket))
 
-    def run_work(tick: Heartbeat) -> T:
-        def report_unless_ended(progress: str) -> None:
-            guard.raise_if_ended()
-            tick(progress)
-
-        return work(task, ticket, report_unless_ended)
+    def report_unless_ended(progress: str) -> None:
+        guard.raise_if_ended()
+        services.tick(progress)
 
     with guard.guard_member():
-        result = run_with_heartbeat(run_work, services.tick)
+        result = work(task, ticket, report_unless_ended)
     guard.raise_if_ended()
     return result
 

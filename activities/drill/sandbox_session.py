@@ -227,6 +227,8 @@ class SandboxSession:
 
     def _remove(self, task: ProveStepInput) -> None:
         """Remove everything, and wait for a command that was interrupted and still runs in the sandbox."""
+        # After a cancel, each report of progress would raise it again.
+        self.sandbox = replace(self.sandbox, services=replace(self.services, tick=ignore_progress))
         try:
             with self.track_step("remove"):
                 self._run_step("remove", self.sandbox.remove, task, REMOVE_S)

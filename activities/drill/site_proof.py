@@ -14,7 +14,6 @@ from activities.drill.site_session import SiteSession
 from activities.engine.services import Services, read_uncached_index
 from activities.engine.step_ticket import build_ticket
 from activities.site.bundle_opening import BundleOpener
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.backup.catalogue import Manifest
 from quorate.backup.recovery_kit import KIT_FILES_FOLDER, KIT_INVENTORY_FILE, Kit
 from quorate.backup.signers import TrustedSigners
@@ -53,7 +52,7 @@ class SiteProofActivities:
     def prove_site(self, task: DrillStepInput) -> SiteProofResult:
         """Do all in one activity, because the keys in the bundle must not pass through Temporal."""
         ticket = build_ticket(task)
-        return run_with_heartbeat(lambda tick: self.run_proof(task.request, ticket, tick), self.services.tick)
+        return self.run_proof(task.request, ticket, self.services.tick)
 
     def run_proof(self, request: DrillRequest, ticket: Ticket, tick: Heartbeat) -> SiteProofResult:
         proof, problem = SiteProof(replace(self.services, tick=tick), self.opener, request, ticket), ""

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 
 from activities.cluster.start_survey import decrypt_bootstrap
 from activities.drill.sandbox_api_server import run_for_output
-from activities.drill.sandbox_session import SandboxSession, build_session_ticket, ignore_progress, retry_unreachable
+from activities.drill.sandbox_session import SandboxSession, build_session_ticket, retry_unreachable
 from quorate.distributions.bootstrap_data import parse_bootstrap_files
 from quorate.distributions.server_token import BOOTSTRAP_PREFIX, parse_token_password
 from quorate.drill.site_listeners import SiteListeners
@@ -90,11 +90,8 @@ class SiteSession(SandboxSession):
         return super()._next(f"sandbox-{step}", task)
 
     def _remove(self, task: ProveStepInput) -> None:
-        """Remove everything, also after a cancel, which each heartbeat of the drill would raise again."""
-        if not self.is_reached:
-            return
-        self.sandbox = replace(self.sandbox, services=replace(self.services, tick=ignore_progress))
-        super()._remove(task)
+        if self.is_reached:
+            super()._remove(task)
 
 
 def require_authority_keys(bootstrap_values: Mapping[bytes, bytes], token: bytes) -> None:

@@ -9,6 +9,7 @@ from temporalio import activity
 from temporalio.client import WorkflowExecutionStatus, WorkflowUpdateFailedError
 from temporalio.exceptions import ApplicationError
 
+from activities.attempt import report_progress
 from activities.engine.services import Services
 from quorate.audit import AuditedAct, SignedApproval
 from quorate.converge import ActRun
@@ -28,7 +29,7 @@ from quorate.errors import NotApproved
 from quorate.runbooks.drill import ApproveInput
 from quorate.ssh_signatures import SshSignature, parse_signature
 
-ANSWER_TIMEOUT = timedelta(seconds=4)  # less than the heartbeat's limit
+ANSWER_TIMEOUT = timedelta(seconds=4)
 POLL_S = 0.5
 APPROVAL_STEP = "approval"
 
@@ -104,7 +105,7 @@ class PreapprovalActivities:
         """
         handle = activity.client().get_workflow_handle(task.workflow)
         while True:
-            activity.heartbeat(f"waits until {task.operation} asks")
+            report_progress(f"waits until {task.operation} asks")
             description = await handle.describe(rpc_timeout=ANSWER_TIMEOUT)
             if description.status is not WorkflowExecutionStatus.RUNNING:
                 return ""

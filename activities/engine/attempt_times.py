@@ -1,7 +1,7 @@
 """Measure how long a step has been tried.
 
 Temporal's own timeout for all attempts continues while no daemon runs. Here only the time counts in which this
-process worked on the step, so a step has its full time again after a restart of the daemon.
+process worked on the step, and one pause for each attempt of an earlier daemon.
 """
 
 import threading
@@ -23,6 +23,7 @@ class ActivityTime:
     started_at: float = 0.0
     ended_at: float | None = None
     kept_s: float = FORGET_AFTER_S  # after the end
+    furthest_bytes: dict[str, int] = field(default_factory=dict)  # by transfer
 
     def is_abandoned(self, now: float) -> bool:
         return self.ended_at is not None and now - self.ended_at > self.kept_s
@@ -51,18 +52,19 @@ class AttemptTimes:
                 entry.spent_s += min(elapsed_s, attempt_timeout_s if entry.ended_at is None else PAUSE_S)
                 entry.attempt, entry.started_at, entry.ended_at = attempt, now, None
             else:
-                entry = self.by_activity[key] = ActivityTime(attempt, started_at=now)
+                entry = self.by_activity[key] = ActivityTime(attempt, (attempt - 1) * PAUSE_S, started_at=now)
             return entry.spent_s
 
-    def end_attempt(self, key: str, attempt: int, *, is_final: bool = False) -> float:
+    def end_attempt(self, key: str, attempt: int, *, advancing_s: float = 0.0, is_final: bool = False) -> float:
         """Note the end of an attempt, and return the time spent. An attempt that was replaced adds nothing.
 
-        A final result does not reset the time, because Temporal may have given up this attempt already.
+        A final result does not reset the time, because Temporal may have given up this attempt already. The time in
+        which a transfer got further is not spent.
         """
         with self.lock:
             now = self.read_clock()
             entry = self.by_activity.setdefault(key, ActivityTime(attempt, started_at=now))
             if entry.attempt == attempt:
-                entry.spent_s += now - entry.started_at
+                entry.spent_s += now - entry.started_at - advancing_s
                 entry.ended_at, entry.kept_s = now, LATE_RESULT_S if is_final else FORGET_AFTER_S
             return entry.spent_s

@@ -17,6 +17,7 @@ from quorate.etcd.transactions import GuardedWrite, StoredRecord
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store
+from quorate.link import Link
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.ports import (
     AuditJournal,
@@ -88,6 +89,10 @@ class AuditedHost:
     host: RemoteNode
     writer: AuditWriter
     has_looked: bool = False
+
+    @property
+    def link(self) -> Link:
+        return self.host.link
 
     def look(self) -> NodeState:
         if self.has_looked:

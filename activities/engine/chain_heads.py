@@ -65,7 +65,7 @@ class ChainHeadsOutbound(ActivityOutboundInterceptor):
 
     def heartbeat(self, *details: Any) -> None:
         """Append the heads to the heartbeat's details, so that the activity's own details keep their positions."""
-        heads = self.read_heads()
+        heads, details = self.read_heads(), details[:-1] if read_earlier_heads(details) else details
         super().heartbeat(*((*(details or ("",)), {METADATA_KEY: heads}) if heads else details))
 
 

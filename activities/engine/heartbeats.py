@@ -16,11 +16,13 @@ from temporalio.worker import (
     Interceptor,
 )
 
+from activities.attempt import get_attempt
+
 HEARTBEAT_INTERVAL_S = 1.0
 
 
 class HeartbeatInterceptor(Interceptor):
-    """Comes before the interceptors that add details to a heartbeat, so that it repeats those too."""
+    """Comes last, so that it knows the attempt, and other interceptors add their details to each heartbeat."""
 
     def intercept_activity(self, next: ActivityInboundInterceptor) -> ActivityInboundInterceptor:  # noqa: A002
         return HeartbeatInbound(next)
@@ -43,7 +45,7 @@ class HeartbeatInbound(ActivityInboundInterceptor):
 
 
 class HeartbeatRepeater(ActivityOutboundInterceptor):
-    """Repeats the last details unchanged: a later attempt continues from them, and a stall is detected by them."""
+    """Repeats the last details with the newest report. A later attempt continues from them, and they show a stall."""
 
     details: Sequence[Any] = ()
 
@@ -52,6 +54,9 @@ class HeartbeatRepeater(ActivityOutboundInterceptor):
         super().heartbeat(*details)
 
     async def repeat_heartbeat(self) -> None:
+        attempt = get_attempt()
         while True:
             await asyncio.sleep(HEARTBEAT_INTERVAL_S)
+            if text := attempt.transfer_text or attempt.text:
+                self.details = (text, *self.details[1:])
             super().heartbeat(*self.details)

@@ -9,7 +9,6 @@ from typing import Protocol
 from temporalio import activity
 
 from activities.private_directory import make_private_directory
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.advice import Advice
 from quorate.engine.operation_records import RecordFile
 from quorate.engine.record_layout import CLUSTER_FILE, get_record_directory
@@ -84,10 +83,6 @@ class RecordWriter:
         partial_path.rename(path)
 
     def _copy_to_store(self, entry: RecordFile, names: tuple[str, ...]) -> str:
-        """Copy files to the store with heartbeats. A dead store takes longer to fail than the heartbeat's limit."""
-        return run_with_heartbeat(lambda _tick: self._put_files(entry, names), activity.heartbeat)
-
-    def _put_files(self, entry: RecordFile, names: tuple[str, ...]) -> str:
         refusal = ""
         for stores in filter(None, (self.stores, self.deferring_stores)):
             try:

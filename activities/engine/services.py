@@ -1,15 +1,18 @@
 """The services that activities share: nodes, members, stores, keys and time."""
 
 import time
-from collections.abc import Callable
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from activities.engine.audited import AuditedEtcds, AuditedHosts, AuditedStores, OpenJournal
+from activities.links import MeasuredLinks
 from quorate.backup.catalogue import BackupIndex, load_backup_index
 from quorate.backup.signers import TrustedSigners
 from quorate.converge import Clock, Heartbeat
-from quorate.errors import Unreachable
+from quorate.engine.step_input import LOCAL_COPY_FACT
+from quorate.errors import NoSpace, Unreachable
 from quorate.inventory.stores import Store
 from quorate.ports import (
     Certificates,
@@ -55,6 +58,7 @@ class Services:
     disks: DiskStatsReader | None = None  # None if no disk metrics are read
     fold_directory: Path = DEFAULT_FOLD_DIRECTORY  # for the encrypted temporary file of a fold
     deferring_stores: ObjectStores | None = None  # they keep new objects in the state directory
+    links: MeasuredLinks = field(default_factory=MeasuredLinks)
 
     def store_or_defer(self, work: Callable[["Services"], dict[str, str]]) -> dict[str, str]:
         """Run work that stores something, and return the facts of its receipt.
@@ -66,8 +70,20 @@ class Services:
         except Unreachable as error:
             if self.deferring_stores is None:
                 raise
-            stores = replace(self.stores, stores=self.deferring_stores, remark=" (writes deferred)")
-            return work(replace(self, stores=stores)) | {"unsent": str(error)}
+            return work(self._defer_writes(self.deferring_stores)) | {"unsent": str(error)}
+
+    def store_nearby(self, work: Callable[["Services"], dict[str, str]], hosts: Iterable[str]) -> dict[str, str]:
+        """Run work that stores a snapshot for these nodes.
+
+        If they are distant, they need the whole link. The snapshot then goes to the state directory if that has room.
+        """
+        if self.deferring_stores and self.links.find_farthest(hosts).is_distant:
+            with suppress(NoSpace):
+                return work(self._defer_writes(self.deferring_stores)) | {LOCAL_COPY_FACT: "yes"}
+        return self.store_or_defer(work)
+
+    def _defer_writes(self, stores: ObjectStores) -> "Services":
+        return replace(self, stores=replace(self.stores, stores=stores, remark=" (writes deferred)"))
 
 
 def build_services(
@@ -88,6 +104,7 @@ def build_services(
     disks: DiskStatsReader | None = None,
     fold_directory: Path = DEFAULT_FOLD_DIRECTORY,
     deferring_stores: ObjectStores | None = None,
+    links: MeasuredLinks | None = None,
 ) -> Services:
     """Put the recorders of the audit trail in front of the connections."""
     return Services(
@@ -107,4 +124,5 @@ def build_services(
         disks,
         fold_directory,
         deferring_stores,
+        links or MeasuredLinks(),
     )

@@ -1,4 +1,4 @@
-"""Stores in front of another store: one notes changes for the cache, one limits the time of reads."""
+"""Stores in front of another store: they track transfers, note changes for the cache, or limit the time of reads."""
 
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -10,6 +10,7 @@ from queue import Empty, SimpleQueue
 from threading import Thread
 from typing import TypeVar
 
+from activities.attempt import track_transfer
 from quorate.backup.catalogue import find_snapshot_directory, is_restore_outcome
 from quorate.continuous.segment import LOG_FOLDER
 from quorate.converge import Heartbeat
@@ -62,6 +63,18 @@ class StoreWrapper:
 
     def check(self) -> None:
         self.store.check()
+
+
+@dataclass(frozen=True, slots=True)
+class TrackedStore(StoreWrapper):
+    """Counts every transfer as progress of the running step."""
+
+    def put(self, key: str, chunks: Iterable[bytes], tick: Heartbeat) -> StoredObject:
+        """Track all uploads under one name, because each attempt has a key of its own."""
+        return self.store.put(key, track_transfer("put", chunks), tick)
+
+    def get(self, key: str) -> Iterator[bytes]:
+        return track_transfer(f"get {key}", self.store.get(key))
 
 
 @dataclass(frozen=True, slots=True)

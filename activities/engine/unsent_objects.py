@@ -1,8 +1,11 @@
 """Keep in the state directory what a store does not take, and send it later. So a restore only needs to read."""
 
+import math
+import threading
+import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
-from dataclasses import dataclass
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
 
@@ -16,6 +19,8 @@ from quorate.ports import ObjectStore, StoredObject
 
 UNSENT_FOLDER = "unsent"
 REFUSALS_MAX = 5  # in one round
+OTHER_SENDER_S = 120.0
+RESTORE_REST_S = 180.0  # after its snapshot, a restore keeps the link free for at most so long
 
 
 def get_unsent_directory(state: Path, settings: Store) -> str:
@@ -53,6 +58,36 @@ class StoreWithUnsent(StoreWrapper):
             self.unsent.remove(key)
         except QuorateError:
             self.store.remove(key)
+
+
+@dataclass(eq=False, slots=True)
+class UnsentSender:
+    """Sends what waits for a store, in one thread at a time."""
+
+    send: Callable[[Store], int]
+    paused_until: float = -math.inf
+    locks: dict[str, threading.Lock] = field(default_factory=dict)  # by place
+
+    def send_now(self, settings: Store) -> int | None:
+        """End the pause, and return the number of objects that were sent; None if another thread goes on sending."""
+        self.paused_until = -math.inf
+        if not (lock := self.locks.setdefault(settings.place, threading.Lock())).acquire(timeout=OTHER_SENDER_S):
+            return None
+        try:
+            return self.send(settings)
+        finally:
+            lock.release()
+
+    def send_unless_paused(self, settings: Store) -> int | None:
+        return self.send_now(settings) if time.monotonic() >= self.paused_until else None
+
+    @contextmanager
+    def pause_for_restore(self) -> Iterator[None]:
+        self.paused_until = math.inf
+        try:
+            yield
+        finally:
+            self.paused_until = time.monotonic() + RESTORE_REST_S
 
 
 def list_keys_to_send(unsent: ObjectStore) -> list[str]:

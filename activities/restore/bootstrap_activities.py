@@ -11,7 +11,6 @@ from activities.streams.checksums import verify_sha256
 from activities.streams.compression import decompress_zstd
 from activities.streams.encryption import decrypt_stream
 from activities.streams.node_upload import send_to_node
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.advice import advise
 from quorate.converge import Heartbeat, Receipt, RemainingActs, converge, require_success
 from quorate.distributions.bootstrap_data import STORED_PREFIXES, StoredData, parse_stored_data
@@ -43,7 +42,7 @@ class BootstrapActivities:
     def check_start(self, task: ClusterStepInput) -> Receipt:
         """Check the gates on the snapshot that is staged next, and list on each node its files that differ."""
         started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
-        run_with_heartbeat(lambda tick: self._check_servers(task, ticket, tick), self.services.tick)
+        self._check_servers(task, ticket, self.services.tick)
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
 
     @define_activity("servers.set_aside")
@@ -57,7 +56,7 @@ class BootstrapActivities:
     @define_activity("servers.lay_token")
     def lay_token(self, task: NodeStepInput) -> Receipt:
         ticket = build_node_ticket(task)
-        return run_with_heartbeat(lambda tick: self._lay_token(task, ticket, tick), self.services.tick)
+        return self._lay_token(task, ticket, self.services.tick)
 
     @define_activity("servers.put_token_back")
     def put_token_back(self, task: NodeStepInput) -> Receipt:

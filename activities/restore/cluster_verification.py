@@ -1,7 +1,6 @@
 """Compare the staged data of all nodes, and verify a restored cluster."""
 
-from collections.abc import Callable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor, wait
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
@@ -9,16 +8,18 @@ from typing import TypeVar
 
 from temporalio import activity
 
+from activities.attempt import AttemptThreads
+from activities.cluster.queries import PARALLEL, try_asking
 from activities.cluster.tunnels import Tunnels, tunnel_or_connect
 from activities.engine.audited import AuditedEtcds
 from activities.engine.services import Services
 from activities.restore.node_activities import build_node_ticket
-from activities.streams.pipeline import run_with_heartbeat
+from activities.streams.pipeline import run_both
 from quorate.advice import advise
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
-from quorate.errors import Corrupt, DidNotConverge, Failed, QuorateError, Refusal, Unreachable
+from quorate.errors import Corrupt, DidNotConverge, Failed, NoAnswer, QuorateError, Refusal, Unreachable
 from quorate.etcd.consistency_checks import (
     find_content_mismatch,
     find_hash_mismatch,
@@ -35,7 +36,6 @@ from quorate.restore.canary_writes import find_overtaken_mark
 
 POLL_S = 0.1
 SILENT_S = 120.0  # the time of the step `verify`, if the revision need not be advanced
-BEAT_S = 1.0
 T = TypeVar("T")
 
 
@@ -52,7 +52,7 @@ class ClusterActivities:
         on etcd 3.6.14 with a fragmented db: 1 of 12 restores of one file had another sha256, all 12 had one hash).
         """
         started, began = self.services.clock.time(), self.services.clock.monotonic()
-        with ThreadPoolExecutor(len(task.shares)) as pool:
+        with AttemptThreads(len(task.shares)) as pool:
             digests = pool.map(partial(self._read_digest, build_node_ticket(task)), task.shares)
         staged = {share.node.name: digest for share, digest in zip(task.shares, digests, strict=True)}
         if wrong := find_content_mismatch(staged):
@@ -84,10 +84,8 @@ class ClusterActivities:
     def _all(self, task: ClusterStepInput) -> Iterator[dict[str, EtcdClient]]:
         with ExitStack() as stack:
             ticket = build_node_ticket(task)
-            dialled = {
-                share.member: stack.enter_context(tunnel_or_connect(self.tunnels, share.node, share.target))
-                for share in task.shares
-            }
+            tunnels = {each.member: tunnel_or_connect(self.tunnels, each.node, each.target) for each in task.shares}
+            dialled = run_for_each(tunnels, lambda name: stack.enter_context(tunnels[name]))
             yield {name: stack.enter_context(self.services.etcds.at(each, ticket)) for name, each in dialled.items()}
 
     def until(self, deadline: float, ask: Callable[[], T]) -> T:
@@ -125,19 +123,24 @@ class ClusterVerification:
 
     def facts(self) -> dict[str, str]:
         ids = {share.member: compute_member_id(share.peer_urls, self.task.token) for share in self.task.shares}
-        seen = self.members.until(self.deadline, self._looks)
+        with AttemptThreads(1, "revision") as pool:
+            served = pool.submit(try_asking, self._any().linearizable_revision)
+            seen = self.members.until(self.deadline, lambda: run_for_each(self.etcds, self._read_status))
         require_condition("this is not the restored cluster", find_wrong_identity(seen, ids))
-        uncounted = self._check_keys()
+        uncounted = self._check_keys(served.result())
         armed = any(etcd.alarms for etcd in seen.values())
         disarmed = self._any().disarm() if armed else ()
         if self.task.mark:
             self._pass_mark()
-        first, written = self._write()
+        writes = run_for_each(self.etcds, self._write)
+        (first, written), last_writer = min(writes.values()), max(writes, key=writes.__getitem__)
         require_condition("the revision is too low", find_wrong_revision(self.task.lowest_revision, first))
-        hashes = self._hashes(order_leader_last(seen), first)
+        # Every member has applied its own write, and so the first one.
+        _, hashes = run_both(
+            lambda: self._read_back(last_writer), lambda: self._hashes(order_leader_last(seen), first)
+        )
         require_condition("the members differ", find_hash_mismatch(hashes))
-        for etcd in self.etcds.values():
-            etcd.delete(self.canary)
+        run_for_each(self.etcds, lambda name: self.etcds[name].delete(self.canary))
         return {
             "cluster_id": next(iter(seen.values())).cluster_id,
             "served_revision": str(first),
@@ -151,14 +154,14 @@ class ClusterVerification:
         """Tell whether a control plane has started together with etcd, and writes during these checks."""
         return any(share.etcd.runs_control_plane for share in self.task.shares)
 
-    def _check_keys(self) -> str:
+    def _check_keys(self, served: int | NoAnswer) -> str:
         """Compare the numbers of keys with the snapshot's. Return why they cannot be counted any more, or "".
 
         An API server compacts the restored revision some minutes after its start, so during a long hold.
         """
-        restored = self._restored()
+        restored = self._restored(served)
         try:
-            keys = {prefix: self._count(prefix, restored) for prefix in self.task.snapshot.keys}
+            keys = run_for_each(self.task.snapshot.keys, lambda prefix: self._count(prefix, restored))
         except Failed as error:
             if self.has_writers and error.compacted:
                 return f"the API server had compacted revision {restored} by then"
@@ -166,22 +169,20 @@ class ClusterVerification:
         require_condition("keys are missing", find_missing_keys(self.task.snapshot.keys, keys))
         return ""
 
-    def _looks(self) -> dict[str, EtcdStatus]:
-        """Query all members at the same time, because their first connections are part of the outage."""
-        with ThreadPoolExecutor(len(self.etcds)) as pool:
-            looks = {name: pool.submit(etcd.look) for name, etcd in self.etcds.items()}
-        return {name: each.result() for name, each in looks.items()}
+    def _read_status(self, name: str) -> EtcdStatus:
+        return self.etcds[name].look()
 
     def _any(self) -> EtcdClient:
         return next(iter(self.etcds.values()))
 
-    def _restored(self) -> int:
+    def _restored(self, served: int | NoAnswer) -> int:
         """Return the revision at which keys are counted: the restored one, so that later writes do not count.
 
         A keyspace without any write has no revision to which the bump could be added, and serves one less. Above the
         mark an earlier attempt has compacted; then count the present keys without the canary.
         """
-        served = self.members.until(self.deadline, self._any().linearizable_revision)
+        if isinstance(served, NoAnswer):
+            served = self.members.until(self.deadline, self._any().linearizable_revision)
         if 0 < self.task.mark < served:
             return self.members.until(self.deadline, lambda: self._any().delete(self.canary))
         return min(self.task.snapshot.revision + self.task.bump, served)
@@ -196,43 +197,41 @@ class ClusterVerification:
         """
         etcd = self._any()
         passed = self.members.until(self.deadline, lambda: etcd.advance(self.canary, self.task.mark, self._tick))
-        self.members.until(
-            self.deadline, lambda: run_with_heartbeat(lambda _: etcd.compact(passed), self.members.services.tick)
-        )
+        self.members.until(self.deadline, lambda: etcd.compact(passed))
 
     def _tick(self, said: str) -> None:
         if self.members.services.clock.monotonic() >= self.end:
             raise DidNotConverge(f"the time limit of this step was reached at {said}; a retry continues from there")
         self.members.services.tick(said)
 
-    def _write(self) -> tuple[int, float]:
-        """Put and get a key through every member; return the revision and the time of the first write.
+    def _write(self, name: str) -> tuple[int, float]:
+        """Put a key through a member; return the revision and the time.
 
         The key stays until the hashes are compared. Without any key etcd also hashes what a compaction has yet to
         remove, and members differ in that (seen on 3.4.23).
         """
-        first, written = 0, 0.0
-        for name, etcd in self.etcds.items():
-            value = name.encode()
-            revision = self.members.until(self.deadline, partial(etcd.put, self.canary, value))
-            if not first:
-                first, written = revision, self.members.services.clock.time()
-            if etcd.get(self.canary) != value:
-                raise Failed(f"a read through {name} did not return the value written through it")
-        return first, written
+        revision = self.members.until(self.deadline, partial(self.etcds[name].put, self.canary, name.encode()))
+        return revision, self.members.services.clock.time()
 
-    def _hashes(self, order: tuple[str, ...], first_write: int) -> dict[str, HashKV]:
-        """Request the hashes at once if clients are blocked, else one after another.
+    def _read_back(self, last_writer: str) -> None:
+        for name, value in run_for_each(self.etcds, lambda name: self.etcds[name].get(self.canary)).items():
+            if value != last_writer.encode():
+                raise Failed(f"a read through {name} did not return the value that was written last")
 
-        Each blocks its member's writes. While others write, only the first canary is known to be on every member.
-        """
-        revision = first_write if self.has_writers else self._any().linearizable_revision()
+    def _hashes(self, order: tuple[str, ...], revision: int) -> dict[str, HashKV]:
+        """Request the hashes at once if clients are blocked, else in turn: each blocks its member's writes."""
+        self.members.services.tick("comparing hashes")
         shut = all(share.clients.firewall for share in self.task.shares)
-        with ThreadPoolExecutor(len(order) if shut else 1, "hash") as pool:
+        with AttemptThreads(len(order) if shut else 1, "hash") as pool:
             asked = {name: pool.submit(self.etcds[name].hash_kv, revision) for name in order}
-            while wait(asked.values(), BEAT_S).not_done:
-                self.members.services.tick("comparing hashes")
         return {name: replace(each.result(), revision=revision) for name, each in asked.items()}
+
+
+def run_for_each(names: Iterable[str], ask: Callable[[str], T]) -> dict[str, T]:
+    """Ask all at the same time, because every round trip is part of the outage. The first error is raised."""
+    with AttemptThreads(PARALLEL, "verify") as pool:
+        answers = {name: pool.submit(ask, name) for name in names}
+    return {name: each.result() for name, each in answers.items()}
 
 
 def read_member_states(
@@ -247,7 +246,7 @@ def read_member_states(
         except QuorateError as error:
             return error
 
-    with ThreadPoolExecutor(len(shares)) as pool:
+    with AttemptThreads(len(shares)) as pool:
         return tuple(zip(shares, pool.map(look, shares), strict=True))
 
 

@@ -18,7 +18,6 @@ from activities.restore.lost_writes import LostWrites, read_lost_writes
 from activities.restore.node_activities import build_node_ticket
 from activities.streams.compression import compress_zstd, decompress_zstd
 from activities.streams.encryption import decrypt_stream, encrypt_stream
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.converge import Heartbeat, Receipt
 from quorate.engine.record_layout import get_record_directory
 from quorate.engine.step_input import ClusterStepInput
@@ -34,6 +33,7 @@ from quorate.etcd.key_differences import (
 )
 from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.etcd.revision_clock import DENSE_SPAN_S, RevisionSample
+from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.ports import EtcdClient, ObjectStore
 from quorate.remote.command import Ticket
 
@@ -66,7 +66,7 @@ class KeyListActivities:
     ) -> Receipt:
         started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
         try:
-            facts = run_with_heartbeat(lambda tick: ask(task, ticket, tick), self.services.tick)
+            facts = ask(task, ticket, self.services.tick)
         except QuorateError as error:
             facts = {"unlisted": str(error)}
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
@@ -108,7 +108,8 @@ class KeyListActivities:
         assert task.store, "a restore always has one"
         log = open_change_log(self.services, task.store, task.cluster, task.snapshot.identities, ticket)
         log = replace(log, store=self.services.stores.stores.at(task.store))  # a late read must not follow the seal
-        lost = ask_all(("log",), lambda _: read_lost_writes(log, task, listed_revision), LOG_S)["log"]
+        limit_s = self.services.links.extend_wait(LOG_S, SURVEY_ROUND_TRIPS)
+        lost = ask_all(("log",), lambda _: read_lost_writes(log, task, listed_revision), limit_s)["log"]
         return LostWrites() if isinstance(lost, NoAnswer) else lost
 
     def _account_by_clock(self, task: ClusterStepInput) -> LossAccount:
@@ -147,7 +148,8 @@ class KeyListActivities:
         return max(answers, key=lambda each: each[1].revision)
 
     def _keys(self, etcd: EtcdClient, revision: int, tick: Heartbeat) -> list[KeyRecord]:
-        found, limit = list[KeyRecord](), self.services.clock.monotonic() + LIST_S
+        limit_s = self.services.links.extend_wait(LIST_S, SURVEY_ROUND_TRIPS)
+        found, limit = list[KeyRecord](), self.services.clock.monotonic() + limit_s
         # etcd loads the values of a whole page, although it sends only the keys. But for each page, it also
         # walks the rest of its index.
         key_count = etcd.count("", revision)
@@ -156,11 +158,12 @@ class KeyListActivities:
         )
         for page in etcd.key_pages(revision, page_keys):
             found += page
+            limit += self.services.links.extend_wait(0.0)  # each page is a request of its own
             tick(f"{len(found)} keys listed")
             if len(found) > KEYS_MAX:
                 raise Failed(f"more than {KEYS_MAX} keys are not listed")
             if self.services.clock.monotonic() > limit:
-                raise Failed(f"{len(found)} keys took longer than {LIST_S:.0f} s to list")
+                raise Failed(f"{len(found)} keys took longer than {limit_s:.0f} s to list")
         return found
 
     def _store(self, task: ClusterStepInput, ticket: Ticket) -> ObjectStore:

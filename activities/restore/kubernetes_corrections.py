@@ -14,7 +14,6 @@ from activities.cluster.tunnels import ForwardedApis
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
 from activities.restore.node_activities import build_node_ticket
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.comparison.descriptions import EDIT_RECORD
 from quorate.comparison.kubernetes_observations import find_kube_node, find_running_images
 from quorate.converge import Receipt
@@ -62,7 +61,7 @@ class CorrectionActivities:
         clock = self.services.clock
         started, began = clock.time(), clock.monotonic()
         attempt = Attempt(task, build_node_ticket(task), began + task.patience_s)
-        findings = run_with_heartbeat(lambda _tick: work(attempt), self.services.tick)
+        findings = work(attempt)
         return Receipt(started=started, duration_s=clock.monotonic() - began, facts={"left": "\n".join(findings)})
 
     def _correct_record(self, attempt: Attempt) -> list[str]:

@@ -7,7 +7,6 @@ from activities.cluster.bundle_reader import read_verified_bundle
 from activities.engine.services import Services
 from activities.restore.node_activities import build_node_ticket, define_activity
 from activities.streams.node_upload import send_to_node
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.converge import Decide, Heartbeat, Receipt, RemainingActs, converge, require_success
 from quorate.engine.step_input import NodeStepInput
 from quorate.errors import Corrupt
@@ -39,7 +38,7 @@ class LostFilesActivities:
         A file that then differs from the bundle is an error.
         """
         ticket = build_node_ticket(task)
-        return run_with_heartbeat(lambda tick: self._lay(task, ticket, tick), self.services.tick)
+        return self._lay(task, ticket, self.services.tick)
 
     @define_activity("nodes.unlay")
     def unlay(self, task: NodeStepInput) -> Receipt:

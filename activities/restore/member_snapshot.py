@@ -1,8 +1,8 @@
 """Take a snapshot of one member during a restore, or log in to the temporary etcd on a copy of the data."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
 
 from temporalio import activity
@@ -10,13 +10,14 @@ from temporalio import activity
 from activities.backup.snapshot_upload import SnapshotActivities
 from activities.cluster.tunnels import Tunnels, tunnel_or_connect, tunnel_to_member
 from activities.engine.services import Services
+from activities.engine.unsent_objects import UnsentSender
+from activities.restore.early_staging import send_while_read
 from activities.restore.node_activities import build_node_ticket
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.advice import advise
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
-from quorate.errors import LoginRefused, Refusal
+from quorate.errors import LoginRefused, QuorateError, Refusal
 from quorate.etcd.members import EtcdTarget
 from quorate.runbooks.restore_from_member import build_member_backup_input, encode_snapshot_ref
 
@@ -26,22 +27,39 @@ class MemberSnapshotActivities:
     services: Services
     tunnels: Tunnels
     snapshots: SnapshotActivities
+    unsent: UnsentSender = field(default_factory=lambda: UnsentSender(lambda _store: 0))
 
     @activity.defn(name="members.take", no_thread_cancel_exception=True)
     def take(self, task: ClusterStepInput) -> Receipt:
         """Store the snapshot like any backup and read it back, so that it is available for a second restore too."""
         started, began = self.services.clock.time(), self.services.clock.monotonic()
-        ticket = build_node_ticket(task)
+        ticket, hosts = build_node_ticket(task), [each.node.host for each in task.shares]
         with self._member(task) as target:
             with self.services.etcds.at(target, ticket) as etcd:
-                wanted = build_member_backup_input(task, target, etcd.look())
+                status = etcd.look()
+            wanted = build_member_backup_input(task, target, status)
 
             def take_snapshot(services: Services) -> dict[str, str]:
-                steps = replace(self.snapshots, services=services)
-                manifest = run_with_heartbeat(lambda tick: steps.taken(wanted, ticket, tick), services.tick)
+                with send_while_read(services, task.shares, ticket, status.db_bytes) as copy_to_nodes:
+                    steps = replace(self.snapshots, services=services, copy_compressed=copy_to_nodes)
+                    manifest = steps.taken(wanted, ticket, services.tick)
                 return encode_snapshot_ref(manifest, task.snapshot.identities)
 
-            facts = self.services.store_or_defer(take_snapshot)
+            is_distant = self.services.links.find_farthest(hosts).is_distant
+            with self.unsent.pause_for_restore() if is_distant else nullcontext():
+                facts = self.services.store_nearby(take_snapshot, hosts)
+        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+
+    @activity.defn(name="members.upload", no_thread_cancel_exception=True)
+    def upload(self, task: ClusterStepInput) -> Receipt:
+        """Move the snapshot from the state directory into the store. After a failure, the daemon does that later."""
+        started, began, facts = self.services.clock.time(), self.services.clock.monotonic(), {}
+        assert task.store, "a restore always has one"
+        try:
+            if self.unsent.send_now(task.store) is not None:
+                facts["uploaded"] = "yes"
+        except QuorateError as error:
+            facts["unsent"] = str(error)
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
     @activity.defn(name="members.log_in", no_thread_cancel_exception=True)

@@ -1,4 +1,4 @@
-"""Fold the moment of a restore into a snapshot, keep it in the store while the nodes fetch it, and remove it."""
+"""Fold the moment of a restore into a snapshot, keep it until the nodes have staged it, and remove it."""
 
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -6,13 +6,15 @@ from datetime import UTC, datetime
 
 from temporalio import activity
 
+from activities.attempt import show_transfer
 from activities.continuous.moment_snapshot import open_snapshot
 from activities.engine.services import Services
+from activities.restore.early_staging import send_while_read
 from activities.restore.node_activities import build_node_ticket
 from activities.streams.checksums import StreamChecksum
 from activities.streams.compression import compress_zstd
 from activities.streams.encryption import encrypt_stream
-from activities.streams.pipeline import prefetch_chunks, run_with_heartbeat
+from activities.streams.pipeline import prefetch_chunks
 from quorate.backup.catalogue import ENCRYPTED_SNAPSHOT_FILE, SNAPSHOT_FILE, parse_manifest, read_small_object
 from quorate.converge import Heartbeat, Receipt
 from quorate.engine.approved_plan import SnapshotRef
@@ -37,10 +39,10 @@ class MomentActivities:
 
         def fold(services: Services) -> dict[str, str]:
             steps = MomentActivities(services)
-            snapshot = run_with_heartbeat(lambda tick: steps.store_fold(task, ticket, tick), services.tick)
+            snapshot = steps.store_fold(task, ticket, services.tick)
             return {SNAPSHOT_FACT: SNAPSHOT_REF_ADAPTER.dump_json(snapshot).decode()}
 
-        facts = self.services.store_or_defer(fold)
+        facts = self.services.store_nearby(fold, [each.node.host for each in task.shares])
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
     @activity.defn(name="moment.discard", no_thread_cancel_exception=True)
@@ -53,7 +55,7 @@ class MomentActivities:
         prefix, store = get_fold_prefix(task.cluster), self._open_store(task, build_node_ticket(task))
         facts = {}
         try:
-            run_with_heartbeat(lambda _tick: remove_objects(store, prefix), self.services.tick)
+            remove_objects(store, prefix)
         except QuorateError as error:
             facts["left"] = f"a folded snapshot stays in the store under {prefix}, and you can delete it: {error}"
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
@@ -79,11 +81,11 @@ class MomentActivities:
                 directory=services.fold_directory,
                 tick=tick,
             ) as snapshot,
+            send_while_read(services, task.shares, ticket, snapshot.size_bytes) as copy_to_nodes,
             prefetch_chunks(snapshot.read_chunks(), PREFETCHED_CHUNKS, tick) as chunks,
         ):
-            store.put(
-                key, stored.of(encrypt_stream(services.cipher, compress_zstd(chunks), planned.recipients)), tick
-            )
+            compressed = copy_to_nodes(compress_zstd(show_transfer("folded", chunks, snapshot.size_bytes)))
+            store.put(key, stored.of(encrypt_stream(services.cipher, compressed, planned.recipients)), tick)
             folded = snapshot.manifest
         return replace(
             planned,

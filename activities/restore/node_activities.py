@@ -6,11 +6,11 @@ from dataclasses import dataclass, field, replace
 
 from temporalio import activity
 
+from activities.attempt import track_transfer
 from activities.engine.services import Services
 from activities.streams.checksums import verify_sha256
-from activities.streams.compression import decompress_zstd
 from activities.streams.encryption import decrypt_stream
-from activities.streams.node_upload import send_release_program, send_restore_tool, send_to_node
+from activities.streams.node_upload import FileSource, send_file, send_program, send_restore_tool
 from activities.streams.shared_reads import SharedReads
 from quorate.continuous.restored_state import RestoredState
 from quorate.converge import ActRun, ConvergeResult, Decide, Receipt, RemainingActs, Wait, converge, require_success
@@ -18,7 +18,8 @@ from quorate.distributions.old_token import TokenFiles
 from quorate.engine.approved_plan import SnapshotRef
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.errors import CommandFailed, DidNotConverge, Refusal
-from quorate.node.data.data_directory import RestoreCommand
+from quorate.link import SURVEY_ROUND_TRIPS
+from quorate.node.data.data_directory import RestoreCommand, build_trailer_check
 from quorate.node.data.directory_swap import DirectoryOwnership
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.firewall.client_firewall import PEER_TABLE
@@ -34,7 +35,6 @@ from quorate.remote.disk_sync import list_missing_syncs
 from quorate.restore.exited_member import START_WAIT_S, build_exit_probe, keep_empty_member_stopped, needs_start
 
 LAST_TURN = 10**9  # above every turn that an operation can reach by adoptions
-ZSTD = "/usr/bin/zstd"
 
 
 def define_activity(name: str) -> Callable[..., Callable[..., Receipt]]:
@@ -71,11 +71,19 @@ class NodeActivities:
         """Release the node. As the last step there, it also reports which services ran before and do not run now."""
         self._start_exited_member(task, has_own_bar=False)
         token_copy = TokenFiles(task.claim.home).archive
-        look = task.claim.look() | task.all_services.look() | task.freeze_note.look() | Probe(paths=(token_copy,))
+        arrivals = (task.data_dir.arrivals,) if task.undoes_restore else ()  # `take` and `fold` send to the nodes too
+        look = (
+            task.claim.look()
+            | task.all_services.look()
+            | task.freeze_note.look()
+            | Probe(paths=(token_copy, *arrivals))
+        )
 
         def left(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             if token_copy in seen.paths:
                 return (Command(("rm", "-f", token_copy)),)
+            if any(seen.has(*arrivals)):
+                return (Command(("rm", "-rf", *arrivals)),)
             frozen = any(unit.frozen(seen) for unit in task.all_services.units)
             return merge_acts(
                 [() if frozen else task.freeze_note.remove(seen, waited_s), task.claim.release(seen, waited_s)]
@@ -111,12 +119,15 @@ class NodeActivities:
         """Send the snapshot to the node unless it is there, then restore it beside the live data."""
         started, began = self.services.clock.time(), self.services.clock.monotonic()
         look = (
-            task.data_dir.look() | task.operation_files.look() | task.data_dir.look_for_room() | Probe(paths=(ZSTD,))
+            task.data_dir.look()
+            | task.operation_files.look()
+            | task.data_dir.look_for_room()
+            | task.data_dir.get_incoming(task.snapshot.size_bytes).look()
         )
         host = self._host(task, look)
         seen = host.look()
         if task.data_dir.needs_snapshot(seen, task.snapshot.size_bytes):
-            self._send(task, host, unpack_there=ZSTD in seen.paths)
+            self._send(task, host, seen)
         restored = build_restored(task)
         done = self._loop(
             task, host, lambda seen, _: task.operation_files.write(seen) or task.data_dir.stage(restored, seen)
@@ -290,7 +301,7 @@ class NodeActivities:
         scratch, releases, tick = task.data_replay.scratch, self.services.releases, self.services.tick
         program = releases.find_program(scratch.release, IMAGE_ETCD)
         chunks = releases.read_program(scratch.release, program)
-        send_release_program(host, program.get_upload(task.claim.home), chunks, build_node_ticket(task), tick)
+        send_program(host, program.get_upload(task.claim.home), chunks, tick)
         scratch.check_version(host.do((build_flag_trial(scratch.binary, ()),), tick).ran[0].tail)
 
     @define_activity("nodes.forget")
@@ -361,7 +372,8 @@ class NodeActivities:
     def _loop(
         self, task: NodeStepInput, host: RemoteNode, decide: Decide[NodeState, Command]
     ) -> ConvergeResult[NodeState]:
-        return converge(host, decide, task.patience_s, self.services.clock, self.services.tick)
+        patience_s = host.link.extend_wait(task.patience_s, SURVEY_ROUND_TRIPS)
+        return converge(host, decide, patience_s, self.services.clock, self.services.tick)
 
     def _host(self, task: NodeStepInput, look: Probe) -> RemoteNode:
         return self.services.hosts.at(task.share.node, look, build_node_ticket(task))
@@ -372,11 +384,9 @@ class NodeActivities:
         if (tool := pushed.tool).is_local:
             program = ReleaseProgram(tool.program, tool.size_bytes, tool.sha256)
             chunks = self.services.releases.read_program(tool.key, program)
-            send_release_program(host, pushed, chunks, ticket, self.services.tick)
+            send_program(host, pushed, chunks, self.services.tick)
             return self._loop(task, host, pushed.proved).receipt.ran
-        placed = send_restore_tool(
-            host, pushed, self.services.stores.at(task.store, ticket), ticket, self.services.tick
-        )
+        placed = send_restore_tool(host, pushed, self.services.stores.at(task.store, ticket), self.services.tick)
         return (*placed, *self._loop(task, host, pushed.proved).receipt.ran)
 
     def _note_restore(self, task: NodeStepInput, *, is_admitted: bool) -> None:
@@ -400,23 +410,25 @@ class NodeActivities:
             is_admitted=is_admitted,
         )
 
-    def _send(self, task: NodeStepInput, host: RemoteNode, *, unpack_there: bool) -> None:
-        """Send the snapshot, compressed if the node can decompress it.
+    def _send(self, task: NodeStepInput, host: RemoteNode, seen: NodeState) -> None:
+        """Send what the node lacks of the snapshot. It is verified while it is read from the store."""
+        snapshot, file = task.snapshot, task.data_dir.get_incoming(task.snapshot.size_bytes)
+        store = self.services.stores.at(task.store, build_node_ticket(task))
 
-        It is verified while it is read from the store.
-        """
-        ticket = build_node_ticket(task)
-        store, key = self.services.stores.at(task.store, ticket), task.snapshot.key
-        members = {entry.partition("=")[0] for entry in task.initial_cluster.split(",")}
-        chunks = self.readings.of(
-            f"{task.store.url}/{key}", lambda: self._clear(store.get(key), task.snapshot), consumers=len(members)
-        )
-        arriving = task.data_dir.arriving(ticket.turn, ticket.attempt)
-        unpack = (ZSTD, "-d", "-q", "-c") if unpack_there else ("cat",)
-        command = task.data_dir.receive(arriving, task.snapshot.size_bytes, unpack)
-        unpacked = chunks if unpack_there else decompress_zstd(chunks, key)
-        send_to_node(host, command, unpacked, key, self.services.tick)
-        host.do((task.data_dir.arrived(arriving),), self.services.tick)
+        def read_chunks() -> Iterator[bytes]:
+            chunks = self.readings.of(
+                f"{task.store.url}/{snapshot.key}",
+                lambda: self._clear(store.get(snapshot.key), snapshot),
+                consumers=len({entry.partition("=")[0] for entry in task.initial_cluster.split(",")}),
+                late_s=host.link.extend_wait(0.0),
+            )
+            return track_transfer("download", chunks)
+
+        is_whole = file.count_received_bytes(seen) == file.size_bytes
+        check = build_trailer_check(file.path, snapshot.db_sha256) if is_whole else file.check_sha256(snapshot.sha256)
+        source = FileSource(snapshot.key, read_chunks, check, is_zstd=True, zstd_bytes=snapshot.stored_bytes)
+        send_file(host, seen, file, source, self.services.tick)
+        host.do((task.data_dir.arrived(file.path),), self.services.tick)
 
     def _clear(self, stored: Iterator[bytes], snapshot: SnapshotRef) -> Iterator[bytes]:
         """Verify the stored bytes, and decrypt them if necessary."""

@@ -13,7 +13,6 @@ from temporalio import activity
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
 from activities.restore.node_activities import build_node_ticket, define_activity
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.converge import Decide, Heartbeat, Receipt, converge, require_success
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
@@ -51,7 +50,7 @@ class CertificateActivities:
     def sign(self, task: ClusterStepInput) -> Receipt:
         """Make and sign the new pairs of all nodes beside the old ones."""
         started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
-        run_with_heartbeat(lambda tick: self.sign_all(task, ticket, tick), self.services.tick)
+        self.sign_all(task, ticket, self.services.tick)
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
 
     @activity.defn(name="certificates.discard", no_thread_cancel_exception=True)
@@ -68,7 +67,7 @@ class CertificateActivities:
     def renew_own(self, task: ClusterStepInput) -> Receipt:
         """Renew Quorate's own certificates in files of this machine. One that cannot be renewed here is reported."""
         started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
-        left = run_with_heartbeat(lambda _tick: tuple(self.renew_all_own(task, ticket)), self.services.tick)
+        left = tuple(self.renew_all_own(task, ticket))
         facts = {"left": "; ".join(left)} if left else {}
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
@@ -130,7 +129,7 @@ class CertificateActivities:
     def check(self, task: NodeStepInput) -> Receipt:
         """Wait until both ports of the member show the new certificates, and it serves a linearizable read."""
         started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
-        run_with_heartbeat(lambda tick: self._await_served(task, ticket, tick), self.services.tick)
+        self._await_served(task, ticket, self.services.tick)
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
 
     def _await_served(self, task: NodeStepInput, ticket: Ticket, tick: Heartbeat) -> None:

@@ -1,11 +1,11 @@
 """Free space in the databases of a cluster, one member after another."""
 
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 
 from temporalio import activity
 
+from activities.attempt import AttemptThreads
 from activities.continuous.compaction_wait import ReadFollowerState, read_no_follower, wait_for_log
 from activities.rolling.member_drain import drain_member, end_drain
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices, find_leader
@@ -174,7 +174,7 @@ def preload_databases(cluster: RollingCluster) -> None:
         with suppress(CommandFailed, Unreachable):
             cluster.read_output(name, Command(("dd", f"if={database}", "of=/dev/null", "bs=1048576")))
 
-    with ThreadPoolExecutor(len(cluster.shares)) as pool:
+    with AttemptThreads(len(cluster.shares)) as pool:
         list(pool.map(preload, cluster.shares))
 
 

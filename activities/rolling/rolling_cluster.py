@@ -1,16 +1,15 @@
 """The members of a cluster during rolling work: one is blocked or restarted while the others serve."""
 
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TypeVar
 
+from activities.attempt import AttemptThreads
 from activities.cluster.tunnels import Tunnels, read_metrics
 from activities.engine.services import Services
 from activities.restore.node_activities import build_node_ticket
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.converge import Decide, Heartbeat, Receipt, converge, require_success
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
@@ -39,16 +38,11 @@ class RollingServices:
     tunnels: Tunnels
 
     def run(self, task: ClusterStepInput, work: "Callable[[RollingCluster], dict[str, str] | None]") -> Receipt:
-        """Work in a thread: a member that is blocked answers nothing, and the step has to send heartbeats."""
         clock, ticket = self.services.clock, build_node_ticket(task)
         started, began = clock.time(), clock.monotonic()
-
-        def attempt(tick: Heartbeat) -> dict[str, str] | None:
-            cluster = RollingCluster(self, task, ticket, tick)
-            cluster.record_step()
-            return work(cluster)
-
-        facts = run_with_heartbeat(attempt, self.services.tick)
+        cluster = RollingCluster(self, task, ticket, self.services.tick)
+        cluster.record_step()
+        facts = work(cluster)
         return Receipt(started=started, duration_s=clock.monotonic() - began, facts=facts or {})
 
 
@@ -153,7 +147,7 @@ class RollingCluster:
 
     def look(self) -> dict[str, MemberReading]:
         """Ask all members at the same time."""
-        with ThreadPoolExecutor(len(self.shares) or 1) as pool:
+        with AttemptThreads(len(self.shares) or 1) as pool:
             return dict(zip(self.shares, pool.map(self._read, self.shares.values()), strict=True))
 
     def statuses(self) -> dict[str, EtcdStatus]:

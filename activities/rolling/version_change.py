@@ -11,7 +11,7 @@ from activities.drill.sandbox_restore import SandboxActivities
 from activities.restore.node_activities import define_activity
 from activities.rolling.other_etcds import list_other_clusters
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices
-from activities.streams.node_upload import send_release_program
+from activities.streams.node_upload import send_program
 from quorate.advice import advise
 from quorate.converge import Receipt, require_success
 from quorate.engine.step_input import ClusterStepInput
@@ -88,11 +88,10 @@ class UpgradeActivities:
             cluster.converge(name, release.get_copy(home).look(), release.get_copy(home).copy)
         for program in release.programs:
             upload = program.get_upload(home)
-            send_release_program(
+            send_program(
                 cluster.open_node(name, upload.look()),
                 upload,
                 self.releases.read_program(release.source, program),
-                cluster.ticket,
                 cluster.tick,
             )
         printed = cluster.read_output(name, build_flag_trial(release.locate_etcd(home), read_arguments(cluster)))
@@ -244,4 +243,4 @@ def copy_to_sandbox(cluster: RollingCluster, request: ProveRequest, program: str
     sandbox = hosts.at(request.node, upload.look(), cluster.ticket)
     require_success(sandbox.do(request.trial.prepare(), cluster.tick))
     chunks = hosts.read(share.node, Command(("cat", program), silence_s=60))
-    send_release_program(sandbox, upload, chunks, cluster.ticket, cluster.tick)
+    send_program(sandbox, upload, chunks, cluster.tick)

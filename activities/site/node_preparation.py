@@ -12,7 +12,6 @@ from activities.restore.lost_node_files import join_text
 from activities.restore.node_activities import build_node_ticket, define_activity
 from activities.site.bundle_opening import BundleOpener
 from activities.streams.node_upload import send_to_node
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.converge import Heartbeat, Receipt, RemainingActs, Wait, converge, require_success
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.site_move import SiteMove
@@ -41,13 +40,13 @@ class NodePreparationActivities:
     def write_credentials(self, task: ClusterStepInput) -> Receipt:
         """Write those files of the inventory's `etcd.tls` and `kubeconfig` that do not exist."""
         ticket = build_node_ticket(task)
-        return run_with_heartbeat(lambda _tick: self._write_credentials(task, ticket), self.services.tick)
+        return self._write_credentials(task, ticket)
 
     @define_activity("site.lay")
     def lay_files(self, task: NodeStepInput) -> Receipt:
         """Write the files as `nodes.lay` does, so that `nodes.unlay` and `nodes.settle` know them."""
         ticket = build_node_ticket(task)
-        return run_with_heartbeat(lambda tick: self._lay_files(task, ticket, tick), self.services.tick)
+        return self._lay_files(task, ticket, self.services.tick)
 
     @define_activity("site.start_kubelet")
     def start_kubelet(self, task: NodeStepInput) -> Receipt:

@@ -23,6 +23,13 @@ def compress_zstd(chunks: Iterable[bytes], level: int = ZSTD_LEVEL) -> Iterator[
     yield compressor.flush()
 
 
+def compress_gzip(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Compress for a node that has no zstd."""
+    compressor = zlib.compressobj(1, wbits=zlib.MAX_WBITS | 16)
+    yield from map(compressor.compress, chunks)
+    yield compressor.flush()
+
+
 def decompress_zstd(chunks: Iterator[bytes], what: str) -> Iterator[bytes]:
     """Decompress into small chunks at any ratio. Only a hash tells whether the data is complete.
 

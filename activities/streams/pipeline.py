@@ -1,60 +1,60 @@
-"""Threads for byte pipelines: work with heartbeats, two tasks at once, and prefetching."""
+"""Threads for byte pipelines: two tasks at once, a limit on the rate, and prefetching."""
 
 import queue
 import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import Executor, Future
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from contextvars import copy_context
+from dataclasses import dataclass
 from typing import TypeVar
 
-from temporalio import activity
-from temporalio.exceptions import CancelledError
-
+from activities.attempt import AttemptThreads
 from quorate.converge import Clock, Heartbeat
 
 T = TypeVar("T")
 U = TypeVar("U")
+StreamFilter = Callable[[Iterator[bytes]], Iterator[bytes]]
 
-BEAT_S = 1.0
+POLL_S = 1.0
 JOIN_S = 2.0
 HALVED_BYTES_S_MIN = 1 << 20  # a stream that has stalled measures almost nothing, and would then take hours
 
 
-@dataclass(slots=True)
-class ThreadProgress:
-    """Carries progress to the thread that sends heartbeats, and a cancel to the thread that works."""
-
-    said: str = ""
-    stop: threading.Event = field(default_factory=threading.Event)
-
-    def tick(self, said: str) -> None:
-        if self.stop.is_set():
-            raise CancelledError(f"cancelled; {said}")
-        self.said = said
-
-
-def run_with_heartbeat(work: Callable[[Heartbeat], T], tick: Heartbeat) -> T:
-    """Run `work` in a thread and send heartbeats meanwhile. `work` must set its own timeouts."""
-    course = ThreadProgress()
-    with ThreadPoolExecutor(1, "backup") as pool:
-        future = pool.submit(work, course.tick)
-        try:
-            while not wait([future], BEAT_S).done:
-                tick(course.said)
-                if activity.in_activity() and activity.is_cancelled():
-                    course.stop.set()
-        except BaseException:
-            course.stop.set()  # an interrupt on the terminal: the result is no longer needed
-            raise
-        return future.result()
-
-
 def run_both(work: Callable[[], T], other: Callable[[], U]) -> tuple[T, U]:
     """Run both at the same time, and wait for the other even if the first fails."""
-    with ThreadPoolExecutor(1, "beside") as pool:
+    with AttemptThreads(1, "beside") as pool:
         said = pool.submit(other)
         return work(), said.result()
+
+
+def skip_bytes(size_bytes: int, chunks: Iterator[bytes]) -> Iterator[bytes]:
+    for chunk in chunks:
+        if rest := chunk[size_bytes:]:
+            yield rest
+        size_bytes = max(0, size_bytes - len(chunk))
+
+
+@dataclass(frozen=True, slots=True)
+class StreamGuards:
+    """Asks the questions of guards beside a stream, which never waits for an answer."""
+
+    threads: Executor
+    clock: Clock
+
+    def guard_stream(
+        self, chunks: Iterator[bytes], every_s: float, look: Callable[[], T], judge: Callable[[T], None]
+    ) -> Iterator[bytes]:
+        """Yield the chunks. `judge` runs between two of them, and may raise."""
+        answer: Future[T] | None = None
+        answered_at = self.clock.monotonic()
+        for chunk in chunks:
+            yield chunk
+            if answer is None and self.clock.monotonic() - answered_at >= every_s:
+                answer = self.threads.submit(look)
+            if answer and answer.done():
+                judge(answer.result())
+                answer, answered_at = None, self.clock.monotonic()
 
 
 @dataclass(slots=True)
@@ -99,7 +99,7 @@ def prefetch_chunks(items: Iterator[bytes], depth: int, tick: Heartbeat) -> Iter
     def place(item: bytes | _EndOfItems | BaseException) -> None:
         while not over.is_set():
             with suppress(queue.Full):
-                shelf.put(item, timeout=BEAT_S)
+                shelf.put(item, timeout=POLL_S)
                 return
 
     def read() -> None:
@@ -112,7 +112,7 @@ def prefetch_chunks(items: Iterator[bytes], depth: int, tick: Heartbeat) -> Iter
         except BaseException as error:  # noqa: BLE001 - it is raised again by whoever takes the items
             place(error)
 
-    reader = threading.Thread(target=read, name="ahead", daemon=True)
+    reader = threading.Thread(target=copy_context().run, args=(read,), name="ahead", daemon=True)
     reader.start()
     try:
         yield _take_items(shelf, tick)
@@ -126,7 +126,7 @@ def _take_items(shelf: "queue.Queue[bytes | _EndOfItems | BaseException]", tick:
     while True:
         tick(f"{taken_bytes >> 20} MiB read")
         try:
-            item = shelf.get(timeout=BEAT_S)
+            item = shelf.get(timeout=POLL_S)
         except queue.Empty:
             continue
         if isinstance(item, _EndOfItems):

@@ -6,11 +6,12 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
+from activities.streams.pipeline import skip_bytes
 from quorate.converge import Clock
 
 WINDOW = 16  # chunks between the fastest and the slowest consumer; new ones can join until the first chunk is dropped
 JOIN_S = 0.5  # the longest wait for expected consumers; a node that is tried again comes alone
-PATIENCE_S = 2.0  # after that a consumer without progress downloads by itself
+PATIENCE_S = 2.0  # a consumer that lets another wait for so long downloads by itself
 
 OpenStream = Callable[[], Iterator[bytes]]
 
@@ -29,25 +30,27 @@ class SharedReads:
     lock: threading.Lock = field(default_factory=threading.Lock)
     going_on: dict[str, "SharedRead"] = field(default_factory=dict)
 
-    def of(self, what: str, begin: OpenStream, *, consumers: int = 1) -> Iterator[bytes]:
+    def of(self, what: str, begin: OpenStream, *, consumers: int = 1, late_s: float = 0.0) -> Iterator[bytes]:
         """Yield all chunks. `begin` is called only if no download of the object has just begun.
 
-        A new download waits a moment for the expected number of `consumers`.
+        A new download waits a moment for the expected number of `consumers`, and `late_s` longer.
         A failed download fails for all consumers. A consumer that stops delays the others only for a moment.
         """
         with self.lock:
             reading = self.going_on.get(what)
             if reading is None or not reading.joined(taker := object()):
-                reading, taker = self._start_download(what, begin, consumers)
+                reading, taker = self._start_download(what, begin, consumers, self.join_s + late_s)
         return _take_pieces(reading, taker, begin)
 
-    def _start_download(self, what: str, begin: OpenStream, consumers: int) -> tuple["SharedRead", object]:
+    def _start_download(
+        self, what: str, begin: OpenStream, consumers: int, join_s: float
+    ) -> tuple["SharedRead", object]:
         reading, taker = SharedRead(self.clock, self.patience_s), object()
         reading.joined(taker)
         self.going_on[what] = reading
 
         def read() -> None:
-            reading.wait_for_consumers(consumers, self.join_s)
+            reading.wait_for_consumers(consumers, join_s)
             reading.read(begin)
             with self.lock:
                 if self.going_on.get(what) is reading:
@@ -122,7 +125,8 @@ class SharedRead:
             since, first = self.clock.monotonic(), self.first
             while self.at and len(self.window) >= WINDOW:
                 self.changed.wait(self.patience_s)
-                if self.first == first and self.clock.monotonic() - since >= self.patience_s:
+                is_awaited = self.first + len(self.window) in self.at.values()  # on a slow link, all are behind
+                if is_awaited and self.first == first and self.clock.monotonic() - since >= self.patience_s:
                     self._leave_behind()
             self.window.append(piece)
             self.changed.notify_all()
@@ -149,14 +153,6 @@ def _take_pieces(reading: SharedRead, taker: object, begin: OpenStream) -> Itera
             taken_bytes += len(piece)
             yield piece
     except _LeftBehind:
-        yield from _skip_bytes(taken_bytes, begin())
+        yield from skip_bytes(taken_bytes, begin())
     finally:
         reading.left(taker)
-
-
-def _skip_bytes(taken_bytes: int, pieces: Iterator[bytes]) -> Iterator[bytes]:
-    """Yield the data after the first `taken_bytes`."""
-    for piece in pieces:
-        if rest := piece[taken_bytes:]:
-            yield rest
-        taken_bytes = max(0, taken_bytes - len(piece))

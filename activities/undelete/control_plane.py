@@ -1,11 +1,11 @@
 """Read the encryption keys of a control plane, and stop and start its controller managers."""
 
 from collections.abc import Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
+from activities.attempt import AttemptThreads
 from activities.cluster.queries import ask_all, try_asking
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
@@ -154,7 +154,7 @@ def run_on_nodes(
     """Work on all nodes at once, but on one server of K3s after another. Raise the first error at the end."""
     process = find_controller_manager(request.settings)
     assert process, "the plan has checked it"
-    with ThreadPoolExecutor(1 if process.runs_control_plane else len(nodes), "controllers") as pool:
+    with AttemptThreads(1 if process.runs_control_plane else len(nodes), "controllers") as pool:
         results = [pool.submit(work, node, process) for node in nodes]
     for each in results:
         each.result()

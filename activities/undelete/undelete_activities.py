@@ -8,7 +8,6 @@ from temporalio import activity
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
-from activities.streams.pipeline import run_with_heartbeat
 from activities.undelete.creation import ObjectCreation
 from activities.undelete.deleted_objects import DeletedObjects
 from activities.undelete.live_objects import LiveClusters, LiveObjects
@@ -120,8 +119,8 @@ def open_audit(services: Services, ticket: Ticket, place: str) -> AuditWriter:
 
 
 def run_step(services: Services, work: Callable[[Heartbeat], dict[str, str] | None]) -> Receipt:
-    """Run the work of a step with heartbeats. It returns the facts of the receipt."""
+    """Run the work of a step. It returns the facts of the receipt."""
     clock = services.clock
     started, began = clock.time(), clock.monotonic()
-    facts = run_with_heartbeat(work, services.tick)
+    facts = work(services.tick)
     return Receipt(started=started, duration_s=clock.monotonic() - began, facts=facts or {})

@@ -7,6 +7,7 @@ from typing import Protocol
 
 from quorate.continuous.changes import Change
 from quorate.etcd.members import EtcdTarget, ListedMember
+from quorate.link import Link
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,3 +79,5 @@ class WatchedMember(Protocol):
 
 class WatchedMembers(Protocol):
     def connect(self, target: EtcdTarget) -> AbstractAsyncContextManager[WatchedMember]: ...
+
+    def find_link(self, target: EtcdTarget) -> Link: ...

@@ -27,6 +27,7 @@ class ProbeLog:
     lost: list[str] = field(default_factory=list)
     acknowledged: int = 0  # number of the last acknowledged write
     revision: int = 0  # revision of that write
+    slow_s: float = SLOW_TRY_S  # longer on a distant link
 
     def tried(self, key: ProbeKey, since: float, until: float, why: str = "") -> None:
         """Record one try. `why` says why it failed; "" for a success."""
@@ -41,7 +42,7 @@ class ProbeLog:
         if key in self.open:
             began, first = self.open.pop(key)
             self.gaps.append(OutageGap(*key, began, until, first))
-        elif waited_s >= SLOW_TRY_S:
+        elif waited_s >= self.slow_s:
             self.gaps.append(OutageGap(*key, since, until, f"it succeeded after {waited_s:.1f} s"))
 
     def wrote(self, number: int, revision: int) -> None:

@@ -44,7 +44,7 @@ class Step:
     roles: str = "etcd"  # its processes; with "control-plane" it leaves out the nodes that have none
     undo: str = ""  # the name of the activity that reverses it; "" if an undo passes it by
     patience_s: float = 60.0  # the time limit of one attempt; all attempts together have about twice as long
-    expected_s: float = 1.0  # its usual duration, for the estimate in the plan
+    expected_s: float = 1.0  # a guess of its duration; `Plan.estimate` has one from measurements
     commits: bool = False  # the first such step is the point of no return: from it on a failure holds
     admits: Added[bool] = False  # clients may write from this step on, so restored data is no longer rolled back
     # Its undo is left out once a step that commits has begun: etcd may have run on its data.

@@ -12,6 +12,7 @@ from quorate.engine.step_detail import StepDetail
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.engine.undeletion import Untouched
 from quorate.etcd.data_loss import LossAccount
+from quorate.link import Link
 
 
 class HoldChoice(StrEnum):
@@ -40,6 +41,15 @@ def split_gates(gates: Iterable[Gate], overrides: Collection[str]) -> tuple[tupl
     all_gates = tuple(gates)
     refusals = tuple(gate for gate in all_gates if gate.id not in overrides or not gate.overridable)
     return refusals, tuple(gate for gate in all_gates if gate not in refusals)
+
+
+@dataclass(frozen=True, slots=True)
+class TimeEstimate:
+    """The expected seconds of each step, by its key, and what they were computed from."""
+
+    step_s: dict[str, float]
+    size_bytes: int
+    link: Link
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +84,10 @@ class Plan:
     loss: LossAccount | None = None  # of a restore; the first of `losses` describes it as of `surveyed_at`
     surveyed_at: float = 0.0
     listed_revision: int = 0  # at which the step `list` has saved the key names; 0 if unknown
+    estimate: TimeEstimate | None = None  # without one, the times of the steps are guesses
+
+    def get_expected_s(self, step: Step) -> float:
+        return self.estimate.step_s.get(step.key, step.expected_s) if self.estimate else step.expected_s
 
     def age_losses(self, now: float) -> "Plan":
         """Return the plan as an approver has to read it later: a cluster that takes writes loses more by then."""

@@ -2,14 +2,12 @@
 
 from datetime import timedelta
 
-# Part of the Temporal timeout for all attempts of a step. That timeout also runs while no daemon works on the step.
+# Part of Temporal's timeouts of a step. They also run while no daemon works on it, and while it moves bytes.
 UNATTENDED_TIME = timedelta(days=30)
 
 
-def compute_step_budget_s(schedule_to_close: timedelta | None) -> float:
-    """Derive the budget of all attempts from Temporal's timeout; infinite if there is none."""
-    if not schedule_to_close:
+def compute_step_budget_s(timeout: timedelta | None) -> float:
+    """Derive the time of one attempt, or of all, from Temporal's timeout for it; infinite if there is none."""
+    if not timeout:
         return float("inf")
-    return (
-        schedule_to_close - UNATTENDED_TIME if schedule_to_close > UNATTENDED_TIME else schedule_to_close
-    ).total_seconds()
+    return (timeout - UNATTENDED_TIME if timeout > UNATTENDED_TIME else timeout).total_seconds()

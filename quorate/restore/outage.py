@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pydantic import TypeAdapter
 
 from quorate.converge import ActRun, Receipt
+from quorate.engine.step_input import LOCAL_COPY_FACT
 from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.key_differences import KeyDifference
 from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
@@ -72,6 +73,8 @@ def describe_unsent_objects(receipts: Mapping[str, Sequence[Receipt]], store_ref
             "what this operation could not store waits in the state directory, and the daemon sends it later; "
             f"while the store takes no writes, new writes to the cluster have no backup: {reason}"
         )
+    elif LOCAL_COPY_FACT in merge_facts(receipts.get("take", ())) and "uploaded" not in facts:
+        yield "the snapshot of the member waits in the state directory until the daemon has sent it to the store"
 
 
 def describe_unreadable_secrets(said: str) -> Iterable[str]:

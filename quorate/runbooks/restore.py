@@ -188,6 +188,9 @@ MEMBER_SNAPSHOT_STEPS = (
     ),
     Step("forget", get_stored_title("Remove the copy of the data"), "nodes.forget", "source", patience_s=60),
 )
+# Follows the last step if `take` has stored its snapshot in the state directory. That depends on the measured link,
+# so it is in no plan.
+UPLOAD_STEP = Step("upload", "Upload the snapshot of the member", "members.upload", "cluster", patience_s=300)
 # Added on a distribution, whose server ends and starts again and again while it has no quorum.
 STOP_SOURCE_STEP = replace(FENCE_STEP, key="stop-source", title="Stop the server that has the data", place="source")
 # Added if authentication is enabled: runs before anything is stopped.

@@ -12,7 +12,8 @@ from quorate.etcd.members import HashKV, get_minor_version, parse_vendor_version
 from quorate.inventory.machines import Sandbox
 from quorate.inventory.models import Cluster
 from quorate.node.data.data_directory import NodeClaim
-from quorate.node.data.free_space import build_receive_command, compute_staging_bytes
+from quorate.node.data.free_space import compute_staging_bytes
+from quorate.node.data.incoming_file import IncomingFile
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.remote.command import Command, Node, build_rename_command, format_root_ssh, quote_script
 from quorate.sandbox.member_limits import IN_SLICE, MemberLimits
@@ -160,20 +161,16 @@ class SandboxTrial:
 
     def look(self) -> Probe:
         paths = (self.home, self.snapshot, self.data, self.db, self.sent_etcd)
-        return self.claim.look() | Probe(paths=paths, units=(self.unit, self.api_unit))
-
-    def arriving(self, turn: int, attempt: int) -> str:
-        """Return a file name for each attempt, so that a late sender does not corrupt a newer upload."""
-        return f"{self.arrivals}/{turn}-{attempt}"
+        return self.claim.look() | self.get_incoming(0).look() | Probe(paths=paths, units=(self.unit, self.api_unit))
 
     def prepare(self) -> tuple[Command, ...]:
         """Create the directory. `data_dir` keeps its mode, because other programs of a member's node may use it."""
         return (Command(("install", "-d", "-m", "0700", self.home)),)
 
-    def receive(self, arriving: str, size_bytes: int) -> Command:
-        """Receive the snapshot, if there is room for it, for the restored data and for a reserve."""
-        argv = build_receive_command(arriving, self.home, compute_staging_bytes(size_bytes), (*self.in_limits, "cat"))
-        return Command(argv, given=(self.home, f"!{self.data}"))
+    def get_incoming(self, size_bytes: int) -> IncomingFile:
+        """Describe the snapshot, which needs room for itself, for the restored data and for a reserve."""
+        needed_bytes, given = compute_staging_bytes(size_bytes), (self.home, f"!{self.data}")
+        return IncomingFile(self.arrivals, self.home, size_bytes, needed_bytes, given, self.in_limits)
 
     def arrived(self, arriving: str) -> Command:
         return Command(("mv", "-T", arriving, self.snapshot), given=(arriving, f"!{self.data}"))

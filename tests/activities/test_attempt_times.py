@@ -42,8 +42,8 @@ def test_hanging_attempt_uses_only_its_own_share_of_step_time() -> None:
     assert budgets.end_attempt("a", 2) == 61
 
 
-def test_new_process_starts_with_full_step_time() -> None:
-    assert AttemptTimes().begin_attempt("a", 7, 60) == 0
+def test_new_process_counts_a_pause_for_each_earlier_attempt() -> None:
+    assert AttemptTimes().begin_attempt("a", 7, 60) == 30
 
 
 def test_timeouts_of_the_released_version_keep_their_meaning() -> None:

@@ -1,5 +1,6 @@
 """A backup makes way where its member's disk suffers, slower and then not at all, and it meets no defragmentation."""
 
+import hashlib
 import os
 import subprocess
 import threading
@@ -16,15 +17,17 @@ import pytest
 from activities.adapters.etcd.metrics import EtcdMetrics, parse_disk, parse_latencies
 from activities.adapters.stores.directory_store import DirectoryStore
 from activities.backup.throttle import BackupThrottle
-from activities.streams.pipeline import RateLimit
+from activities.links import MeasuredLinks
+from activities.streams.pipeline import RateLimit, StreamGuards
 from deploy.lab.process import poll_until
 from quorate.backup.member_choice import choose_backup_member
 from quorate.errors import Denied, QuorateError, Refusal, Unreachable
 from quorate.etcd.disk_latency import BEFORE_S, FSYNCS_MIN, DiskStats, compute_usual_fsync_s, is_disk_slow
 from quorate.etcd.members import EtcdTarget
+from quorate.link import Link
 from quorate.ports import DiskStatsReader
 from tests.fakes.disks import FakeDisks
-from tests.support.backup_steps import HEALTHY_MEMBERS, BackupRun, filled_cluster
+from tests.support.backup_steps import HEALTHY_MEMBERS, BackupRun, InlineThreads, filled_cluster
 from tests.support.clock import ManualClock
 from tests.support.etcd_processes import (
     ETCD_CLIENTS,
@@ -35,6 +38,7 @@ from tests.support.etcd_processes import (
     make_programs,
     run_etcd,
 )
+from tests.support.far_link import run_far_link
 
 server = pytest.mark.server
 REAL = EtcdMetrics(FileSecrets())
@@ -70,7 +74,7 @@ def eased(disks: FakeDisks, seconds: int, rate_bytes_s: int = 0) -> tuple[RateLi
             yield bytes(1_000_000)
 
     with suppress(Unreachable):
-        for chunk in easing.over(pace.of(member()), pace):
+        for chunk in easing.over(pace.of(member()), pace, StreamGuards(InlineThreads(), clock)):
             came += len(chunk)
     return pace, came
 
@@ -298,3 +302,16 @@ def told(disks: DiskStatsReader, target: EtcdTarget) -> bool:
         return disks.read(target).defragmenting
     except QuorateError:
         return False
+
+
+@server
+@pytest.mark.parametrize("minor", ["3.4", "3.6"])
+def test_distant_member_compresses_its_snapshot_unless_it_has_no_gzip(tmp_path: Path, minor: str) -> None:
+    clients = replace(ETCD_CLIENTS, links=MeasuredLinks(by_place={"127.0.0.1": Link(0.3)}))
+    with run_etcd(minor, tmp_path) as cluster, run_far_link() as link:
+        with clients.at(replace(cluster.first.target, url=link.route_url(cluster.first.target.url))) as etcd:
+            etcd.put("large", bytes(1 << 20))
+            etcd.hash_kv(0)  # commits the write
+            snapshot = b"".join(etcd.snapshot())
+        assert hashlib.sha256(snapshot[:-32]).digest() == snapshot[-32:]
+        assert (link.carried_bytes["down"] < len(snapshot) / 10) is (minor != "3.4")

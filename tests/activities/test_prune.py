@@ -7,9 +7,9 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from temporalio import activity
 from temporalio.testing import ActivityEnvironment
 
+from activities.attempt import report_progress
 from activities.backup.backup_removal import PruneActivities
 from quorate.backup.catalogue import Manifest, load_backup_index, load_manifests
 from quorate.backup.marks import Mark, MarkKind, write_mark
@@ -54,7 +54,7 @@ class PruneRun:
             lambda _: self.pages,
             stores=MemoryStores(self.store),
             clock=Clock(),
-            tick=activity.heartbeat,
+            tick=report_progress,
         )
         self.pruning = PruneActivities(services, folder)
         self.request = PruneRequest(

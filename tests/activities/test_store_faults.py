@@ -246,3 +246,13 @@ class TestTwoDaemons:
         assert faulty_store.list_open_uploads() == []
         cluster.sends = lambda _: database.large(MIB)
         faulty_store.assert_next_backup_succeeds(before=2)
+
+
+def test_download_that_breaks_off_continues_where_it_was(faulty_store: FaultyStore) -> None:
+    faulty_store.traffic.faults = lambda asked: Fault(cut=asked.is_("GET", "snapshot.db") and asked.number < 3)
+    assert faulty_store.backup_run.carry_out().outcome == "verified"
+    ranges = [
+        each.headers.get("range", "bytes=0-") for each in faulty_store.traffic.asked if each.is_("GET", "snapshot.db")
+    ]
+    offsets = [int(each.removeprefix("bytes=").rstrip("-")) for each in ranges]
+    assert (len(offsets), offsets[0], offsets[1] > 1 << 20) == (3, 0, True)

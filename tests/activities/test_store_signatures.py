@@ -5,9 +5,9 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from temporalio import activity
 from temporalio.testing import ActivityEnvironment
 
+from activities.attempt import report_progress
 from activities.backup.backup_removal import PruneActivities
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from quorate.backup.catalogue import BackupIndex, Manifest
@@ -53,7 +53,7 @@ def read_index(store: MemoryStore, signers: TrustedSigners = OWN_SIGNERS) -> Bac
 
 
 def prune(store: MemoryStore, last: int, shown: tuple[str, ...] | None = None) -> PruneResult:
-    services = memory_services(lambda _: MemoryJournal(), stores=MemoryStores(store), tick=activity.heartbeat)
+    services = memory_services(lambda _: MemoryJournal(), stores=MemoryStores(store), tick=report_progress)
     pruning = PruneActivities(replace(services, read_backup_index=lambda *_: read_index(store)), Path("/nonexistent"))
     policy = Retention(last=last, min_verified=1)
     task = PruneStepInput(PruneRequest("prune-1", "prod", Store(directory="/b"), "ada", policy, shown=shown), "", 1)

@@ -91,13 +91,13 @@ def test_hanging_node_prevents_tool_upload_but_not_backup(monkeypatch: pytest.Mo
         yield b""
 
     monkeypatch.setattr(FakeHosts, "read", hanging)
-    monkeypatch.setattr(tool_upload, "BEAT_S", 0.01)
+    monkeypatch.setattr(tool_upload, "POLL_S", 0.01)
     backup_run.clock = Passing()
     result = backup_run.publish(task)
     over.set()
     assert (result.outcome, result.notes) == (
         "verified",
-        ("the restore tool was not copied to the store: it took longer than 30 s",),
+        ("the restore tool was not copied to the store: it made no progress for 30 s",),
     )
 
 

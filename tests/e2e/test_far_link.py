@@ -1,37 +1,100 @@
-"""Quorate is far from its cluster or its store."""
+"""Quorate is far from its cluster and its store. The link counts the bytes, and no test compares times."""
 
 import os
+import threading
+from contextlib import contextmanager
 
 import pytest
-import yaml
 
 from deploy.lab.clients import connect_etcd
+from deploy.lab.lab import digest, load, node_exec, wreck
+from deploy.lab.link import drop_link, read_carried_bytes, run_link
 from deploy.lab.load import build_key, encode_base64
+from deploy.lab.process import poll_until
+from deploy.lab.s3 import connect_store
+from deploy.lab.spec import LINKS, Link
 from tests.support.e2e.etcd_keys import get_key, put_key
 from tests.support.e2e.inventory_edits import temporary_cluster_fields, temporary_fields
 from tests.support.e2e.quorate_cli import list_leftovers
 from tests.support.far_link import run_far_link
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.skipif(os.geteuid() != 0, reason="a link needs root")]
+HEALTHY = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
+
+
+@contextmanager
+def move_away(quorate, link):
+    """Start the daemon again behind the link, because its open connections would stay near."""
+    quorate.json("down")
+    (quorate.lab.folder / "state/links.json").unlink(missing_ok=True)
+    with run_link(quorate.lab, link):
+        quorate.json("up", "--detach")
+        yield
+
+
+def list_all_leftovers(quorate):
+    return [path for node in quorate.lab.nodes for path in list_leftovers(quorate, node)]
+
+
+def list_attempts(quorate, step):
+    return {each["attempt"] for each in quorate.trail() if each.get("step") == step}
 
 
 def test_restore_at_300_ms_lets_the_clients_in_again(bare):
+    load(bare.lab, 6)
     put_key(bare, "before")
-    revision = bare.backup()["revision"]
-    put_key(bare, "after")
-    members = yaml.safe_load(bare.config.read_text())["clusters"][bare.cluster]["members"]
-    with run_far_link(round_trip_s=0.3) as link:
-        for member in members:
-            port = link.add_route(member["host"], 22)
-            member["ssh"] = {"host_name": "127.0.0.1", "port": port, "host_key_alias": member["host"]}
-        with temporary_cluster_fields(bare, members=members, ssh={"forward": True}):
-            result = bare.restore("--override-gate", "quorum-healthy", "--reason", "it is a test")
-    assert link.carried_bytes["up"]
-    assert (result["outcome"], result["revision"]) == ("restored", revision)
-    assert {each["attempt"] for each in bare.trail() if each.get("step") == "verify"} == {1}
+    with move_away(bare, LINKS["far"]):
+        backup = bare.backup()
+        assert backup["outcome"] == "verified"
+        assert read_carried_bytes(bare.lab).received < backup["size_bytes"], "the member compresses its stream"
+        put_key(bare, "after")
+        result = bare.restore(*HEALTHY)
+    assert (result["outcome"], result["revision"]) == ("restored", backup["revision"])
+    assert list_attempts(bare, "verify") == {1}
     put_key(bare, "later")
     assert [bool(get_key(bare, key)) for key in ("before", "after", "later")] == [True, False, True]
-    assert not [path for node in bare.lab.nodes for path in list_leftovers(bare, node)]
+    assert not list_all_leftovers(bare)
+
+
+@pytest.mark.long
+def test_data_of_a_survivor_reaches_each_node_once_and_the_store_afterwards(bare):
+    load(bare.lab, 40)
+    stored_bytes, before = bare.backup()["stored_bytes"], digest(bare.lab)
+    with temporary_cluster_fields(bare, ssh={"forward": True}), move_away(bare, LINKS["far"]):
+        bare.run("doctor")  # measures the rate, which would be counted too
+        wreck(bare.lab, "quorum-loss")
+        start = read_carried_bytes(bare.lab)
+        result = bare.restore("--from-member", bare.lab.nodes[-1].name)
+        end = read_carried_bytes(bare.lab)
+    assert (result["outcome"], result["findings"], result["steps"][-1]["id"]) == ("restored", [], "upload")
+    assert digest(bare.lab).sha256 == before.sha256
+    assert end.sent - start.sent < 4.8 * stored_bytes
+    assert end.received - start.received < 2.8 * stored_bytes
+    objects = connect_store(bare.lab.s3).list_objects_v2(Bucket=bare.lab.s3.bucket)["Contents"]
+    taken_at = result["snapshot"].partition("/")[2].partition("-")[0]
+    assert any(taken_at in each["Key"] and each["Key"].endswith("manifest.json") for each in objects)
+    assert not list_all_leftovers(bare)
+
+
+@pytest.mark.long
+def test_transfer_that_a_drop_has_broken_continues_where_it_was(bare):
+    load(bare.lab, 60)
+    stored_bytes, before = bare.backup()["stored_bytes"], digest(bare.lab)
+
+    def drop_late():
+        half = ["sh", "-c", "find /var/lib/etcd -name incoming -size +35M | grep -q ."]
+        if poll_until(lambda: node_exec(bare.lab, bare.lab.nodes[0], half)[0] == 0, 120, 0.2):
+            drop_link(bare.lab)
+
+    with move_away(bare, Link(0.02, 20)):  # so near that a connection does not outlive the drop
+        (dropper := threading.Thread(target=drop_late)).start()
+        result = bare.restore(*HEALTHY)
+        dropper.join()
+        sent_bytes = read_carried_bytes(bare.lab).sent
+    assert (result["outcome"], digest(bare.lab).sha256) == ("restored", before.sha256)
+    assert max(list_attempts(bare, "stage")) > 1
+    assert sent_bytes < 4 * stored_bytes
+    assert not list_all_leftovers(bare)
 
 
 @pytest.mark.long

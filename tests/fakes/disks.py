@@ -1,6 +1,7 @@
 """Disks of memory: what they have counted rises with every look."""
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 
 from quorate.errors import Unreachable
@@ -21,6 +22,9 @@ class FakeDisks:
     silent: set[str] = field(default_factory=set)
     defragmenting: set[str] = field(default_factory=set)
     counted: dict[str, DiskStats] = field(default_factory=dict)
+
+    def connect(self, target):
+        return nullcontext(lambda: self.read(target))
 
     def read(self, target: EtcdTarget) -> DiskStats:
         name = target.name

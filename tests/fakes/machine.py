@@ -13,6 +13,7 @@ from zlib import crc32
 
 from quorate.converge import ActRun, ActsDone, Heartbeat
 from quorate.errors import Busy, CommandFailed, Superseded, Unreachable
+from quorate.link import Link
 from quorate.node.facts.probe import NodeState, PathState, Probe, UnitState
 from quorate.node.supervision.systemd import FENCE_DIRECTORY
 from quorate.ports import RemoteNode
@@ -171,6 +172,10 @@ class FakeHost:
             if ran[-1].exit != 0:
                 break
         return ActsDone(tuple(ran), seen(self.machine, self.looks, f"{self.node.lock_dir}/{self.node.cluster}"))
+
+    @property
+    def link(self) -> Link:
+        return Link()
 
     def send(self, command: Command, chunks: Iterable[bytes], tick: Heartbeat) -> ActRun:
         return self._run(command, b"".join(chunks).decode("latin-1"))
@@ -453,13 +458,14 @@ def shell(machine: Machine, argv: tuple[str, ...], stdin: str) -> int:
     script = argv[2]
     if script.startswith('"$@" && exec rm -rf "$0"'):
         return restore(machine, argv[argv.index("snapshot") - 1 :]) or remove(machine, ("rm", "-rf", argv[3]), "")
-    if script.startswith(("f=$((", "n=$(shift 2; du ")) and machine.free_bytes < int(argv[5]):
+    if "bytes are free in" in script and machine.free_bytes < int(argv[5]):
         return 28
     if " systemctl " in script:
         return supervise(machine, script)
-    if script.endswith('exec > "$0" 9>&-; "$@" || { rm -f "$0"; exit 1; }'):
+    if 'exec > "$0" 9>&-' in script:
         machine.directories.add(argv[3].rpartition("/")[0])
-        machine.files[argv[3]] = stdin
+        kept = re.search(r"head -c (\d+) <&3", script)
+        machine.files[argv[3]] = (machine.files[argv[3]][: int(kept[1])] if kept else "") + stdin
     if script.startswith('cp -a -- "$'):
         source, target = argv[3:] if '"$0" "$1.part"' in script else argv[:2:-1]
         machine.files[target] = machine.files[source]

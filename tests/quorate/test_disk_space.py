@@ -8,6 +8,7 @@ import pytest
 
 from quorate.converge import RemainingActs, Wait
 from quorate.errors import CommandFailed, NoSpace
+from quorate.node.data import free_space
 from quorate.node.data.data_directory import DataDir
 from quorate.node.data.free_space import (
     MIB,
@@ -114,9 +115,10 @@ def test_copy_space_check_follows_links(tmp_path: Path, size_bytes: int, exit_co
         (("sh", "-c", "cat; exit 1"), 1, 1, None),  # as a full disk ends it
     ],
 )
-def test_failed_upload_leaves_no_file(
-    tmp_path: Path, unpack: tuple[str, ...], needed: int, exit_code: int, left: str | None
+def test_failed_upload_leaves_no_file_on_a_full_disk(
+    tmp_path: Path, monkeypatch, unpack: tuple[str, ...], needed: int, exit_code: int, left: str | None
 ) -> None:
+    monkeypatch.setattr(free_space, "RESERVE_BYTES", 2**60)
     target = tmp_path / "arrivals" / "1-1"
     assert shell(build_receive_command(str(target), str(tmp_path), needed, unpack), "bytes").returncode == exit_code
     assert (target.read_text() if target.exists() else None) == left

@@ -191,7 +191,7 @@ def test_sandbox_has_its_own_claim_names_and_limits_on_the_node_of_the_member() 
     assert request.trial.claim.file != request.on_member.claim_file
     assert request.trial.sent_etcd.endswith("/sandbox-etcd")
     assert f"--property=Slice={SLICE}" in request.trial.transient("unit")
-    assert f"--slice={SLICE}" in request.trial.receive("file", 1).argv
+    assert f"--slice={SLICE}" in request.trial.get_incoming(1).receive(("cat",)).argv
 
 
 def test_api_server_gets_the_keys_and_the_kms_socket_of_the_pod_on_its_node() -> None:

@@ -87,11 +87,10 @@ class TestRestore:
         there = seen(TRIAL.home, TRIAL.data)
         assert (TRIAL.restore("/etcdutl", "", there), TRIAL.needs_snapshot(there, 100)) == ((), False)
 
-    def test_interrupted_sandbox_upload_starts_again(self) -> None:
+    def test_interrupted_sandbox_upload_is_not_taken_for_the_snapshot(self) -> None:
         assert TRIAL.needs_snapshot(seen(TRIAL.home), 100)
         assert TRIAL.needs_snapshot(seen(TRIAL.home, TRIAL.snapshot, size_bytes=60), 100)
         assert not TRIAL.needs_snapshot(seen(TRIAL.home, TRIAL.snapshot), 100)
-        assert TRIAL.arriving(4, 1) != TRIAL.arriving(4, 2)
 
 
 class TestStart:

@@ -1,6 +1,7 @@
 """The steps of a backup, one after another, on fakes or on the real thing."""
 
 from collections.abc import Iterator
+from concurrent.futures import Executor, Future
 from dataclasses import dataclass, field, replace
 
 from temporalio import activity
@@ -52,6 +53,14 @@ def machines_with_etcd() -> dict[str, Machine]:
     return {name: Machine(name, units={"etcd.service": Unit(argv=argv)}) for name in NAMES}
 
 
+class InlineThreads(Executor):
+    """Answers at once, so that a guard keeps up with a manual clock."""
+
+    def submit(self, work):
+        (answer := Future()).set_result(work())
+        return answer
+
+
 @dataclass
 class BackupRun:
     """The activities of a backup, one after another, on fakes or on the real thing."""
@@ -88,7 +97,8 @@ class BackupRun:
 
     @property
     def snapshots(self) -> SnapshotActivities:
-        return SnapshotActivities(self.services, SIGNING_KEY, self.uploads, self.disks)
+        steps = SnapshotActivities(self.services, SIGNING_KEY, self.uploads, self.disks)
+        return replace(steps, start_guard_threads=InlineThreads) if isinstance(self.clock, ManualClock) else steps
 
     def journal(self, _: str) -> MemoryJournal:
         return self.notes

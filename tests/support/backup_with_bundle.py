@@ -15,6 +15,7 @@ from temporalio.client import Client, WorkflowHandle
 
 from activities.backup.bundle_upload import BundleActivities
 from activities.engine.error_mapping import ErrorInterceptor
+from activities.engine.heartbeats import HeartbeatInterceptor
 from activities.engine.registration import collect_activities
 from deploy.lab.pki import create_authority
 from quorate.backup.catalogue import Manifest
@@ -144,7 +145,7 @@ async def run_bundle_backup(
             task_queue=STREAMS_QUEUE,
             activities=activities,
             activity_executor=pool,
-            interceptors=[ErrorInterceptor()],
+            interceptors=[ErrorInterceptor(), HeartbeatInterceptor()],
         )
         async with flows, streams:
             wanted = replace(bundle_backup.backup_run.request(), bundle=bundle_backup.wanted)

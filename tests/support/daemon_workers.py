@@ -10,15 +10,16 @@ from datetime import timedelta
 from pathlib import Path
 from typing import TypeVar
 
-from temporalio import activity
 from temporalio.client import Client
 from temporalio.service import RPCError
 
+from activities.attempt import report_progress
 from activities.backup.backup_removal import PruneActivities
 from activities.backup.backup_verification import VerifyActivities
 from activities.backup.preflight import BEAT_S, PreflightActivities
 from activities.drill.sandbox_restore import SandboxActivities
 from activities.engine.error_mapping import ErrorInterceptor
+from activities.engine.heartbeats import HeartbeatInterceptor
 from activities.engine.registration import collect_activities
 from quorate.inventory.parser import parse_inventory
 from tests.support.backup_steps import BackupRun, seal_record
@@ -46,7 +47,7 @@ def scheduled_settings(root: Path, schedule: str = "on", cluster: str = "demo") 
 @asynccontextmanager
 async def run_daemon_workers(client: Client, backup_run: BackupRun) -> AsyncIterator[None]:
     snapshots = backup_run.snapshots
-    services = replace(backup_run.services, tick=activity.heartbeat)
+    services = replace(backup_run.services, tick=report_progress)
     verifying = VerifyActivities(services)
     pruning = PruneActivities(services, Path("/nonexistent"))
     sandbox = SandboxActivities(services)
@@ -64,7 +65,7 @@ async def run_daemon_workers(client: Client, backup_run: BackupRun) -> AsyncIter
                 workflows=flows,
                 activities=[*steps, situation],
                 activity_executor=pool,
-                interceptors=[ErrorInterceptor()],
+                interceptors=[ErrorInterceptor(), HeartbeatInterceptor()],
             )
             for queue in (STREAMS_QUEUE, SCHEDULED_QUEUE)
         )

@@ -18,6 +18,7 @@ from temporalio.client import Client, WorkflowHandle
 from temporalio.worker import Worker
 
 from activities.adapters.local.audit_files import FileJournals
+from activities.attempt import report_progress
 from activities.cluster.before_and_after import ComparisonActivities
 from activities.engine.approvals import ApprovalActivities
 from activities.engine.decisions import DecisionActivities
@@ -256,7 +257,7 @@ class RestoreOnFakes:
                 activity_executor=pool,
                 max_concurrent_activities=16,
                 max_cached_workflows=cached,
-                interceptors=[HeartbeatInterceptor(), ErrorInterceptor()],
+                interceptors=[ErrorInterceptor(), HeartbeatInterceptor()],
             )
             async with worker:
                 yield worker
@@ -266,7 +267,7 @@ class RestoreOnFakes:
             self.journals.at,
             hosts=FakeHosts(self.machines),
             stores=self.store,  # type: ignore[arg-type]
-            tick=activity.heartbeat,
+            tick=report_progress,
         )
         return [
             *collect_activities(

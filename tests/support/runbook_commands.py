@@ -129,6 +129,10 @@ class RecordingHost:
     host: RemoteNode
     recording_hosts: RecordingHosts
 
+    @property
+    def link(self):
+        return self.host.link
+
     def look(self) -> NodeState:
         self.recording_hosts.looked += 1
         return self.host.look()

@@ -23,6 +23,7 @@ from quorate.continuous.read_pace import PAUSE_S_MAX
 from quorate.converge import Heartbeat
 from quorate.errors import Unreachable
 from quorate.etcd.members import EtcdTarget
+from quorate.link import Link
 from quorate.ports import ObjectStore, StoredObject
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.backup_steps import BackupRun
@@ -79,6 +80,9 @@ class ObservedMembers:
 
     inner: Any  # all members, or one of them
     before_watch: Callable[[int], None]
+
+    def find_link(self, _target):
+        return Link()
 
     @asynccontextmanager
     async def connect(self, target: EtcdTarget) -> AsyncIterator[Any]:

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from temporalio import activity
 from temporalio.testing import ActivityEnvironment
 
+from activities.attempt import report_progress
 from activities.backup.backup_verification import VerifyActivities
 from quorate.backup.catalogue import BackupIndex, load_backup_index
 from quorate.runbooks.verify import VerifyRequest, VerifyResult, VerifyStepInput
@@ -29,7 +29,7 @@ class TwoBackups:
         self.clock = replace(later.clock, now=later.clock.now + 30 * DAY_S)
         stores = MemoryStores(self.store)
         self.verifying = VerifyActivities(
-            memory_services(lambda _: MemoryJournal(), stores=stores, clock=self.clock, tick=activity.heartbeat)
+            memory_services(lambda _: MemoryJournal(), stores=stores, clock=self.clock, tick=report_progress)
         )
         self.request = VerifyRequest("verify-1", "prod", STORE_SETTINGS, "ada", verify_within_s=7 * DAY_S)
 

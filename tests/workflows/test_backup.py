@@ -1,5 +1,6 @@
 """A backup: which member, what is stored, and that a failure leaves nothing that counts."""
 
+import asyncio
 import hashlib
 import resource
 import subprocess
@@ -25,9 +26,12 @@ from temporalio.testing import WorkflowEnvironment
 from temporalio.worker import Worker
 
 from activities.adapters.stores.directory_store import DirectoryStore
+from activities.attempt import Attempt
 from activities.backup.node_facts import ANSWER_S_MAX, NODES_S
 from activities.backup.snapshot_upload import get_streamed
+from activities.engine.attempt_limit import run_attempt
 from activities.engine.error_mapping import ErrorInterceptor
+from activities.engine.heartbeats import HeartbeatInterceptor
 from activities.engine.registration import collect_activities
 from activities.streams.checksums import drain_stream
 from activities.streams.compression import compress_zstd, decompress_zstd
@@ -524,14 +528,15 @@ class TestFailures:
             yield next(blobs)
             while True:
                 time.sleep(0.01)
-                yield bytes(4096)
+                yield bytes(64 << 10)
 
         cluster.sends = endless
         backup_run = BackupRun(cluster, store)
         task = replace(backup_run.chosen(), turn=2, step="stream")
-        threading.Timer(0.2, backup_run.environment.cancel).start()
+        work = run_attempt(Attempt(), 60, lambda: asyncio.to_thread(backup_run.snapshots.stream, task))
+        backup_run.environment.cancel()
         with pytest.raises(CancelledError):
-            backup_run.environment.run(backup_run.snapshots.stream, task)
+            backup_run.environment.run(asyncio.run, work)
         assert store.objects == {}
         assert backup_run.beats
 
@@ -640,7 +645,7 @@ def workers(temporal: WorkflowEnvironment, backup_run: BackupRun) -> Iterator[tu
                 task_queue=STREAMS_QUEUE,
                 activities=collect_activities(snapshots, seal_record),
                 activity_executor=pool,
-                interceptors=[ErrorInterceptor()],
+                interceptors=[ErrorInterceptor(), HeartbeatInterceptor()],
             ),
         )
 

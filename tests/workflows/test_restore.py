@@ -9,6 +9,8 @@ import pytest
 from temporalio.client import WorkflowUpdateFailedError
 from temporalio.testing import WorkflowEnvironment
 
+from activities.engine import error_mapping
+from activities.engine.attempt_limit import run_attempt
 from quorate.engine.decisions import describe_consequence
 from quorate.engine.operation import GivenApproval
 from quorate.engine.plan import HoldChoice
@@ -243,8 +245,9 @@ async def test_restore_of_claimed_nodes_changes_nothing(fakes: RestoreOnFakes) -
     assert (fakes.machines["a"].claim, fakes.state) == (None, before)
 
 
-async def test_late_step_attempt_changes_nothing(fakes: RestoreOnFakes) -> None:
+async def test_late_step_attempt_changes_nothing(fakes: RestoreOnFakes, monkeypatch) -> None:
     """Its connection froze before the rename; it thaws when the operation is long over."""
+    monkeypatch.setattr(error_mapping, "run_attempt", lambda attempt, _limit_s, work: run_attempt(attempt, 5, work))
     machine = fakes.machines["b"]
     machine.stalls = PLACE_DATA
     async with fakes.worker():

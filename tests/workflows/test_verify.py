@@ -13,6 +13,7 @@ from temporalio.testing import WorkflowEnvironment
 
 from activities.backup.backup_removal import PruneActivities
 from activities.engine.error_mapping import ErrorInterceptor
+from activities.engine.heartbeats import HeartbeatInterceptor
 from activities.engine.registration import collect_activities
 from quorate.backup.catalogue import LATEST, find_backup, load_backup_index
 from quorate.backup.marks import Mark, MarkKind, write_mark
@@ -167,7 +168,7 @@ async def test_verify_and_prune_workflows_leave_records(
                 task_queue=STREAMS_QUEUE,
                 activities=activities,
                 activity_executor=pool,
-                interceptors=[ErrorInterceptor()],
+                interceptors=[ErrorInterceptor(), HeartbeatInterceptor()],
             ),
         ):
             verified = await run("verify", backups.request, VerifyResult)

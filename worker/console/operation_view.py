@@ -100,7 +100,9 @@ def build_page_view(detail: OperationDetail) -> OperationPageView:
     progress = (status and status.progress) or build_recorded_progress(detail.plan, records, decisions)
     attempts = count_attempts(read_recorded_acts(detail.record.chains)) if detail.record else {}
     measure = ByteRates().measure_activities
-    expected_s = {step.key: step.expected_s for step in detail.plan.chosen.steps} if detail.plan else None
+    expected_s = (
+        {step.key: detail.plan.get_expected_s(step) for step in detail.plan.chosen.steps} if detail.plan else None
+    )
     slow_steps = list_slow_steps(replace(status, expected_s=expected_s)) if status else []
     return OperationPageView(
         detail=detail,

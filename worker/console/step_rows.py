@@ -55,7 +55,9 @@ def list_step_rows(
                 title=get_step_title(progress, key),
                 state=combine_states(records),
                 place=f"{len(hosts)} nodes" if len(hosts) > 1 else "".join(hosts),
-                duration=format_step_duration(records, planned[key].expected_s if key in planned else 0.0),
+                duration=format_step_duration(
+                    records, plan.get_expected_s(planned[key]) if plan and key in planned else 0.0
+                ),
                 started_at=min((step.started for step in records if step.started), default=None),
                 undo_limit=limits.get(key, ""),
                 activities=describe_node_activities(records, activities),

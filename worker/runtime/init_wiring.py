@@ -58,7 +58,7 @@ class InitWiring:
     def discovery(self) -> ClusterDiscovery:
         return ClusterDiscovery(
             hosts=self.hosts,
-            etcds=GrpcEtcds(self.node_file_secrets),
+            etcds=GrpcEtcds(self.node_file_secrets, links=self.hosts.links),
             tunnels=self.hosts,
             node=self.build_node,
             own=self.client_certificate,

@@ -32,7 +32,9 @@ def build_observer(wiring: "Wiring") -> "ClusterObserver":
     from activities.cluster.cluster_observer import ClusterObserver
     from activities.cluster.tunnels import ForwardedApis
 
-    return ClusterObserver(wiring.hosts, ForwardedApis(wiring.kube_apis, wiring.hosts), wiring.certificate_reader)
+    return ClusterObserver(
+        wiring.hosts, ForwardedApis(wiring.kube_apis, wiring.hosts), wiring.certificate_reader, wiring.links
+    )
 
 
 def select_due(regressions: tuple[OpenRegression, ...], context: DiagnosisContext) -> tuple[OpenRegression, ...]:

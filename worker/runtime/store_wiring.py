@@ -11,6 +11,7 @@ from activities.adapters.crypto.signature_check import SshSignatures
 from activities.adapters.crypto.signing_key import Ed25519SigningKey, find_public_key, load_signing_key
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.stores.kinds import StoreAdapters
+from activities.links import LINKS_FILE, MeasuredLinks
 from quorate.backup.signers import TrustedSigners
 from quorate.ports import SecretResolver, StoreCache
 from worker.inventory_file import Settings
@@ -32,6 +33,10 @@ class StoreWiring:
     @cached_property
     def secrets(self) -> SecretResolver:
         return LocalSecrets(os.environ)
+
+    @cached_property
+    def links(self) -> MeasuredLinks:
+        return MeasuredLinks(self.settings.state / LINKS_FILE)
 
     @cached_property
     def signatures(self) -> SshSignatures:
@@ -59,6 +64,7 @@ class StoreWiring:
             cache=self.store_cache,
             state=self.settings.state,
             is_interactive=self.chain == CLI_CHAIN,
+            links=self.links,
         )
 
     @cached_property

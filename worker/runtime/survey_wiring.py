@@ -20,7 +20,7 @@ def open_survey_wiring(shared: Wiring, store_error: str = "") -> Iterator[Wiring
     Each SSH connection has a thread, so thousands cannot stay open. Those of `shared` may serve an operation.
     """
     wiring = Wiring(shared.settings, CLI_CHAIN, timeout_s=shared.timeout_s)
-    wiring.store_cache = shared.store_cache
+    wiring.store_cache, wiring.links = shared.store_cache, shared.links
     wiring.revision_samples, wiring.left_out_records = shared.revision_samples, shared.left_out_records
     open_adapter = partial(refuse_store, store_error) if store_error else shared.stores.open_adapter
     wiring.stores = replace(shared.stores, open_adapter=open_adapter, is_interactive=True)

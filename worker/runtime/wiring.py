@@ -5,7 +5,7 @@ import os
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -20,13 +20,17 @@ from activities.adapters.local.sqlite_revision_clock import SqliteRevisionSample
 from activities.adapters.local.upload_files import FileUploads
 from activities.adapters.ssh.commands import SshHosts
 from activities.adapters.ssh.proxy import choose_proxy_shell
+from activities.adapters.ssh.rate_probe import measure_rate
+from activities.attempt import report_progress
 from activities.cluster.cached_backup_index import CachedBackupIndex
+from activities.cluster.link_survey import LinkSurveyor
 from activities.cluster.restore_survey import RestoreSurveyor
 from activities.cluster.survey import PatientClients, SurveyTimeouts, ignore_message
 from activities.cluster.tunnels import ForwardedDisks, ForwardedEtcds, forwarding_refusal
 from activities.engine.audited import AuditWriter
 from activities.engine.services import DEFAULT_FOLD_DIRECTORY, Services, build_services
 from activities.engine.step_tracker import track_nothing
+from activities.engine.unsent_objects import UnsentSender
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.mark_signatures import MarkCheck
 from quorate.cluster.late_answers import LONGER_LOOK_S
@@ -103,7 +107,11 @@ class Wiring(StoreWiring):
     @cached_property
     def hosts(self) -> SshHosts:
         hosts = build_ssh_hosts(self.secrets, lambda command: has_proxy_command(self.settings.inventory, command))
-        return replace(hosts, timeout_s=self.timeout_s)
+        return replace(hosts, timeout_s=self.timeout_s, links=self.links)
+
+    @cached_property
+    def link_surveyor(self) -> LinkSurveyor:
+        return LinkSurveyor(self.links, partial(measure_rate, self.hosts), self.hosts.measure_round_trip)
 
     @cached_property
     def etcds(self) -> ForwardedEtcds:
@@ -113,7 +121,7 @@ class Wiring(StoreWiring):
     def watched_members(self) -> "GrpcWatchedMembers":
         from activities.adapters.etcd.watch import GrpcWatchedMembers
 
-        return GrpcWatchedMembers(GrpcEtcds(self.secrets), self.hosts)
+        return GrpcWatchedMembers(GrpcEtcds(self.secrets, links=self.links), self.hosts)
 
     @cached_property
     def patient_clients(self) -> PatientClients:
@@ -127,7 +135,9 @@ class Wiring(StoreWiring):
     @cached_property
     def short_timeout_etcds(self) -> ForwardedEtcds:
         """Clients with short timeouts for the probe: an answer after more than a second counts as none."""
-        return ForwardedEtcds(GrpcEtcds(self.secrets, look_s=PROBE_TIMEOUT_S, call_s=PROBE_TIMEOUT_S), self.hosts)
+        return ForwardedEtcds(
+            GrpcEtcds(self.secrets, look_s=PROBE_TIMEOUT_S, call_s=PROBE_TIMEOUT_S, links=self.links), self.hosts
+        )
 
     @cached_property
     def cipher(self) -> PyrageCipher:
@@ -136,6 +146,10 @@ class Wiring(StoreWiring):
     @cached_property
     def deferring_stores(self) -> ConfiguredStores:
         return replace(self.stores, defers_writes=True)
+
+    @cached_property
+    def unsent_sender(self) -> UnsentSender:
+        return UnsentSender(self.stores.send_unsent)
 
     def open_backup_index(self, settings: StoreSettings, cluster: str) -> CachedBackupIndex:
         return CachedBackupIndex(
@@ -205,6 +219,8 @@ class Wiring(StoreWiring):
             patient=self.patient_clients if self.begins_operation or self.chain != CLI_CHAIN else None,
             is_logged_in=self.hosts.is_logged_in,
             report_progress=self.report_progress,
+            links=self.links,
+            link_surveyor=self.link_surveyor,
             read_own_key=self.read_own_key,
             read_samples=self.revision_samples.since,
             read_follower=lambda name: read_follower_states(self.settings.state).get(name),
@@ -250,7 +266,7 @@ class Wiring(StoreWiring):
         from activities.cluster.api_rights import ApiRights
         from activities.cluster.tunnels import ForwardedApis
 
-        return ApiRights(ForwardedApis(self.short_timeout_apis, self.hosts))
+        return ApiRights(ForwardedApis(self.short_timeout_apis, self.hosts), self.links)
 
     @cached_property
     def left_out_records(self) -> LeftOutRecords:
@@ -284,7 +300,7 @@ class Wiring(StoreWiring):
     def etcd_metrics(self) -> "EtcdMetrics":
         from activities.adapters.etcd.metrics import EtcdMetrics
 
-        return EtcdMetrics(self.secrets)
+        return EtcdMetrics(self.secrets, self.links)
 
     @cached_property
     def health_details(self) -> "HealthDetails":
@@ -296,13 +312,13 @@ class Wiring(StoreWiring):
     def kube_apis(self) -> "KubeApis":
         from activities.adapters.kube_api import KubeApis
 
-        return KubeApis(self.secrets)
+        return KubeApis(self.secrets, links=self.links)
 
     @cached_property
     def short_timeout_apis(self) -> "KubeApis":
         from activities.adapters.kube_api import PROMPT_TIMEOUT, KubeApis
 
-        return KubeApis(self.secrets, PROMPT_TIMEOUT)
+        return KubeApis(self.secrets, PROMPT_TIMEOUT, self.links)
 
     @cached_property
     def credential_expiry(self) -> CredentialExpiry:
@@ -330,7 +346,9 @@ class Wiring(StoreWiring):
         from activities.cluster.cluster_observer import ClusterObserver
         from activities.cluster.tunnels import ForwardedApis
 
-        return ClusterObserver(self.hosts, ForwardedApis(self.kube_apis, self.hosts), self.certificate_reader)
+        return ClusterObserver(
+            self.hosts, ForwardedApis(self.kube_apis, self.hosts), self.certificate_reader, self.links
+        )
 
     def build_command_planning(
         self, stores: ConfiguredStores, timeout_s: float, report_progress: Callable[[str], None]
@@ -473,7 +491,8 @@ class Wiring(StoreWiring):
             signatures=self.signatures,
             certificates=self.certificate_reader,
             releases=self.releases,
-            tick=send_heartbeat,
+            tick=report_progress,
+            links=self.links,
             load_key=lambda: self.signing_key,
             find_signers=self.find_signers,
             read_backup_index=self.read_backup_index,
@@ -567,13 +586,6 @@ class Wiring(StoreWiring):
         ).record_call(argv, act)
 
 
-def send_heartbeat(text: str) -> None:
-    """Tell Temporal that an activity goes on. Commands that run without it do not load its library."""
-    from temporalio import activity
-
-    activity.heartbeat(text)
-
-
 def build_signatures() -> SshSignatures:
     """Build the signature check for commands without an inventory."""
     return SshSignatures()
@@ -582,7 +594,7 @@ def build_signatures() -> SshSignatures:
 def build_etcds(hosts: SshHosts) -> ForwardedEtcds:
     """Build etcd's clients, which wait for an answer at least as long as `hosts` does."""
     look_s, call_s = max(LOOK_S, hosts.timeout_s), max(CALL_S, hosts.timeout_s)
-    return ForwardedEtcds(GrpcEtcds(hosts.secrets, look_s=look_s, call_s=call_s), hosts)
+    return ForwardedEtcds(GrpcEtcds(hosts.secrets, look_s=look_s, call_s=call_s, links=hosts.links), hosts)
 
 
 def build_ssh_hosts(secrets: SecretResolver, is_own_proxy_command: Callable[[str], bool]) -> SshHosts:

@@ -3,8 +3,10 @@
 import re
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 from types import ModuleType
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
@@ -15,15 +17,17 @@ from google.protobuf.message import Message
 from activities.adapters.etcd import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd.connection import (
     CALL_S,
-    CHANNEL_OPTIONS,
     EtcdLogin,
     call_etcd,
     check_remaining,
+    find_member_link,
     is_tls_error,
     limit_idle_time,
+    list_channel_options,
     map_grpc_errors,
 )
 from activities.adapters.etcd.tls_diagnosis import ClientIdentity, explain_tls_refusal
+from activities.links import MeasuredLinks
 from quorate.converge import Heartbeat
 from quorate.errors import (
     BadInput,
@@ -46,6 +50,7 @@ from quorate.etcd.members import (
     rename_members,
 )
 from quorate.etcd.transactions import GuardedWrite, StoredRecord
+from quorate.link import SURVEY_ROUND_TRIPS, Link
 from quorate.ports import EtcdClient, SecretResolver
 
 R = TypeVar("R", bound=Message)
@@ -56,7 +61,6 @@ LOOK_S = 3.0
 SCAN_S = 120.0  # counting, hashing and compacting read all keys
 DEFRAGMENT_S = 3600.0  # 8 GiB on a slow disk. A member that is gone is noticed much sooner, by keepalive
 IDLE_S = 30.0
-BEAT_S = 1.0
 
 # Measured through a tunnel to three members on two cores: 3,300 puts a second with 500, 3,900 with 1,000, 4,100 with
 # 2,000 in flight. One at a time, each would cost a round trip and an fsync.
@@ -75,14 +79,22 @@ class GrpcEtcds:
     secrets: SecretResolver
     look_s: float = LOOK_S
     call_s: float = CALL_S
+    links: MeasuredLinks = field(default_factory=MeasuredLinks)
 
     @contextmanager
     def at(self, target: EtcdTarget) -> Iterator[EtcdClient]:
-        channel = self.open_channel(target, grpc)
+        channel, link = self.open_channel(target, grpc), find_member_link(self.links, target)
         try:
-            login = EtcdLogin(target, channel, self.read_password(target)) if target.user else None
+            login_s = link.extend_wait(CALL_S)
+            login = EtcdLogin(target, channel, self.read_password(target), login_s) if target.user else None
             yield GrpcEtcd(
-                target, channel, login, look_s=self.look_s, call_s=self.call_s, refusal=lambda: self._refusal(target)
+                target,
+                channel,
+                login,
+                look_s=self.look_s,
+                call_s=self.call_s,
+                refusal=lambda: self._refusal(target),
+                link=link,
             )
         finally:
             channel.close()
@@ -92,13 +104,13 @@ class GrpcEtcds:
 
     def open_channel(self, target: EtcdTarget, library: ModuleType) -> Any:
         """Open a channel of `library`, which is `grpc` or `grpc.aio`."""
-        parts = urlsplit(target.url)
+        parts, options = urlsplit(target.url), list_channel_options(find_member_link(self.links, target))
         if parts.scheme == "http":
-            return library.insecure_channel(target.dial or parts.netloc, CHANNEL_OPTIONS)
+            return library.insecure_channel(target.dial or parts.netloc, options)
         ca, cert, key = (self._own(each) if each else None for each in (target.ca, target.cert, target.key))
         named = [("grpc.ssl_target_name_override", parts.hostname)] if target.dial else []
         credentials = grpc.ssl_channel_credentials(ca, key, cert)
-        return library.secure_channel(target.dial or parts.netloc, credentials, [*CHANNEL_OPTIONS, *named])
+        return library.secure_channel(target.dial or parts.netloc, credentials, [*options, *named])
 
     def _own(self, reference: str) -> bytes:
         """Read a secret. Its failure must not look like a silent member, which was never asked."""
@@ -130,6 +142,7 @@ class GrpcEtcd:
     look_s: float = LOOK_S
     call_s: float = CALL_S
     refusal: Callable[[], str] = str  # finds out why TLS fails, with another handshake
+    link: Link = field(default_factory=Link)
 
     @property
     def metadata(self) -> tuple[tuple[str, str], ...]:
@@ -140,27 +153,47 @@ class GrpcEtcd:
 
         It works without quorum, because it does not request alarms, which etcd proposes to all members.
         """
-        status = self._call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse, self.look_s)
-        listed = self._call("Cluster/MemberList", rpc.MemberListRequest(), rpc.MemberListResponse, self.look_s)
-        return build_status(status, build_members(listed, self.target))
+        read_status = partial(self._call, "Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse, self.look_s)
+        list_members = partial(
+            self._call, "Cluster/MemberList", rpc.MemberListRequest(), rpc.MemberListResponse, self.look_s
+        )
+        with ThreadPoolExecutor(1, "members") as pool:
+            get_members = pool.submit(list_members).result if self.link.is_distant else list_members
+            return build_status(read_status(), build_members(get_members(), self.target))
 
     def linearizable_revision(self) -> int:
         request = rpc.RangeRequest(key=RANGE_END_ALL, range_end=RANGE_END_ALL, count_only=True, limit=1)
         return self._call("KV/Range", request, rpc.RangeResponse, self.call_s).header.revision
 
     def snapshot(self) -> Iterator[bytes]:
-        """Stream a snapshot. The member announces the remaining bytes, so a wrong length is noticed."""
+        """Stream a snapshot. If the link is the limit, the member compresses it."""
+        if self.link.is_slower_than_gzip:
+            blobs = self._read_snapshot(grpc.Compression.Gzip)
+            try:
+                first = next(blobs)
+            except Denied:  # etcd 3.4 has no gzip. Any other refusal comes again
+                pass
+            else:
+                yield first
+                yield from blobs
+                return
+        yield from self._read_snapshot(None)
+
+    def _read_snapshot(self, compression: grpc.Compression | None) -> Iterator[bytes]:
+        """Read the stream. The member announces the remaining bytes, so a wrong length is noticed."""
         what = f"snapshot of {self.target.name} ({self.target.url})"
         left: int | None = None
         with map_grpc_errors(what):
-            stream = self._open_snapshot()
-            with limit_idle_time(stream, self.idle_s) as limit:
+            stream = self._open_snapshot(compression)
+            with limit_idle_time(stream, self.link.extend_wait(self.idle_s, SURVEY_ROUND_TRIPS)) as limit:
                 for message in stream:
                     blob = message.blob  # protobuf copies the bytes at every access
                     limit.moved += len(blob)
                     check_remaining(left, len(blob), message.remaining_bytes, what)
                     left = message.remaining_bytes
+                    limit.is_paused = bool(blob)
                     yield blob
+                    limit.is_paused = False
         if limit.passed or left != 0:
             raise Unreachable(f"{what}: the stream ended early, {left} bytes of the database are missing")
 
@@ -238,10 +271,10 @@ class GrpcEtcd:
         revision = self.put(key, b"")
         while revision <= past:
             tick(f"revision {revision} of {past}")
-            revision = self._puts(key, min(IN_FLIGHT, past + 1 - revision), tick)
+            revision = self._puts(key, min(IN_FLIGHT, past + 1 - revision))
         return revision
 
-    def _puts(self, key: str, times: int, tick: Heartbeat) -> int:
+    def _puts(self, key: str, times: int) -> int:
         """Put a key many times at once, and return the highest revision.
 
         Wait for every put, so that none arrives late.
@@ -253,9 +286,9 @@ class GrpcEtcd:
                 response_deserializer=rpc.PutResponse.FromString,
             )
             request = rpc.PutRequest(key=key.encode())
-            metadata = self.metadata
-            futures = [call.future(request, timeout=self.call_s, metadata=metadata) for _ in range(times)]
-            if failed := [error for each in futures if (error := wait_for_put(each, tick))]:
+            metadata, deadline_s = self.metadata, self.link.extend_wait(self.call_s)
+            futures = [call.future(request, timeout=deadline_s, metadata=metadata) for _ in range(times)]
+            if failed := [error for each in futures if (error := each.exception())]:
                 raise failed[0]
             revisions: list[int] = [each.result().header.revision for each in futures]
             return max(revisions)
@@ -421,6 +454,7 @@ class GrpcEtcd:
     def _call(self, method: str, request: Message, answer: type[R], deadline_s: float) -> R:
         """Call a method, and log in again if the token is no longer valid."""
         what = f"{method.split('/')[1]} of {self.target.name} ({self.target.url})"
+        deadline_s = self.link.extend_wait(deadline_s)
         try:
             with map_grpc_errors(what):
                 return call_etcd(self.channel, method, request, answer, deadline_s, self.metadata)
@@ -435,23 +469,12 @@ class GrpcEtcd:
         with map_grpc_errors(what):
             return call_etcd(self.channel, method, request, answer, deadline_s, self.metadata)
 
-    def _open_snapshot(self) -> Any:
+    def _open_snapshot(self, compression: grpc.Compression | None) -> Any:
         return self.channel.unary_stream(
             "/etcdserverpb.Maintenance/Snapshot",
             request_serializer=rpc.SnapshotRequest.SerializeToString,
             response_deserializer=rpc.SnapshotResponse.FromString,
-        )(rpc.SnapshotRequest(), metadata=self.metadata)
-
-
-def wait_for_put(future: Any, tick: Heartbeat) -> Exception | None:
-    """Wait for a put with a heartbeat each second, and return its error, if any."""
-    while True:
-        try:
-            error: Exception | None = future.exception(BEAT_S)
-        except grpc.FutureTimeoutError:
-            tick("waiting for puts")
-        else:
-            return error
+        )(rpc.SnapshotRequest(), metadata=self.metadata, compression=compression)
 
 
 def build_status(status: rpc.StatusResponse, members: tuple[ListedMember, ...]) -> EtcdStatus:

@@ -6,26 +6,29 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
+from urllib.parse import urlsplit
 
 import grpc
 from google.protobuf.message import Message
 
 from activities.adapters.etcd import etcd_rpc_pb2 as rpc
+from activities.links import MeasuredLinks
 from quorate.errors import AlreadyThere, Corrupt, Denied, Failed, LoginRefused, Missing, QuorateError, Unreachable
 from quorate.etcd.members import EtcdTarget
+from quorate.link import SURVEY_ROUND_TRIPS, Link
 
 R = TypeVar("R", bound=Message)
 CALL_S = 5.0
+KEEPALIVE_ANSWER_S = 10.0
+WINDOW_BYTES_MIN = 1 << 20
 CHANNEL_OPTIONS = (
     ("grpc.max_receive_message_length", -1),  # the default is 4 MiB
     ("grpc.enable_http_proxy", 0),  # members are never behind the proxy of the environment
     ("grpc.enable_retries", 0),  # the caller decides about retries
     ("grpc.use_local_subchannel_pool", 1),  # closing the channel closes its connection
     ("grpc.http2.bdp_probe", 0),  # otherwise a fast member fills our memory with data that was not requested yet
-    ("grpc.http2.lookahead_bytes", 1 << 20),
     ("grpc.http2.max_frame_size", 1 << 20),  # a snapshot message has 32 KiB, and would arrive in three frames
     ("grpc.keepalive_time_ms", 15_000),  # etcd answers GOAWAY to less than 5 s
-    ("grpc.keepalive_timeout_ms", 10_000),
     ("SingleThreadedUnaryStream", 1),  # saves a third of the time for each message of a snapshot
 )
 ERROR_KINDS: dict[grpc.StatusCode, type[QuorateError]] = {
@@ -61,6 +64,18 @@ TLS_ERROR = re.compile(r"handshake|TSI_|SSL|Secure (read|write) failed", re.IGNO
 TIMEOUT_ERROR = re.compile(r"timed out|timeout|deadline exceeded", re.IGNORECASE)
 
 
+def find_member_link(links: MeasuredLinks, target: EtcdTarget) -> Link:
+    return links.find_farthest((target.through.host if target.through else urlsplit(target.url).hostname or "",))
+
+
+def list_channel_options(link: Link) -> list[tuple[str, int]]:
+    return [
+        *CHANNEL_OPTIONS,
+        ("grpc.http2.lookahead_bytes", link.compute_window_bytes(WINDOW_BYTES_MIN)),
+        ("grpc.keepalive_timeout_ms", int(1000 * link.extend_wait(KEEPALIVE_ANSWER_S, SURVEY_ROUND_TRIPS))),
+    ]
+
+
 def map_grpc_error(error: Exception, what: str) -> QuorateError:
     """Map any exception of grpc to an error of Quorate."""
     code = getattr(error, "code", lambda: grpc.StatusCode.UNKNOWN)()
@@ -94,6 +109,7 @@ class EtcdLogin:
     target: EtcdTarget
     channel: grpc.Channel
     password: str = field(repr=False)
+    call_s: float = CALL_S
     asked: bool = False
     token: str = field(default="", repr=False)  # "" = etcd requires none
 
@@ -112,7 +128,9 @@ class EtcdLogin:
         request = rpc.AuthenticateRequest(name=self.target.user, password=self.password)
         try:
             with map_grpc_errors(what):
-                return call_etcd(self.channel, "Auth/Authenticate", request, rpc.AuthenticateResponse, CALL_S).token
+                return call_etcd(
+                    self.channel, "Auth/Authenticate", request, rpc.AuthenticateResponse, self.call_s
+                ).token
         except LoginRefused as error:
             if self.password == self.password.strip():
                 raise
@@ -153,6 +171,7 @@ class IdleState:
 
     moved: int = 0
     passed: bool = False
+    is_paused: bool = False  # the reader is busy, which is not the member's fault
     over: threading.Event = field(default_factory=threading.Event)
 
 
@@ -163,7 +182,7 @@ def limit_idle_time(stream: Any, idle_s: float) -> Iterator[IdleState]:
 
     def watch() -> None:
         before = -1
-        while limit.moved != before:
+        while limit.moved != before or limit.is_paused:
             before = limit.moved
             if limit.over.wait(idle_s):
                 return

@@ -1,13 +1,17 @@
 """Read etcd's Prometheus metrics of disk and peers (urllib3) from the client URL, with a client certificate."""
 
 import re
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlsplit
 
 import urllib3
 
+from activities.adapters.etcd.connection import find_member_link
 from activities.adapters.tls import build_etcd_context, open_memory_file
+from activities.links import MeasuredLinks
 from quorate.errors import Denied, Unreachable
 from quorate.etcd.disk_latency import DiskStats
 from quorate.etcd.latencies import FSYNC, MemberLatencies, parse_latencies
@@ -15,7 +19,7 @@ from quorate.etcd.members import EtcdTarget
 from quorate.etcd.membership import ClusterView
 from quorate.ports import SecretResolver
 
-TIMEOUT = urllib3.Timeout(connect=2.0, read=2.0)
+ANSWER_S = 2.0
 CLUSTER_VERSION = re.compile(r'^etcd_cluster_version{cluster_version="([^"]+)"} 1$', re.MULTILINE)
 ACTIVE_PEER = re.compile(r'^etcd_network_active_peers{.*Remote="([0-9a-f]+)"} 1$', re.MULTILINE)
 DISK_METRICS = (
@@ -32,9 +36,15 @@ class EtcdMetrics:
     """Implements the ports DiskStatsReader and LatencyReader, and reads what a member knows of its cluster."""
 
     secrets: SecretResolver
+    links: MeasuredLinks = field(default_factory=MeasuredLinks)
 
     def read(self, target: EtcdTarget) -> DiskStats:
         return parse_disk(self._told(target), f"metrics of {target.name}")
+
+    @contextmanager
+    def connect(self, target: EtcdTarget) -> Iterator[Callable[[], DiskStats]]:
+        with self._open_pool(target) as pool:
+            yield lambda: parse_disk(read_text(pool, target), f"metrics of {target.name}")
 
     def latencies(self, target: EtcdTarget) -> MemberLatencies:
         return parse_latencies(self._told(target))
@@ -44,16 +54,15 @@ class EtcdMetrics:
         return ClusterView(next(iter(CLUSTER_VERSION.findall(text)), ""), frozenset(ACTIVE_PEER.findall(text)))
 
     def _told(self, target: EtcdTarget) -> str:
-        parts = urlsplit(target.url)
-        url, what = f"{parts.scheme}://{target.dial or parts.netloc}/metrics", f"metrics of {target.name}"
-        try:
-            with urllib3.PoolManager(retries=False, timeout=TIMEOUT, **self._security(target)) as pool:
-                answer = pool.request("GET", url, redirect=False)
-        except (urllib3.exceptions.HTTPError, ValueError, OSError) as error:
-            raise Unreachable(f"{what} ({target.url}): {error}") from error
-        if answer.status != 200:
-            raise Denied(f"{what} ({target.url}): it answered {answer.status}")
-        return str(answer.data.decode(errors="replace"))
+        with self._open_pool(target) as pool:
+            return read_text(pool, target)
+
+    def _open_pool(self, target: EtcdTarget) -> urllib3.PoolManager:
+        link = find_member_link(self.links, target)
+        headers = {"Accept-Encoding": "gzip"} if link.is_distant else {}
+        with map_metrics_errors(target):
+            security = self._security(target)
+        return urllib3.PoolManager(headers=headers, retries=False, timeout=link.extend_wait(ANSWER_S), **security)
 
     def _security(self, target: EtcdTarget) -> dict[str, Any]:
         parts = urlsplit(target.url)
@@ -69,6 +78,23 @@ class EtcdMetrics:
         name = parts.hostname
         named = {"server_hostname": name, "assert_hostname": name} if target.dial else {}
         return {"ssl_context": context, **named}
+
+
+@contextmanager
+def map_metrics_errors(target: EtcdTarget) -> Iterator[None]:
+    try:
+        yield
+    except (urllib3.exceptions.HTTPError, ValueError, OSError) as error:
+        raise Unreachable(f"metrics of {target.name} ({target.url}): {error}") from error
+
+
+def read_text(pool: urllib3.PoolManager, target: EtcdTarget) -> str:
+    parts = urlsplit(target.url)
+    with map_metrics_errors(target):
+        answer = pool.request("GET", f"{parts.scheme}://{target.dial or parts.netloc}/metrics", redirect=False)
+    if answer.status != 200:
+        raise Denied(f"metrics of {target.name} ({target.url}): it answered {answer.status}")
+    return str(answer.data.decode(errors="replace"))
 
 
 def parse_disk(text: str, what: str) -> DiskStats:

@@ -12,9 +12,11 @@ from google.protobuf.message import DecodeError
 
 from activities.adapters.etcd import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd.client import LOOK_S, build_members, build_status
+from activities.adapters.etcd.connection import find_member_link
 from activities.adapters.etcd.status_probe import ProbeAddress, StatusProbe, TlsContexts
 from activities.adapters.etcd.unary_connection import UnexplainedError
 from activities.cluster.queries import try_asking
+from activities.links import MeasuredLinks
 from quorate.errors import LoginRefused, NoAnswer, Unreachable
 from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember
 from quorate.ports import EtcdClients
@@ -38,6 +40,7 @@ class PollingClients:
     contexts: TlsContexts
     etcds: EtcdClients
     timeout_s: float = LOOK_S
+    links: MeasuredLinks = field(default_factory=MeasuredLinks)
     explanation_slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(EXPLANATIONS_AT_ONCE))
 
     def open_member(
@@ -85,6 +88,8 @@ class PolledMember:
         except (UnexplainedError, DecodeError) as error:
             return await self._explain_failure(str(error))
         except OSError as error:
+            if isinstance(error, TimeoutError) and find_member_link(self.clients.links, self.target).is_distant:
+                return await self._explain_failure(str(error))  # that client allows for the round trip
             return self._build_silence(describe_socket_error(error), late=isinstance(error, TimeoutError))
 
     def _build_silence(self, reason: str, *, late: bool = False) -> NoAnswer:

@@ -12,13 +12,14 @@ from google.protobuf.message import Message
 
 from activities.adapters.etcd import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd.client import RANGE_END_ALL, STALE_TOKEN_MESSAGES, GrpcEtcds, build_member, format_hex
-from activities.adapters.etcd.connection import CALL_S, map_grpc_error, map_grpc_errors
+from activities.adapters.etcd.connection import CALL_S, find_member_link, map_grpc_error, map_grpc_errors
 from activities.cluster.tunnels import Tunnels, tunnel_to_member
 from quorate.continuous.changes import Change
 from quorate.continuous.watch import ClusterHead, ClusterSetup, WatchAnswer, WatchedMember
 from quorate.errors import Denied, Failed, Missing, QuorateError, Unreachable
 from quorate.etcd.key_differences import PAGE_KEYS
 from quorate.etcd.members import EtcdTarget
+from quorate.link import Link
 
 R = TypeVar("R", bound=Message)
 HEAD_S = 3.0  # a member that needs longer for a linearizable read is left
@@ -32,6 +33,9 @@ class GrpcWatchedMembers:
 
     etcds: GrpcEtcds
     tunnels: Tunnels
+
+    def find_link(self, target: EtcdTarget) -> Link:
+        return find_member_link(self.etcds.links, target)
 
     @asynccontextmanager
     async def connect(self, target: EtcdTarget) -> AsyncIterator[WatchedMember]:
@@ -216,6 +220,7 @@ class GrpcWatchedMember:
         deadline_s: float,
         metadata: tuple[tuple[str, str], ...] = (),
     ) -> R:
+        deadline_s = find_member_link(self.etcds.links, self.target).extend_wait(deadline_s)
         if not (call := self.methods.get(method)):
             call = self.methods[method] = self.channel.unary_unary(
                 f"/etcdserverpb.{method}",

@@ -14,9 +14,12 @@ import paramiko
 from activities.adapters.ssh.connections import SshConnections, explain_proxy_failure, get_proxy, map_ssh_errors
 from activities.adapters.ssh.forwarding import accept_connections, open_first_channel
 from activities.adapters.ssh.keepalive import KeepaliveCheck
+from activities.adapters.ssh.sessions import start_command
+from activities.attempt import track_transfer
 from quorate.converge import ActRun, ActsDone, Heartbeat
 from quorate.errors import CommandFailed, QuorateError, Unreachable
 from quorate.inventory.machines import Ssh
+from quorate.link import SURVEY_ROUND_TRIPS, Link
 from quorate.node.facts.probe import NodeState, Probe, parse_probe_output
 from quorate.node.probe_script import build_probe_script
 from quorate.node.programs.restore_tool import NOEXEC_REASON
@@ -30,6 +33,8 @@ from quorate.remote.output_markers import SHELL_DID_NOT_RUN, OutputMarkers
 CHUNK_BYTES = 256 * 1024  # measured: 32 MiB slices are five times slower
 TAIL_BYTES = 4096
 QUOTED_COMMAND_MAX = 160  # characters
+PROGRESS_MAX = 80  # characters
+WaitCheck = Callable[[float], None]  # takes the time at which the command last accepted input
 
 
 # Tested in the directory in which a restore stores its tool, because that may forbid programs to run.
@@ -66,9 +71,11 @@ class SshHosts(SshConnections):
         with map_ssh_errors(node):
             channel = self.open_session(node, "bulk")
             try:
-                channel.settimeout(max(self.get_answer_timeout_s(node), command.silence_s))
-                channel.exec_command(quote(add_sudo(node, marks.enclose(str(command), with_errors=False))))
-                yield from marks.filter(read_output(channel, marks, f"{node.name}: {describe_command(command)}"))
+                silence_s = max(self.get_answer_timeout_s(node), command.silence_s)
+                channel.settimeout(self.links.get_link(node.host).extend_wait(silence_s, SURVEY_ROUND_TRIPS))
+                start_command(channel, quote(add_sudo(node, marks.enclose(str(command), with_errors=False))))
+                output = read_output(channel, marks, f"{node.name}: {describe_command(command)}")
+                yield from marks.filter(track_transfer(f"read from {node.name}", output))
             except TimeoutError as error:
                 raise Unreachable(f"{describe_command(command)} did not answer in time", late=True) from error
             finally:
@@ -76,7 +83,7 @@ class SshHosts(SshConnections):
 
     def tried(self, node: Node, words: tuple[str, ...], program: Iterable[bytes]) -> str:
         line = f"sh -c {shlex.quote(TRY_PROGRAM)} {shlex.join(('try', get_parent(node.lock_dir), *words))}"
-        exit_code, output = self.answered(node, "bulk", line, program, ignore_tick, TRY_S)
+        exit_code, output = self.answered(node, "bulk", line, track_transfer("try", program), ignore_tick, TRY_S)
         if exit_code:
             raise CommandFailed(f"{node.name}: the uploaded program does not run: {get_output_tail(output)}")
         return output
@@ -121,7 +128,7 @@ class SshHosts(SshConnections):
             transport = channel.get_transport()
             try:
                 channel.settimeout(1.0)
-                channel.exec_command(line if chunks else f"{line} </dev/null")
+                start_command(channel, line if chunks else f"{line} </dev/null")
                 return feed_and_read(channel, chunks, tick, self._waiting(node, channel, deadline_s))
             except (Unreachable, paramiko.SSHException, OSError, EOFError) as error:
                 proxy = get_proxy(transport)
@@ -139,9 +146,10 @@ class SshHosts(SshConnections):
         NotForwarded if sshd refuses: that would look like a dead server. sshd turns Nagle's algorithm off with the
         first command of a connection (44 ms a call without, 2 with).
         """
-        self.run(node, "commands", "true", (), ignore_tick, self.command_deadline_s)
         with map_ssh_errors(node):
             transport = self.transport(node, "commands")  # another handshake would prolong the outage
+            if not transport.has_fresh_spare:  # else it has just run a command
+                self.run(node, "commands", "true", (), ignore_tick, self.command_deadline_s)
             first = open_first_channel(transport, node, (host, port))
         server = socket.create_server(("127.0.0.1", 0))
         thread = threading.Thread(
@@ -159,15 +167,15 @@ class SshHosts(SshConnections):
             if first:
                 first.close()
 
-    def _waiting(self, node: Node, channel: paramiko.Channel, deadline_s: float) -> Callable[[], None]:
+    def _waiting(self, node: Node, channel: paramiko.Channel, deadline_s: float) -> WaitCheck:
         """Return a check for each second without output. It raises Unreachable if waiting is pointless."""
-        transport, deadline = channel.get_transport(), time.monotonic() + deadline_s
+        transport = channel.get_transport()
         pulse = None if node.ssh.is_direct else KeepaliveCheck(transport, partial(self._takes_another, node))
 
-        def waiting() -> None:
+        def waiting(since: float) -> None:
             if not transport.is_active():
                 raise Unreachable("the connection broke")
-            if time.monotonic() > deadline:
+            if time.monotonic() > since + deadline_s:
                 raise Unreachable("no answer before the deadline; the command may still run there", late=True)
             if pulse:
                 pulse.feel()
@@ -176,6 +184,7 @@ class SshHosts(SshConnections):
 
     def _takes_another(self, node: Node, within_s: float) -> bool:
         """Whether the machine behind a jump host or a proxy command still accepts connections."""
+        within_s = self.links.get_link(node.host).extend_wait(within_s)
         try:
             with closing(self._open_stream(node, within_s)) as stream:
                 if node.ssh.hops:
@@ -196,6 +205,10 @@ class SshHost:
     looks: Probe
     ticket: Ticket
 
+    @property
+    def link(self) -> Link:
+        return self.hosts.links.get_link(self.node.host)
+
     def look(self) -> NodeState:
         output = self._answered("look", Command(("sh", "-c", self._probe)), (), ignore_tick)
         if output is None:
@@ -203,7 +216,7 @@ class SshHost:
         return parse_probe_output(output)
 
     def do(self, acts: tuple[Command, ...], tick: Heartbeat) -> ActsDone[NodeState]:
-        tick("; ".join(map(str, acts)))
+        tick(describe_acts(acts))
         started = time.time()
         script = Command(("sh", "-c", batch.build_batch_script(acts, self._probe)))
         output = self._answered("do", script, [act.stdin.encode() for act in acts if act.stdin], tick)
@@ -252,19 +265,19 @@ class SshHost:
 
 
 def feed_and_read(
-    channel: paramiko.Channel, chunks: Iterable[bytes], tick: Heartbeat, waiting: Callable[[], None]
+    channel: paramiko.Channel, chunks: Iterable[bytes], tick: Heartbeat, waiting: WaitCheck
 ) -> tuple[int, str]:
-    """Send all input, then read to the end, with a heartbeat each second."""
+    """Send all input, then read to the end."""
     if chunks and send_input(channel, chunks, tick, waiting):
         channel.shutdown_write()
-    output, errors = bytearray(), bytearray()
+    output, errors, sent_at = bytearray(), bytearray(), time.monotonic()
     while True:
         while channel.recv_stderr_ready():  # unread output would block the command
             errors = (errors + channel.recv_stderr(65536))[-TAIL_BYTES:]
         try:
             data = channel.recv(65536)
         except TimeoutError:
-            waiting()
+            waiting(sent_at)
             tick("")
             continue
         if not data:
@@ -282,24 +295,25 @@ def read_output(channel: paramiko.Channel, marks: OutputMarkers, command: str) -
     while data := channel.recv(CHUNK_BYTES):
         yield data
     if not channel.status_event.wait(10) or channel.exit_status:
+        if not channel.get_transport().is_active():
+            raise Unreachable("the connection broke before the command ended")
         errors = channel.recv_stderr(TAIL_BYTES).decode(errors="replace")
         said = marks.find(errors) or errors
         raise CommandFailed(f"{command} exited {channel.exit_status}: {get_output_tail(said)}")
 
 
-def send_input(
-    channel: paramiko.Channel, chunks: Iterable[bytes], tick: Heartbeat, waiting: Callable[[], None]
-) -> bool:
+def send_input(channel: paramiko.Channel, chunks: Iterable[bytes], tick: Heartbeat, waiting: WaitCheck) -> bool:
     """Send the input. False if the command ended before it had read everything; its output gives the reason."""
     sent, told = 0, time.monotonic()
     for chunk in chunks:
-        view = memoryview(chunk)
+        view, sent_at = memoryview(chunk), time.monotonic()
         while view:
             try:
                 count = channel.send(view[:CHUNK_BYTES])  # type: ignore[arg-type]
+                sent_at = time.monotonic()
             except TimeoutError:
                 count = 0
-                waiting()
+                waiting(sent_at)
             except OSError:
                 return False
             view, sent = view[count:], sent + count
@@ -314,6 +328,14 @@ def describe_command(command: Command) -> str:
     return f"`{command}`" if len(str(command)) <= QUOTED_COMMAND_MAX else "a script"
 
 
+def describe_acts(acts: tuple[Command, ...]) -> str:
+    """Describe commands in a line of progress. The audit trail has them in full."""
+    line = "; ".join(map(str, acts))
+    if len(line) <= PROGRESS_MAX and "\n" not in line:
+        return line
+    return f"running {len(acts)} commands" if len(acts) > 1 else "running a script"
+
+
 def add_sudo(node: Node, line: str) -> str:
     return f"sudo -n {line}" if node.ssh.sudo else line
 
@@ -323,7 +345,7 @@ def get_output_tail(output: str) -> str:
 
 
 def ignore_tick(_progress: str) -> None:
-    """Drop the progress: no activity sends heartbeats."""
+    """Drop the progress of a short command."""
 
 
 def _build_survey_script(node: Node, look: Probe) -> str:

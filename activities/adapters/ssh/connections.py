@@ -20,15 +20,19 @@ from activities.adapters.ssh.identity import open_keys
 from activities.adapters.ssh.keepalive import request_answer
 from activities.adapters.ssh.login import log_in
 from activities.adapters.ssh.proxy import ProxySocket
+from activities.adapters.ssh.sessions import SshConnection
+from activities.links import MeasuredLinks
 from quorate.advice import advise
 from quorate.errors import Denied, HostKeyChanged, QuorateError, Unreachable
 from quorate.inventory.machines import Ssh
+from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.ports import SecretResolver
 from quorate.remote.command import JUMP_HOST_PREFIX, Node, expand_proxy_command, format_ssh_address, get_jump_host
 from quorate.remote.known_hosts import HostKey
 
 NEVER_REKEY_BYTES = 2**40  # paramiko#822: its own rekey at 512 MiB drops pooled connections
 CONNECT_S = 5.0
+UNACKNOWLEDGED_S = 15.0  # after this time without an acknowledgement, the kernel ends a connection
 CONNECTIONS_MAX = 8  # to one node for one purpose
 FORWARDING_IDLE_S = 60.0
 ConnectionKey = tuple[str, Ssh, str]  # host, SSH settings, purpose
@@ -56,31 +60,38 @@ class SshConnections:
     shell: str = "/bin/sh"  # runs proxy commands
     is_own_proxy_command: Callable[[str], bool] = lambda _command: False  # no other is ever run
     shares_connections: bool = False  # one for all purposes: fewer logins, but bulk data delays commands
-    pool: dict[ConnectionKey, paramiko.Transport] = field(default_factory=dict)
+    pool: dict[ConnectionKey, SshConnection] = field(default_factory=dict)
     lock: threading.Lock = field(default_factory=threading.Lock)
     locks: dict[ConnectionKey, threading.Lock] = field(default_factory=dict)
     failed: dict[ConnectionKey, tuple[float, Exception]] = field(default_factory=dict)
     used_at: dict[ConnectionKey, float] = field(default_factory=dict)  # by `time.monotonic()`
-    tunnels: list[paramiko.Transport] = field(default_factory=list)  # the connection of each open tunnel
+    tunnels: list[SshConnection] = field(default_factory=list)  # the connection of each open tunnel
+    links: MeasuredLinks = field(default_factory=MeasuredLinks)
 
     def open_session(self, node: Node, purpose: str) -> paramiko.Channel:
         """Open a session. If a connection has as many as sshd allows, take a further connection."""
         for number in range(CONNECTIONS_MAX):
             transport = self.transport(node, purpose, number)
             try:
-                return transport.open_session(timeout=self.get_answer_timeout_s(node))
+                channel = transport.take_session(self.get_answer_timeout_s(node))
             except paramiko.SSHException as error:  # of two refused threads, only one gets a ChannelException
                 if not transport.is_active() or str(error).startswith(CHANNEL_TIMEOUT_ERROR):
                     raise
+            else:
+                self._note_round_trip(node, transport)
+                return channel
         raise Unreachable(
             f"{describe_node(node)} runs and accepts the login, but refuses a session on {CONNECTIONS_MAX} "
             "connections: raise MaxSessions in its sshd_config",
             late=True,
         )
 
-    def transport(self, node: Node, purpose: str, number: int = 0) -> paramiko.Transport:
+    def transport(self, node: Node, purpose: str, number: int = 0) -> SshConnection:
         """Return a connection for the purpose. A jump host has one for all nodes behind it."""
-        purpose = "commands" if self.shares_connections and purpose != "jump" else purpose
+        if (self.shares_connections and purpose != "jump") or (
+            purpose == "survey" and self.links.get_link(node.host).is_distant  # a login takes seven round trips
+        ):
+            purpose = "commands"
         key, asked = (node.host, node.ssh, f"{purpose}{number or ''}"), time.monotonic()
         with self.lock:
             lock = self.locks.setdefault(key, threading.Lock())
@@ -117,9 +128,12 @@ class SshConnections:
             finally:
                 self.locks[key].release()
 
-    def _is_in_use(self, transport: paramiko.Transport) -> bool:
-        channels = vars(transport)["_channels"].values()  # paramiko has no public list
-        return transport in self.tunnels or any(not each.closed for each in channels)
+    def _is_in_use(self, transport: SshConnection) -> bool:
+        return transport in self.tunnels or transport.has_used_channels()
+
+    def _note_round_trip(self, node: Node, transport: SshConnection) -> None:
+        if round_trip_s := transport.link.round_trip_s:
+            self.links.note_round_trip(node.host, round_trip_s)
 
     def reach(self, node: Node) -> str:
         """Log in without running a command, and return the user name."""
@@ -127,13 +141,20 @@ class SshConnections:
             self.transport(node, "jump" if node.name.startswith(JUMP_HOST_PREFIX) else "commands")
         return format_ssh_address(node)
 
+    def measure_round_trip(self, node: Node) -> None:
+        """Log in, and open sessions if the connection alone does not show the round trip."""
+        with map_ssh_errors(node):
+            transport = self.transport(node, "commands")
+            for _ in range(0 if transport.link.round_trip_s else 2):
+                self.open_session(node, "commands").close()
+
     def is_logged_in(self, node: Node) -> bool:
         """Tell whether a login has succeeded and its connection is still open. Nothing is sent."""
         transport = self.pool.get((node.host, node.ssh, "commands"))
         return transport is not None and transport.is_active()
 
     def get_answer_timeout_s(self, node: Node) -> float:
-        return max(node.ssh.connect_timeout_s, self.timeout_s)
+        return self.links.get_link(node.host).extend_wait(max(node.ssh.connect_timeout_s, self.timeout_s))
 
     def close(self) -> None:
         for transport in reversed(list(self.pool.values())):  # a jump host after the machines behind it
@@ -168,7 +189,7 @@ class SshConnections:
             raise Unreachable(f"{where} does not answer: {error}") from error
         try:
             transport.get_security_options().key_types = types
-            transport.start_client(timeout=timeout_s)
+            transport.start_client(timeout=transport.banner_timeout)
             key = transport.get_remote_server_key()
         except IncompatiblePeer:
             return None
@@ -179,7 +200,7 @@ class SshConnections:
             close_transport(transport)
         return HostKey(key.get_name(), key.get_base64())
 
-    def _connect(self, node: Node) -> paramiko.Transport:
+    def _connect(self, node: Node) -> SshConnection:
         transport, _ = self._greeted(node)
         try:
             with open_keys(node, self.secrets, self.agent) as keys:
@@ -194,7 +215,7 @@ class SshConnections:
             disable_send_delay(transport)
         return transport
 
-    def _greeted(self, node: Node) -> tuple[paramiko.Transport, HostKey | None]:
+    def _greeted(self, node: Node) -> tuple[SshConnection, HostKey | None]:
         """Connect, and verify the host key against pinned keys and authorities. There is no login yet."""
         known = read_pins(node)
         transport = self._open_transport(node, node.ssh.connect_timeout_s)
@@ -226,7 +247,6 @@ class SshConnections:
             return self._start_proxy(node, node.ssh.proxy_command)
         raw = socket.create_connection((node.address, node.ssh.port), timeout_s)
         raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 15_000)
         return raw
 
     def _start_proxy(self, node: Node, command: str) -> ProxySocket:
@@ -239,11 +259,15 @@ class SshConnections:
             )
         return ProxySocket(expand_proxy_command(node), self.shell)
 
-    def _open_transport(self, node: Node, timeout_s: float) -> paramiko.Transport:
+    def _open_transport(self, node: Node, timeout_s: float) -> SshConnection:
         """Open a connection on which no SSH message was sent yet."""
-        stream = cast("socket.socket", self._open_stream(node, timeout_s))
-        transport = paramiko.Transport(stream, disabled_algorithms=WEAK_ALGORITHMS)
-        answer_s = max(timeout_s, self.timeout_s)
+        stream = cast("socket.socket", self._open_stream(node, self.links.get_link(node.host).extend_wait(timeout_s)))
+        transport = SshConnection(stream, disabled_algorithms=WEAK_ALGORITHMS)
+        self._note_round_trip(node, transport)
+        if node.ssh.is_direct:
+            limit_s = transport.link.extend_wait(UNACKNOWLEDGED_S, SURVEY_ROUND_TRIPS)
+            stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(1000 * limit_s))
+        answer_s = self.links.get_link(node.host).extend_wait(max(timeout_s, self.timeout_s))
         transport.banner_timeout = transport.auth_timeout = transport.channel_timeout = answer_s
         transport.handshake_timeout = max(transport.handshake_timeout, answer_s)
         options = transport.get_security_options()  # the quickest of the authenticated ciphers
@@ -310,10 +334,10 @@ def disable_send_delay(transport: paramiko.Transport) -> None:
         channel.close()
 
 
-def has_answered(transport: paramiko.Transport) -> bool:
+def has_answered(transport: SshConnection) -> bool:
     """Whether the machine answers a request; a refusal counts too."""
     try:
-        transport.open_session(timeout=2.0).close()
+        transport.open_session(timeout=transport.link.extend_wait(2.0)).close()
     except paramiko.ChannelException:
         return True
     except (paramiko.SSHException, OSError, EOFError):

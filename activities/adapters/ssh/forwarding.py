@@ -18,7 +18,7 @@ CHUNK_BYTES = 256 * 1024
 def open_first_channel(transport: paramiko.Transport, node: Node, to: tuple[str, int]) -> paramiko.Channel | None:
     """Open a channel for the first connection; None if no process listens at the target yet."""
     try:
-        return transport.open_channel("direct-tcpip", to, ("127.0.0.1", 0), timeout=node.ssh.connect_timeout_s)
+        return transport.open_channel("direct-tcpip", to, ("127.0.0.1", 0))
     except paramiko.ChannelException as error:
         if error.code != FORBIDDEN:
             return None
@@ -59,7 +59,7 @@ def forward_connection(
 ) -> None:
     """Copy data in both directions until either side closes."""
     with client, suppress(OSError, EOFError, paramiko.SSHException):
-        channel = ready_channel or transport.open_channel("direct-tcpip", to, source, timeout=5)
+        channel = ready_channel or transport.open_channel("direct-tcpip", to, source)
         try:
             poller = select.poll()  # `select` fails for descriptors from 1024 on, and each proxy command takes three
             poller.register(client, select.POLLIN)

@@ -15,6 +15,7 @@ from azure.storage.blob import BlobClient, BlobProperties, ContainerClient, Immu
 from activities.adapters.stores.azure_errors import AZURE_PAGE, map_azure_errors
 from activities.adapters.stores.azure_upload import BlockUpload, parse_block_time
 from activities.adapters.stores.part_reader import PartReader
+from activities.adapters.stores.resumed_download import resume_download
 from quorate.advice import Advice
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, Archived, Denied, Missing, QuorateError, Unreachable
@@ -87,10 +88,18 @@ class AzureStore:
 
     def get(self, key: str) -> Iterator[bytes]:
         what = f"get {self._format_url(key)}"
+
+        def read_from(offset_bytes: int) -> Iterator[bytes]:
+            with map_azure_errors(what):
+                rest = self._open_blob(key).download_blob(offset_bytes)
+            if rest.properties.etag != download.properties.etag:
+                raise Unreachable(f"{what}: the answer broke off, and the object has changed since")
+            return stream_chunks(rest.chunks(), rest.size, what)
+
         try:
             with map_azure_errors(what):
                 download = self._open_blob(key).download_blob()
-                return stream_chunks(download.chunks(), download.size, what)
+                return resume_download(stream_chunks(download.chunks(), download.size, what), read_from)
         except Archived as error:
             place = ("--account-name", self.settings.account, "--container-name", self.settings.container)
             arguments = (*place, "--name", self._format_name(key), "--tier", "Hot")

@@ -24,12 +24,13 @@ from botocore.credentials import (
     DeferredRefreshableCredentials,
 )
 from botocore.loaders import JSONFileLoader, Loader
-from botocore.utils import parse_timestamp
+from botocore.utils import determine_content_length, parse_timestamp
 
 from activities.adapters.stores.part_reader import PartReader
+from activities.adapters.stores.resumed_download import resume_download
 from activities.adapters.stores.s3_features import StoreFeatures
 from activities.adapters.stores.s3_listing import OBJECT_LISTING, VERSION_LISTING, ListingKind, list_rows
-from activities.adapters.stores.s3_upload import UPLOADERS, PartUpload
+from activities.adapters.stores.s3_upload import STALL_S, UPLOADERS, PartUpload, allow_slow_sending
 from quorate.advice import Advice
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, QuorateError, Unreachable
@@ -50,12 +51,13 @@ CANARY_KEY = "canary/create-only"
 MARK_METADATA = "quorate-put"  # object metadata with the id of a put
 NO_SUCH_UPLOAD = "NoSuchUpload"
 READ_BYTES = 1 << 20
+SMALL_OBJECT_BYTES = 128 << 10
 READERS = 16  # threads that read manifests
 CLIENT_KEPT_S = 300.0  # boto3 searches for credentials only when a client is created
 
 CLIENT_CONFIG = Config(
     connect_timeout=5,
-    read_timeout=30,
+    read_timeout=STALL_S,
     retries={"mode": "standard", "max_attempts": 4},
     max_pool_connections=READERS + UPLOADERS + 2,
     # The checksums are our own headers: what boto3 sends by default since 1.36 breaks other stores (boto3#4392).
@@ -224,6 +226,8 @@ class S3Stores:
             )
         client.meta.events.register("before-sign.s3.UploadPart", skip_payload_signature)
         client.meta.events.register("before-sign.s3.UploadPart", skip_continue_wait)
+        client.meta.events.register("before-sign.s3.PutObject", skip_wait_for_small_object)
+        allow_slow_sending(client)
         if not keys[0]:
             retry: Any = partial(retry_with_new_credentials, core)
             client.meta.events.register("needs-retry.s3", retry)
@@ -274,6 +278,12 @@ def skip_payload_signature(request: Any, **_: Any) -> None:
 def skip_continue_wait(request: Any, **_: Any) -> None:
     """Send a part at once. The store has accepted its upload, and `100 Continue` would cost a round trip."""
     del request.headers["Expect"]
+
+
+def skip_wait_for_small_object(request: Any, **_: Any) -> None:
+    """Send a small object at once. A store that refuses a large one may close the connection without a reason."""
+    if (determine_content_length(request.data) or 0) <= SMALL_OBJECT_BYTES:
+        skip_continue_wait(request)
 
 
 @dataclass(frozen=True, slots=True)
@@ -394,7 +404,19 @@ class S3Store:
         except Archived as error:
             arguments = ("--bucket", self.settings.bucket, "--key", self._key(key), "--restore-request", "Days=7")
             raise Archived(str(error), next=Advice("aws s3api restore-object", arguments)) from error
-        return self._body(answer["Body"], answer["ContentLength"], what)
+
+        def read_from(offset_bytes: int) -> Iterator[bytes]:
+            with map_s3_errors(what):
+                rest = self.client.get_object(**self._object(key), Range=f"bytes={offset_bytes}-")
+            if (rest.get("ETag"), offset_bytes + rest["ContentLength"]) != (
+                answer.get("ETag"),
+                answer["ContentLength"],
+            ):
+                rest["Body"].close()
+                raise Unreachable(f"{what}: the answer broke off, and the store did not send the rest of it")
+            return self._body(rest["Body"], rest["ContentLength"], what)
+
+        return resume_download(self._body(answer["Body"], answer["ContentLength"], what), read_from)
 
     def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
         with map_s3_errors(f"ls {self._url(prefix)}"):

@@ -3,9 +3,13 @@
 import io
 from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor, wait
+from contextlib import suppress
 from dataclasses import dataclass, field
+from http.client import HTTPConnection
 from itertools import count
 from typing import TYPE_CHECKING, Any
+
+from botocore.awsrequest import AWSHTTPConnection, AWSHTTPConnectionPool, AWSHTTPSConnection, AWSHTTPSConnectionPool
 
 from activities.adapters.stores.part_reader import PartReader
 from activities.adapters.stores.s3_features import StoreFeatures
@@ -16,6 +20,31 @@ if TYPE_CHECKING:
 
 UPLOADERS = 2
 TICK_S = 1.0
+STALL_S = 30
+
+
+class SlowSending(HTTPConnection):
+    """Gives each block of a request the time of an answer. urllib3 gives it only the short time for connecting."""
+
+    def send(self, data: Any) -> None:
+        if self.sock:
+            self.sock.settimeout(STALL_S)
+        super().send(data)
+
+
+class SlowSendingPool(AWSHTTPConnectionPool):
+    ConnectionCls = type("AWSHTTPConnection", (AWSHTTPConnection, SlowSending), {})
+
+
+class SlowSendingTlsPool(AWSHTTPSConnectionPool):
+    ConnectionCls = type("AWSHTTPSConnection", (AWSHTTPSConnection, SlowSending), {})
+
+
+def allow_slow_sending(client: Any) -> None:
+    """Replace the pools of a new client; botocore has no setting for them."""
+    with suppress(AttributeError):  # another version of botocore keeps its own limit
+        pools = client._endpoint.http_session._pool_classes_by_scheme  # noqa: SLF001
+        pools.update(http=SlowSendingPool, https=SlowSendingTlsPool)
 
 
 class PartBody(io.IOBase):
@@ -49,6 +78,7 @@ class PartUpload:
     target: dict[str, Any]
     abilities: StoreFeatures
     sent_bytes: int = 0
+    bodies: list[PartBody] = field(default_factory=list)
     done: list[dict[str, Any]] = field(default_factory=list)
     under_way: deque[tuple[Future[dict[str, Any]], bytearray]] = field(default_factory=deque)
 
@@ -80,9 +110,12 @@ class PartUpload:
         )
 
     def _part(self, number: int, part: bytearray) -> dict[str, Any]:
+        self.bodies.append(body := PartBody(part))
+
         def sent() -> dict[str, Any]:
+            body.seek(0)
             checksum = self.abilities.checksum(part)
-            answer = self.client.upload_part(**self.target, PartNumber=number, Body=PartBody(part), **checksum)  # type: ignore[arg-type]
+            answer = self.client.upload_part(**self.target, PartNumber=number, Body=body, **checksum)  # type: ignore[arg-type]
             crc32 = {name: value for name, value in checksum.items() if name == "ChecksumCRC32"}
             return {"PartNumber": number, "ETag": answer["ETag"], **crc32}
 
@@ -92,8 +125,11 @@ class PartUpload:
         """Wait for the oldest part, and return its buffer."""
         future, part = self.under_way[0]
         while not wait([future], TICK_S).done:
-            tick(f"{self.sent_bytes >> 20} MiB stored")
-        tick(f"{self.sent_bytes >> 20} MiB stored")
+            tick(self._describe_progress())
+        tick(self._describe_progress())
         self.done.append(future.result())
         self.under_way.popleft()
         return part
+
+    def _describe_progress(self) -> str:
+        return f"{sum(each.position for each in self.bodies)} bytes stored"

@@ -9,11 +9,11 @@ from quorate.node.data.directory_swap import SELINUX_FILE, DirectoryOwnership, D
 from quorate.node.data.free_space import (
     RESERVE_BYTES,
     WAL_BYTES,
-    build_receive_command,
     build_space_check,
     compute_staging_bytes,
     require_free_space,
 )
+from quorate.node.data.incoming_file import IncomingFile
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.remote.command import Command, build_rename_command, build_write_commands
 from quorate.remote.disk_sync import add_early_sync, build_tree_sync, get_parent
@@ -213,17 +213,13 @@ class DataDir:
         paths = tuple(path for each in self.swapped for path in (each.live, each.kept))
         return Probe(paths=paths, texts=(self.pair,)) if self.wal else Probe()
 
-    def arriving(self, turn: int, attempt: int) -> str:
-        """Return a name for one attempt, so that a late sender cannot damage a newer attempt's file."""
-        return f"{self.arrivals}/{turn}-{attempt}"
-
     def look_for_room(self) -> Probe:
         """Look at the free space that staging needs."""
         return Probe(spaces=tuple(get_parent(each.live) for each in self.swapped))
 
-    def receive(self, arriving: str, size_bytes: int, unpack: tuple[str, ...]) -> Command:
-        argv = build_receive_command(arriving, get_parent(self.live), compute_staging_bytes(size_bytes), unpack)
-        return Command(argv, given=(f"!{self.staged}",))
+    def get_incoming(self, size_bytes: int) -> IncomingFile:
+        needed_bytes = compute_staging_bytes(size_bytes)
+        return IncomingFile(self.arrivals, get_parent(self.live), size_bytes, needed_bytes, (f"!{self.staged}",))
 
     def needs_snapshot(self, seen: NodeState, size_bytes: int) -> bool:
         """Tell whether the snapshot must be sent: it is neither staged nor complete.
@@ -235,7 +231,8 @@ class DataDir:
         done = staged or live_again or self.restored(seen)
         if done or (there and there.size_bytes == size_bytes):
             return False
-        self._room(seen, compute_staging_bytes(size_bytes))
+        incoming = self.get_incoming(size_bytes)
+        self._room(seen, incoming.needed_bytes - incoming.count_received_bytes(seen))
         return True
 
     def restored(self, seen: NodeState) -> bool:
@@ -262,13 +259,12 @@ class DataDir:
     def _restore(self, restored: RestoreCommand) -> tuple[Command, ...]:
         given = (self.snapshot, f"!{self.staged}")
         argv = add_early_sync(restored.argv(self.snapshot, self.part, self.wal_part()), self.built_database)
-        same = f'test "$(tail -c 32 "$1" | od -An -v -tx1 | tr -d " \\n")" = {restored.db_sha256}'
         parts = shlex.join(each.part for each in self.swapped)
         script = f'"$@" && exec rm -rf "$0"; c=$?; rm -rf {parts}; exit $c'
         needed = {get_parent(each.live): WAL_BYTES + RESERVE_BYTES for each in self.swapped}
         needed[get_parent(self.live)] = compute_staging_bytes(restored.size_bytes, arrived=True)
         return (
-            Command(("sh", "-c", same, "trailer", self.snapshot), given=given),
+            build_trailer_check(self.snapshot, restored.db_sha256, given),
             Command(("rm", "-rf", *(each.part for each in self.swapped)), given=given),
             *(build_space_check(size_bytes, directory, given) for directory, size_bytes in needed.items()),
             Command(("sh", "-c", script, self.arrivals, *argv), given=given),
@@ -355,6 +351,12 @@ class DataDir:
             for each, inode in zip(self.swapped, inodes, strict=True)
         )
         raise Refusal(f"will not start etcd: its write-ahead log and its database do not belong together: {told}")
+
+
+def build_trailer_check(snapshot: str, db_sha256: str, given: tuple[str, ...] = ()) -> Command:
+    """Check the checksum at the end of a snapshot. The restore tool checks the content against it."""
+    same = f'test "$(tail -c 32 "$1" | od -An -v -tx1 | tr -d " \\n")" = {db_sha256}'
+    return Command(("sh", "-c", same, "trailer", snapshot), given=given)
 
 
 def is_inside(path: str, directory: str) -> bool:

@@ -31,14 +31,18 @@ def build_copy_space_check(directory: str, *sources: str) -> Command:
 
 
 def build_receive_command(
-    arriving: str, directory: str, needed_bytes: int, unpack: tuple[str, ...]
+    arriving: str, directory: str, needed_bytes: int, unpack: tuple[str, ...], kept_bytes: int = 0
 ) -> tuple[str, ...]:
-    """Build an argv that writes its input to `arriving`, or leaves nothing there if the disk is full.
+    """Build an argv that writes its input to `arriving`, after the first `kept_bytes` of the file that is there.
 
-    The lock of the node (descriptor 9, `quorate.remote.guard`) is released only when the file is complete.
+    It writes a new file, because the receiver of a broken connection may still have the former one open. It then
+    releases the lock of the node (descriptor 9, `quorate.remote.guard`). On a full disk, it leaves nothing.
     """
-    write = 'shift 2; umask 077; mkdir -p "${0%/*}"; exec > "$0" 9>&-; "$@" || { rm -f "$0"; exit 1; }'
-    return ("sh", "-c", f"{_TEST}; {write}", arriving, directory, str(needed_bytes), *unpack)
+    keep, copy = ('exec 3<"$0"; ', f"head -c {kept_bytes} <&3 && exec 3<&- && ") if kept_bytes else ("", "")
+    is_full = f'[ "$(($(stat -f -c "%a*%S" -- "${{0%/*}}")))" -lt {RESERVE_BYTES} ]'
+    write = 'shift 2; umask 077; mkdir -p "${0%/*}"; exec > "$0" 9>&-'
+    script = f'{keep}rm -f "$0"; {_TEST}; {write}; {copy}"$@" || {{ {is_full} && rm -f "$0"; exit 1; }}'
+    return ("sh", "-c", script, arriving, directory, str(needed_bytes), *unpack)
 
 
 def require_free_space(free_bytes: int | None, needed_bytes: int, directory: str) -> None:

@@ -13,12 +13,11 @@ from quorate.converge import RemainingActs
 from quorate.errors import CommandFailed, Refusal
 from quorate.etcd.members import get_minor_version, parse_version
 from quorate.inventory.machines import EtcdSettings
-from quorate.node.data.free_space import MIB, RESERVE_BYTES, build_receive_command, build_space_check
+from quorate.node.data.free_space import MIB, RESERVE_BYTES, build_space_check
+from quorate.node.data.incoming_file import IncomingFile
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.facts.stored_tool import StoredTool
 from quorate.remote.command import Command
-
-_SAME = 'test "$(sha256sum <"$1" | cut -c1-64)" = "$2"'
 
 NOEXEC_REASON = "its file system is mounted with noexec; set `lock_dir` to a directory in which programs may run"
 IMAGE_ETCD = "etcd"
@@ -240,20 +239,18 @@ class UploadedTool:
         return f"{self.path}.part"
 
     def look(self) -> Probe:
-        return Probe(paths=(self.path, self.arrivals), tools=(self.path,))
+        return Probe(paths=(self.path, self.arrivals), tools=(self.path,)) | self.incoming.look()
 
-    def arriving(self, turn: int, attempt: int) -> str:
-        """Return a name for one attempt, so that a late sender cannot damage a newer attempt's file."""
-        return f"{self.arrivals}/{turn}-{attempt}"
+    @property
+    def incoming(self) -> IncomingFile:
+        size_bytes = self.tool.size_bytes
+        return IncomingFile(self.arrivals, self.home, size_bytes, size_bytes + RESERVE_BYTES, (f"!{self.path}",))
 
-    def receive(self, arriving: str) -> Command:
-        argv = build_receive_command(arriving, self.home, self.tool.size_bytes + RESERVE_BYTES, ("cat",))
-        return Command(argv, given=(f"!{self.path}",))
-
-    def place(self, arriving: str) -> tuple[Command, ...]:
+    def place(self) -> tuple[Command, ...]:
         """Give the upload its final name only if it has the checksum of the stored program."""
+        arriving = self.incoming.path
         return (
-            Command(("sh", "-c", _SAME, "same", arriving, self.tool.sha256), given=(arriving,)),
+            self.incoming.check_sha256(self.tool.sha256),
             Command(("chmod", "0700", arriving), given=(arriving,)),
             Command(("sync", arriving), given=(arriving,)),
             Command(("mv", "-T", arriving, self.path), given=(arriving, f"!{self.path}")),

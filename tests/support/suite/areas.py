@@ -41,7 +41,7 @@ AREAS = {
         failures far_link file_users firewall freeze from_member gate image installed_version kept_data
         key_lists kubernetes_corrections lay left_out lost_ plan point_of_no_return port_waits process_kinds program
         recovery restore robustness same_cluster shared_reads site tidy tool wiped""",
-    "ssh": "batch converge far_link forwarding host machines noisy_nodes openssh proxy ssh test_guard",
+    "ssh": "batch converge distance far_link forwarding host machines noisy_nodes openssh proxy ssh test_guard",
     "stores": "azure cache directory_marker far_link object_lock s3 store upload",
     "undelete": """browse.py decoding deletions extract mistakes_on object_handover record_keys revert test_changes
         undelete""",

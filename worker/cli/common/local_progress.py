@@ -66,7 +66,7 @@ class LocalProgress:
                 return
             rate = previous.rate if previous else 0.0
             if now - self.rate_updated_at >= RATE_WINDOW_S:
-                rate, self.rate_updated_at = self.rates.update_rate(self.place, now, count), now
+                rate, self.rate_updated_at = self.rates.update_rate(self.place, now, text), now
             self.activity = PlaceActivity(self.place, text, attempt=1, silent_s=0.0, rate=rate)
 
     def count_bytes(self, pieces: Iterator[bytes], verb: str) -> Iterator[bytes]:

@@ -145,7 +145,7 @@ def format_steps(plan: Plan) -> str:
             f"{number:>2}",
             reword_step_title(step.title).removesuffix(f": {step.member}"),
             " ".join(list_step_hosts(plan, step.key)),
-            f"about {format_estimate(step.expected_s)}",
+            f"about {format_estimate(plan.get_expected_s(step))}",
             limits.get(step.key, ""),
         ]
         for number, step in enumerate(plan.chosen.steps, 1)

@@ -52,7 +52,8 @@ class ClusterWatches:
         self.wiring, self.fleet, self.temporal, self.records = wiring, fleet, temporal, records
         self.by_name: Mapping[str, WatchedCluster] = {}
         self.pool = CheckPool(())
-        self.polls = MemberPolls(PollingClients(TlsContexts(wiring.secrets), wiring.etcds), self.pacing.poll_s)
+        clients = PollingClients(TlsContexts(wiring.secrets), wiring.etcds, links=wiring.links)
+        self.polls = MemberPolls(clients, self.pacing.poll_s)
         self.saved_samples = SavedCatalogueSamples(wiring.settings.state / "figures.json")
         self.unsaved_ticks: deque[tuple[str, RevisionSample]] = deque()  # each with its cluster
         self.may_have_left_out_nodes = True

@@ -22,7 +22,7 @@ def keep_sending_objects(wiring: Wiring) -> Iterator[None]:
         while not stop.wait(get_pacing(wiring.settings.inventory).unsent_objects_s):
             for name, settings in wiring.settings.inventory.stores.items():
                 try:
-                    if count := wiring.stores.send_unsent(settings):
+                    if count := wiring.unsent_sender.send_unless_paused(settings):
                         log.info("the store has taken the objects that waited", store=name, objects=count)
                     failing.discard(name)
                 except QuorateError as error:

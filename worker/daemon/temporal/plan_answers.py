@@ -82,7 +82,7 @@ class PlanAnswerActivity:
         look = start_detached(lambda: wiring.observer.look(request.cluster, request.settings, within_s=LOOK_S))
         plan = planning.plan(runbook, request)
         # A slow survey always has a message. Without one, the time went into other work, such as reading the log.
-        is_late = bool(messages) and time.monotonic() - began >= (planning.surveyor.timeouts.node_s or math.inf)
+        is_late = bool(messages) and time.monotonic() - began >= (planning.surveyor.limits.node_s or math.inf)
         if not (plan.refusals or stores.hung_at or is_late):
             wiring.fresh_plans.keep_plan(approve_shown_plan(request, plan, request.timeout_s), plan, look)
         return plan

@@ -103,7 +103,10 @@ def list_step_activities(wiring: Wiring) -> Activities:
         MemberReplacementActivities(services),
         MemberRejoinActivities(services),
         MemberSnapshotActivities(
-            services, wiring.hosts, SnapshotActivities(services, wiring.signing_key, wiring.uploads)
+            services,
+            wiring.hosts,
+            SnapshotActivities(services, wiring.signing_key, wiring.uploads),
+            wiring.unsent_sender,
         ),
         MomentActivities(services),
         KeyListActivities(services, wiring.revision_samples.since),
@@ -143,7 +146,9 @@ def list_stream_activities(wiring: Wiring) -> Activities:
     services = wiring.services
     disks = ForwardedDisks(wiring.etcd_metrics, wiring.hosts)
     return collect_activities(
-        SnapshotActivities(services, wiring.signing_key, wiring.uploads, disks, wiring.patient_clients.etcds),
+        SnapshotActivities(
+            services, wiring.signing_key, wiring.uploads, disks, wiring.patient_clients.etcds, wiring.link_surveyor
+        ),
         BundleActivities(services),
         CopyActivities(services, wiring.uploads),
         wiring.prune_activities,

@@ -18,6 +18,8 @@ from activities.engine.error_mapping import ErrorInterceptor
 from activities.engine.heartbeats import HeartbeatInterceptor
 from activities.engine.registration import Activities
 from activities.engine.step_counter import StepCounter
+from activities.engine.unsent_objects import UnsentSender
+from activities.links import MeasuredLinks
 from quorate.schedule.temporal_names import ServerNames
 from worker.daemon.inventory_reload import InventoryInForce
 from worker.daemon.monitoring.pacing import DEFAULT_PACING, Pacing, get_pacing
@@ -88,6 +90,7 @@ def build_workers(
             heads,
             AdmissionInterceptor(),
             pacing=get_pacing(wiring.settings.inventory),
+            links=wiring.links,
         )
     ]
 
@@ -101,6 +104,7 @@ def build_queue_workers(
     stack: AsyncExitStack,
     *interceptors: Interceptor,
     pacing: Pacing = DEFAULT_PACING,
+    links: MeasuredLinks | None = None,
 ) -> WorkerGroup:
     """Build one worker for each queue. Those that run workflows get `interceptors`."""
     step_counter = StepCounter()
@@ -125,10 +129,10 @@ def build_queue_workers(
             max_heartbeat_throttle_interval=timedelta(seconds=1),
             graceful_shutdown_timeout=GRACE,
             interceptors=[
-                HeartbeatInterceptor(),
-                ErrorInterceptor(),
+                ErrorInterceptor(links=links or MeasuredLinks()),
                 *interceptors,
                 *([step_counter] if queue == names.steps_queue else []),
+                HeartbeatInterceptor(),
             ],
             workflow_runner=WORKFLOW_SANDBOX,
         )
@@ -152,7 +156,7 @@ def build_queue_workers(
         max_concurrent_activities=pacing.scheduled_backups,
         max_heartbeat_throttle_interval=timedelta(seconds=BEAT_S),
         graceful_shutdown_timeout=GRACE,
-        interceptors=[ErrorInterceptor()],
+        interceptors=[ErrorInterceptor(), HeartbeatInterceptor()],
     )
     return WorkerGroup(
         [OwnLoopWorker(steps_worker, names.steps_queue), streams_worker, scheduled_worker, places_worker]
@@ -168,3 +172,11 @@ class NodeWiring(Wiring):
     @cached_property
     def journals(self) -> FileJournals:
         return self.main_wiring.journals
+
+    @cached_property
+    def links(self) -> MeasuredLinks:
+        return self.main_wiring.links
+
+    @cached_property
+    def unsent_sender(self) -> UnsentSender:
+        return self.main_wiring.unsent_sender

@@ -23,6 +23,7 @@ from worker.service.doctor.change_log import check_change_log
 from worker.service.doctor.check import DoctorCheck, InventoryLine, advise_editing_inventory, build_warning, run_check
 from worker.service.doctor.credentials import check_certificates
 from worker.service.doctor.kubernetes import check_api_machine
+from worker.service.doctor.link import check_link
 from worker.service.doctor.machine import check_own_machine
 from worker.service.doctor.node import check_etcd, check_jump_host, check_node
 from worker.service.doctor.protection import (
@@ -177,6 +178,7 @@ def check_machines(wiring: Wiring, name: str, cluster: Cluster, cluster_ids: dic
     with ThreadPoolExecutor(len(cluster.members)) as pool:
         for checks in pool.map(check_member, cluster.members):
             yield from checks
+    yield from check_link(wiring, name, cluster, survey)
     for server in cluster.api_servers:
         remedy = advise_editing_inventory(f"correct `kubernetes.api_servers` of {name}")
         check = partial(check_api_machine, wiring, build_node(name, cluster, server), server.process)

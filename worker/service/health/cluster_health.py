@@ -243,7 +243,7 @@ def read_detailed_health(
     started_at, cluster = time.monotonic(), shorten_timeouts(wiring.settings.get_cluster(name))
     vitals_query = wiring.health_details.ask(cluster)
     survey = survey_cluster(wiring, name, cluster)
-    vitals = vitals_query.heard(max(0.0, started_at + VITALS_S - time.monotonic()))
+    vitals = vitals_query.heard(max(0.0, started_at + wiring.links.extend_wait(VITALS_S) - time.monotonic()))
     drills = read_drills(wiring) if all_drills is None else all_drills
     health = build_cluster_health(
         wiring, name, replace(survey, vitals=vitals), drills, waited=waited, is_detailed=True

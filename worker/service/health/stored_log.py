@@ -8,6 +8,7 @@ from activities.continuous.moment_search import find_latest_moment
 from quorate.cluster.state import ClusterState
 from quorate.continuous.stored_log import StoredLog, summarize_stored_log
 from quorate.errors import NoAnswer
+from quorate.link import SURVEY_ROUND_TRIPS
 from worker.runtime.wiring import Wiring
 from worker.service.threads import start_detached
 
@@ -31,4 +32,5 @@ def read_stored_log(wiring: Wiring, name: str, survey: ClusterState, newest_key:
         return replace(summary, is_listed_late=log.is_unlisted(newest_key, index))
 
     answer = start_detached(lambda: try_asking(list_log))
-    return collect_answers({SUBJECT: answer}, time.monotonic(), max(LISTING_S, wiring.timeout_s))[SUBJECT]
+    limit_s = wiring.links.extend_wait(max(LISTING_S, wiring.timeout_s), SURVEY_ROUND_TRIPS)
+    return collect_answers({SUBJECT: answer}, time.monotonic(), limit_s)[SUBJECT]

@@ -52,7 +52,7 @@ def plan_json(plan: Plan, format_advice: AdviceFormat) -> dict[str, Any]:
                 "id": step.key,
                 "title": step.title,
                 "hosts": list_step_hosts(plan, step.key),
-                "expected_s": step.expected_s,
+                "expected_s": plan.get_expected_s(step),
                 "point_of_no_return": step.commits,
             }
             for step in chosen.steps

@@ -4,7 +4,7 @@ import re
 import time
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.advice import NO_ADVICE, Advice, advise
 
@@ -18,7 +18,7 @@ APPROVAL, CHOICE = "approval", "choice"
 SLOW_MEMBER_S = 60.0  # a step of one member begins when all have served for a while
 SLOW_S = 10.0  # a step that has moved no bytes for this long may wait for a node or store that does not answer
 SLOW_FACTOR = 2  # a step is not slow before it has taken this many times its usual duration
-BYTE_COUNT = re.compile(r"^(\d+) (bytes|MiB) ")
+BYTE_COUNT = re.compile(r"^(?P<count>\d+) (?:of (?P<total>\d+) )?(?P<unit>bytes|MiB) (?P<verb>.*)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,14 +97,35 @@ def list_slow_steps(status: "OperationStatus") -> list[SlowStep]:
     return [SlowStep(step, tuple(names), compute_slow_limit_s(status, step), advice) for step, names in hosts.items()]
 
 
+def measure_transfer_times(status: "OperationStatus") -> dict[str, float]:
+    """Return how long each step that moves bytes has run. It is expected to take at least that long."""
+    return {
+        step: time.time() - each.started_at
+        for each in status.activities
+        if each.started_at and parse_byte_count(each.text) and (step := find_running_step(status, each))
+    }
+
+
 def compute_slow_limit_s(status: "OperationStatus", step: str) -> float:
     """Return when a step counts as slow. Those of one member are named `defrag:etcd-1`."""
     usual_steps = status.run.runbook.steps if status.run.runbook else ()
-    usual_s = (status.expected_s or {each.key: each.expected_s for each in usual_steps}).get(step, 0.0)
+    usual_s = ({each.key: each.expected_s for each in usual_steps} | (status.expected_s or {})).get(step, 0.0)
     return max(SLOW_MEMBER_S if ":" in step else SLOW_S, SLOW_FACTOR * usual_s)
 
 
+class TransferReport(NamedTuple):
+    count_bytes: int
+    total_bytes: int  # 0 if unknown
+    verb: str
+
+
+def parse_transfer(text: str) -> TransferReport | None:
+    """Parse `12 MiB stored` or `1024 of 4096 bytes sent`, the forms in which a heartbeat counts bytes."""
+    if not (match := BYTE_COUNT.match(text)):
+        return None
+    shift = 20 if match["unit"] == "MiB" else 0
+    return TransferReport(int(match["count"]) << shift, int(match["total"] or 0) << shift, match["verb"])
+
+
 def parse_byte_count(text: str) -> int | None:
-    """Parse `12 MiB stored` or `12582912 bytes sent`; None if a heartbeat has no byte count."""
-    match = BYTE_COUNT.match(text)
-    return int(match[1]) << (20 if match[2] == "MiB" else 0) if match else None
+    return report.count_bytes if (report := parse_transfer(text)) else None

@@ -9,7 +9,11 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.errors import Busy, Held, StillRunning
 from worker.service.operations.changed_members import complete_member_change
-from worker.service.operations.open_operation import advise_hold_choices, advise_while_unapproved
+from worker.service.operations.open_operation import (
+    advise_hold_choices,
+    advise_while_unapproved,
+    measure_transfer_times,
+)
 from worker.service.server_query import ignore, open_operations
 
 if TYPE_CHECKING:
@@ -78,6 +82,8 @@ async def wait_for_result(client: "OperationsClient", run: "OperationRun", waiti
         async for status in client.watch_status(run, waiting.timeout_s, waiting.poll_s):
             # The plan is recorded a moment after the operation starts.
             expected_s = expected_s or await asyncio.to_thread(read_expected_times, client.settings, run.operation)
+            for step, running_s in measure_transfer_times(status).items():
+                expected_s[step] = max(expected_s.get(step, 0.0), running_s)
             waiting.on_status(replace(status, expected_s=expected_s))
         if status and status.hold and not status.is_closed:
             raise build_held_error(status)
@@ -94,8 +100,9 @@ def read_expected_times(settings: "Settings", operation: str) -> dict[str, float
     """Return the usual duration of each step, if the plan is recorded on this machine."""
     path = settings.operations / operation / "plan.json"
     try:
-        steps = json.loads(path.read_text())["chosen"]["steps"]
-        return {step["key"]: step["expected_s"] for step in steps}
+        plan = json.loads(path.read_text())
+        guesses = {step["key"]: step["expected_s"] for step in plan["chosen"]["steps"]}
+        return guesses | dict(plan["estimate"]["step_s"]) if plan.get("estimate") else guesses
     except (OSError, ValueError, KeyError, TypeError):
         return {}
 

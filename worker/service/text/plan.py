@@ -10,6 +10,7 @@ from quorate.engine.approved_plan import NodePlan
 from quorate.engine.plan import Gate, Plan
 from quorate.engine.site_move import SiteMove
 from quorate.engine.undeletion import Omission, Untouched
+from quorate.link import Link
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_seconds, format_size
 from worker.service.operations.plans import get_replaced_member
@@ -267,9 +268,21 @@ def describe_undo(plan: Plan) -> str:
 
 
 def estimate_plan_time(plan: Plan) -> str:
-    return f"about {format_estimate(sum(step.expected_s for step in plan.chosen.steps))}"
+    total = f"about {format_estimate(sum(map(plan.get_expected_s, plan.chosen.steps)))}"
+    if not (estimate := plan.estimate):
+        return f"{total} (a guess)"
+    size, link = format_size(estimate.size_bytes), estimate.link
+    if link.bytes_s:
+        return f"{total} (for {size}, with {describe_link(link)})"
+    return f"{total} (a guess for {size}: the rate of the link is not measured)"
+
+
+def describe_link(link: Link) -> str:
+    round_trip = "under 1" if link.is_local else f"{1000 * link.round_trip_s:.0f}"
+    mbit_s = link.bytes_s * 8 / 1e6
+    return f"{mbit_s:.{1 if mbit_s < 10 else 0}f} Mbit/s and a round trip of {round_trip} ms"
 
 
 def format_estimate(seconds: float) -> str:
-    """`3 s`, not `3.0 s`: an estimate is not exact."""
-    return format_seconds(seconds).replace(".0 s", " s")
+    """`3 s`, not `3.2 s`: an estimate is not exact."""
+    return format_seconds(round(seconds) or seconds).replace(".0 s", " s")

@@ -1,5 +1,6 @@
 """The steps of an operation in words: their titles and states, and what each node does."""
 
+import math
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -8,13 +9,14 @@ from typing import TYPE_CHECKING
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_seconds, format_size
 from quorate.text.step_titles import reword_step_title
-from worker.service.operations.open_operation import SlowStep, parse_byte_count
+from worker.service.operations.open_operation import SlowStep, parse_transfer
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationProgress, StepRecord
     from worker.runtime.operations_client import OperationStatus
 
 STALL_S = 15.0  # on a slow link, the count of an upload stands still while a part is sent
+RATE_SPAN_S = 10.0  # counts rise in leaps, so a rate is the mean of about this time
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,10 +36,8 @@ class PlaceActivity:
 
     def describe(self) -> str:
         """Describe it in the first line. Further lines are the output of the last error."""
-        size_bytes = parse_byte_count(self.text)
         parts = [
-            self.text if size_bytes is None else f"{format_size(size_bytes)} {self.text.split(' ', 2)[2]}",
-            f"{format_size(self.rate)}/s" if self.rate else "",
+            *self._describe_transfer(),
             f"attempt {self.attempt}" if self.attempt > 1 else "",
             f"no news for {format_seconds(self.silent_s)}" if self.silent_s > 3 else "",
             f"next try in {format_seconds(self.next_try_s)}" if self.next_try_s else "",
@@ -45,38 +45,49 @@ class PlaceActivity:
         ]
         return " · ".join(part for part in parts if part)
 
+    def _describe_transfer(self) -> tuple[str, ...]:
+        if not (report := parse_transfer(self.text)):
+            return (self.text,)
+        count, total, verb = report
+        amount = f"{format_size(count)} of {format_size(total)}" if total else format_size(count)
+        left = f"{format_seconds(math.ceil((total - count) / self.rate))} left" if self.rate and total > count else ""
+        return f"{amount} {verb}", f"{format_size(self.rate)}/s" if self.rate else "", left
+
 
 @dataclass(slots=True)
 class ByteRates:
-    """Transfer rates by node or store, from one heartbeat to the next."""
+    """The present rates of transfers, by node or store."""
 
-    samples: dict[str, tuple[float, int, float]] = field(default_factory=dict)  # time, byte count and rate
+    samples: dict[str, list[tuple[float, int]]] = field(default_factory=dict)  # the time and the count of each change
+    verbs: dict[str, str] = field(default_factory=dict)  # another one begins another transfer
 
     def measure_activities(self, status: "OperationStatus") -> tuple[PlaceActivity, ...]:
         activities, now = [], time.time()
         for each in status.activities:
             silent_s = max(0.0, now - each.heartbeat_at) if each.heartbeat_at else 0.0
             wait_s = max(0.0, each.next_attempt_at - now) if each.next_attempt_at else 0.0
-            rate = self.update_rate(each.place, now, parse_byte_count(each.text))
-            if each.place in self.samples and (stalled_s := now - self.samples[each.place][0]) > STALL_S:
+            rate = self.update_rate(each.place, now, each.text)
+            if each.place in self.samples and (stalled_s := now - self.samples[each.place][-1][0]) > STALL_S:
                 silent_s, rate = stalled_s, 0.0  # the daemon repeats the heartbeat of a stalled transfer too
             activities.append(
                 PlaceActivity(each.place, each.text, each.attempt, silent_s, rate, each.failure, wait_s)
             )
         return tuple(activities)
 
-    def update_rate(self, place: str, now: float, count: int | None) -> float:
-        """Note the byte count, and return the rate since the count last changed."""
-        if count is None:
-            self.samples.pop(place, None)
+    def update_rate(self, place: str, now: float, text: str) -> float:
+        """Note the byte count of a heartbeat, and return the rate; 0 if it is not known yet."""
+        samples = self.samples.pop(place, [])
+        if not (report := parse_transfer(text)):
             return 0.0
-        last_time, last_count, rate = self.samples.get(place, (now, count, 0.0))
-        if count < last_count:
-            last_time, last_count, rate = now, count, 0.0
-        elif count > last_count and now > last_time:
-            last_time, last_count, rate = now, count, (count - last_count) / (now - last_time)
-        self.samples[place] = (last_time, last_count, rate)
-        return rate
+        if samples and (report.count_bytes < samples[-1][1] or report.verb != self.verbs[place]):
+            samples = []
+        if not samples or report.count_bytes > samples[-1][1]:
+            samples.append((now, report.count_bytes))
+        while len(samples) > 2 and now - samples[1][0] >= RATE_SPAN_S:
+            del samples[0]
+        self.samples[place], self.verbs[place] = samples, report.verb
+        (first_at, first_count), (last_at, last_count) = samples[0], samples[-1]
+        return (last_count - first_count) / (last_at - first_at) if last_at > first_at else 0.0
 
 
 def combine_states(steps: Sequence["StepRecord"]) -> str:

@@ -1,0 +1,70 @@
+"""Estimate the time of each step of a restore, from the size of the data and the measured links."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from quorate.backup.catalogue import Manifest
+from quorate.engine.approved_plan import Step
+from quorate.engine.plan import TimeEstimate
+from quorate.link import Link
+
+GIB = 1 << 30
+USUAL_COMPRESSION = 0.25  # of a database, if no backup shows it
+PROGRAM_COMPRESSION = 0.45
+
+
+class StepCost(NamedTuple):
+    fixed_s: float
+    round_trips: int
+    s_per_gib: float = 0.0
+
+
+# By the key of the step, from `make bench` on two cores. Other steps take their `expected_s`.
+STEP_COSTS = {
+    **dict.fromkeys(("claim", "bar", "fence", "swap", "admit", "unbar", "release", "forget"), StepCost(0.4, 2)),
+    "take": StepCost(0.5, 16, 20),
+    "fold": StepCost(1, 10, 30),
+    "replay": StepCost(3, 4, 5),
+    "stage": StepCost(0.7, 12, 25),
+    "compare": StepCost(0.2, 1),
+    "list": StepCost(0.3, 16, 1),
+    "start": StepCost(1.5, 3, 2),
+    "verify": StepCost(0.3, 8, 2),
+    "differ": StepCost(0.3, 16, 1),
+}
+OTHER_ROUND_TRIPS = 6
+SENDING_STEPS = ("take", "fold", "stage")  # the first of these in a plan sends the snapshot to the nodes
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreVolume:
+    """What a restore has to move."""
+
+    size_bytes: int  # of the database
+    stored_bytes: int  # the same, compressed
+    nodes: int
+    program_bytes: int = 0  # of the restore tools that all nodes together get
+
+
+def estimate_stored_bytes(size_bytes: int, backups: Sequence[Manifest]) -> int:
+    """Estimate the compressed size of a database by the last of the backups."""
+    ratio = backups[-1].stored_bytes / max(backups[-1].size_bytes, 1) if backups else USUAL_COMPRESSION
+    return round(size_bytes * ratio)
+
+
+def estimate_restore(steps: Iterable[Step], volume: RestoreVolume, link: Link, store: Link) -> TimeEstimate:
+    """Estimate the steps. The download from the store runs beside the uploads, except in a fold."""
+    seconds = {}
+    for step in steps:
+        cost = STEP_COSTS.get(step.key, StepCost(step.expected_s, OTHER_ROUND_TRIPS))
+        work_s = cost.fixed_s + cost.s_per_gib * volume.size_bytes / GIB
+        seconds[step.key] = work_s + cost.round_trips * link.round_trip_s
+    upload_s = link.compute_transfer_s(volume.nodes * volume.stored_bytes)
+    download_s = store.compute_transfer_s(volume.stored_bytes)
+    sending_s = {"take": upload_s, "fold": download_s + upload_s, "stage": max(download_s, upload_s)}
+    sender = next(key for key in SENDING_STEPS if key in seconds)
+    seconds[sender] += sending_s[sender]
+    if "equip" in seconds:
+        seconds["equip"] += link.compute_transfer_s(PROGRAM_COMPRESSION * volume.program_bytes)
+    return TimeEstimate({key: round(each, 1) for key, each in seconds.items()}, volume.size_bytes, link)
