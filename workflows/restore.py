@@ -50,7 +50,7 @@ class Restore(PlannedOperation):
             LOCAL_COPY_FACT in each.facts for each in self.list_receipts("take")
         ):
             self.unplanned_titles[UPLOAD_STEP.key] = UPLOAD_STEP.title
-            await self.run_everywhere(plan, UPLOAD_STEP, UPLOAD_STEP.verb)
+            await self.run_everywhere(self.plan or plan, UPLOAD_STEP, UPLOAD_STEP.verb)
         return outcome
 
     async def run_everywhere(self, plan: Plan, step: Step, verb: str) -> list[OperationError]:

@@ -68,18 +68,18 @@ class UnsentSender:
     paused_until: float = -math.inf
     locks: dict[str, threading.Lock] = field(default_factory=dict)  # by place
 
-    def send_now(self, settings: Store) -> int | None:
-        """End the pause, and return the number of objects that were sent; None if another thread goes on sending."""
+    def send_now(self, settings: Store) -> int:
+        """End the pause, and return the number of objects that were sent; 0 if another thread goes on sending."""
         self.paused_until = -math.inf
         if not (lock := self.locks.setdefault(settings.place, threading.Lock())).acquire(timeout=OTHER_SENDER_S):
-            return None
+            return 0
         try:
             return self.send(settings)
         finally:
             lock.release()
 
-    def send_unless_paused(self, settings: Store) -> int | None:
-        return self.send_now(settings) if time.monotonic() >= self.paused_until else None
+    def send_unless_paused(self, settings: Store) -> int:
+        return self.send_now(settings) if time.monotonic() >= self.paused_until else 0
 
     @contextmanager
     def pause_for_restore(self) -> Iterator[None]:

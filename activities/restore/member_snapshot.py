@@ -14,6 +14,7 @@ from activities.engine.unsent_objects import UnsentSender
 from activities.restore.early_staging import send_while_read
 from activities.restore.node_activities import build_node_ticket
 from quorate.advice import advise
+from quorate.backup.catalogue import MANIFEST_FILE, join_key
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
@@ -55,8 +56,12 @@ class MemberSnapshotActivities:
         """Move the snapshot from the state directory into the store. After a failure, the daemon does that later."""
         started, began, facts = self.services.clock.time(), self.services.clock.monotonic(), {}
         assert task.store, "a restore always has one"
+        directory = task.snapshot.key.rpartition("/")[0]
         try:
-            if self.unsent.send_now(task.store) is not None:
+            self.unsent.send_now(task.store)
+            # The snapshot may wait on the machine of another daemon.
+            stored = self.services.stores.at(task.store, build_node_ticket(task)).ls(f"{directory}/")
+            if any(each.key == join_key(directory, MANIFEST_FILE) for each in stored):
                 facts["uploaded"] = "yes"
         except QuorateError as error:
             facts["unsent"] = str(error)

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from activities.streams.shared_reads import WINDOW, SharedReads
+from deploy.lab.process import poll_until
 from quorate.errors import Unreachable
 from tests.support.waiting import wait_until
 
@@ -118,4 +119,13 @@ def test_readers_in_separate_threads_each_get_all_data():
     for thread in threads:
         thread.join(10)
     assert got == [WHOLE] * 3
+    assert source.begun == 1
+
+
+def test_readers_that_are_all_slow_keep_one_read():
+    source, shared = Source(), SharedReads(patience_s=0.001)
+    first, second = (shared.of("a", source, consumers=2) for _ in range(2))
+    wait_until(lambda: source.read > WINDOW)
+    assert not poll_until(lambda: not shared.going_on, 0.1)
+    assert [one for one, _ in zip(first, second, strict=True)] == list(PIECES)
     assert source.begun == 1

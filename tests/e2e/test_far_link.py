@@ -16,6 +16,7 @@ from deploy.lab.spec import LINKS, Link
 from tests.support.e2e.etcd_keys import get_key, put_key
 from tests.support.e2e.inventory_edits import temporary_cluster_fields, temporary_fields
 from tests.support.e2e.quorate_cli import list_leftovers
+from tests.support.e2e.running_operations import wait_for_operation, wait_for_result
 from tests.support.far_link import run_far_link
 
 pytestmark = [pytest.mark.lab, pytest.mark.skipif(os.geteuid() != 0, reason="a link needs root")]
@@ -110,3 +111,20 @@ def test_backup_of_50_mib_reaches_the_store_at_8_mbit(bare):
         result = bare.backup()
     assert (result["outcome"], result["stored_bytes"] > 50 << 20) == ("verified", True)
     assert 0 < link.carried_bytes["up"] - result["stored_bytes"] < 1 << 20, "each part is sent once"
+
+
+@pytest.mark.long
+def test_undo_after_the_snapshot_of_a_member_clears_the_nodes_and_keeps_the_copy(bare):
+    load(bare.lab, 40)
+    before = digest(bare.lab)
+    with (
+        move_away(bare, Link(0.02, 20)),
+        bare.begin_restore("--from-member", bare.lab.nodes[0].name, *HEALTHY) as run,
+    ):
+        operation = wait_for_operation(bare, run)
+        assert poll_until(lambda: any(each.get("step") == "take" for each in bare.trail(operation)), 120)
+        bare.json("cancel", operation)
+        _, result = wait_for_result(run)
+    assert (result["outcome"], digest(bare.lab), list_attempts(bare, "stage")) == ("undone", before, set())
+    assert not list_all_leftovers(bare)
+    assert len(result["findings"]) == len(list(bare.state.glob("unsent/**/manifest.json"))) == 1

@@ -12,7 +12,6 @@ from temporalio.client import Client, WorkflowHandle
 from temporalio.exceptions import ApplicationError
 
 from activities.engine.error_mapping import ErrorInterceptor
-from activities.engine.heartbeats import HeartbeatInterceptor
 from quorate.converge import Receipt
 from quorate.drill.authorization import build_drill_request
 from quorate.drill.probe_log import ProbeLog
@@ -227,13 +226,13 @@ class DrillActivities:
             task_queue=STEPS_QUEUE,
             workflows=[Drill, Prove, FailingBackup, FakeLay],
             activities=self.activities(),
-            interceptors=[ErrorInterceptor(), HeartbeatInterceptor()],
+            interceptors=[ErrorInterceptor()],
         )
         streams = build_worker(
             client,
             task_queue=STREAMS_QUEUE,
             activities=prove_steps.activities(),
-            interceptors=[ErrorInterceptor(), HeartbeatInterceptor()],
+            interceptors=[ErrorInterceptor()],
         )
         async with flows, streams:
             yield await client.start_workflow(

@@ -18,7 +18,6 @@ from temporalio.client import WorkflowFailureError, WorkflowHandle
 from activities.backup.backup_removal import PruneActivities
 from activities.engine.audited import AuditedStores
 from activities.engine.error_mapping import ErrorInterceptor
-from activities.engine.heartbeats import HeartbeatInterceptor
 from activities.engine.registration import collect_activities
 from quorate.engine.plan import HoldChoice
 from quorate.errors import Denied, Refusal
@@ -337,7 +336,7 @@ async def in_vault(kind: str, outcome: str, fakes: RestoreOnFakes) -> Handle:
             task_queue=STREAMS_QUEUE,
             activities=activities,
             activity_executor=pool,
-            interceptors=[ErrorInterceptor(), HeartbeatInterceptor()],
+            interceptors=[ErrorInterceptor()],
         )
         async with flows, streams:
             handle = await fakes.client.start_workflow(kind, request, id=f"{kind}-{uuid4()}", task_queue=STEPS_QUEUE)
@@ -383,15 +382,12 @@ async def drill_due(fakes: RestoreOnFakes) -> Handle:
         task_queue=STEPS_QUEUE,
         workflows=[ScheduledDrill, Drill, Prove, FailingBackup, FakeLay],
         activities=drill_steps.activities(),
-        interceptors=[ErrorInterceptor(), HeartbeatInterceptor()],
+        interceptors=[ErrorInterceptor()],
         max_cached_workflows=0,
     )
     activities = [*ProveActivities().activities(), drill_steps.probe()]
     streams = build_worker(
-        fakes.client,
-        task_queue=STREAMS_QUEUE,
-        activities=activities,
-        interceptors=[ErrorInterceptor(), HeartbeatInterceptor()],
+        fakes.client, task_queue=STREAMS_QUEUE, activities=activities, interceptors=[ErrorInterceptor()]
     )
     async with flows, streams:
         handle = await fakes.client.start_workflow(

@@ -10,7 +10,6 @@ from temporalio import activity
 from temporalio.client import Client, WorkflowHandle
 
 from activities.engine.error_mapping import ErrorInterceptor
-from activities.engine.heartbeats import HeartbeatInterceptor
 from quorate.engine.decisions import Decision
 from quorate.engine.operation_records import RecordFile
 from quorate.remote.command import Node
@@ -116,10 +115,7 @@ class ProveActivities:
     ) -> AsyncIterator[WorkflowHandle[Prove, ProveResult]]:
         flows = build_worker(client, task_queue=STEPS_QUEUE, workflows=[Prove])
         streams = build_worker(
-            client,
-            task_queue=STREAMS_QUEUE,
-            activities=self.activities(),
-            interceptors=[ErrorInterceptor(), HeartbeatInterceptor()],
+            client, task_queue=STREAMS_QUEUE, activities=self.activities(), interceptors=[ErrorInterceptor()]
         )
         async with flows, streams:
             yield await client.start_workflow(Prove.run, request, id=f"prove-{id(self)}", task_queue=STEPS_QUEUE)

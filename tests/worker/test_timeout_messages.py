@@ -129,8 +129,8 @@ def test_remedy_says_when_the_daemon_starts_it(tmp_path: Path, age_s: float, end
 
 def test_transfer_whose_count_stands_still_has_no_news_despite_its_heartbeats() -> None:
     rates, now = ByteRates(), time.time()
-    rates.update_rate("a", now - 61, 0)
-    rates.update_rate("a", now - 60, 50 << 20)
+    rates.update_rate("a", now - 61, "0 MiB stored")
+    rates.update_rate("a", now - 60, "50 MiB stored")
     status = SimpleNamespace(activities=[ActivityStatus("a", "50 MiB stored", attempt=1, heartbeat_at=now)])
     (shown,) = rates.measure_activities(status)
     assert (shown.silent_s >= 60, shown.rate) == (True, 0)
