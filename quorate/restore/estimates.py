@@ -20,7 +20,8 @@ class StepCost(NamedTuple):
     s_per_gib: float = 0.0
 
 
-# By the key of the step, from `make bench` on two cores. Other steps take their `expected_s`.
+# The costs by the key of the step are rough values, whose sum `make bench LINK=` compares with a real restore.
+# Other steps take their `expected_s`.
 STEP_COSTS = {
     **dict.fromkeys(("claim", "bar", "fence", "swap", "admit", "unbar", "release", "forget"), StepCost(0.4, 2)),
     "take": StepCost(0.5, 16, 20),
