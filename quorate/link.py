@@ -5,7 +5,7 @@ from dataclasses import dataclass
 MIB = 1 << 20
 LOCAL_S = 0.001  # a shorter round trip stays within one data centre
 DISTANT_S = 0.01
-# What a wait adds. Each is twice the count on a free link, because a full link doubles the round trip.
+# A wait adds these round trips. They are twice what the work needs, because a full link doubles the round trip.
 REQUEST_ROUND_TRIPS = 10  # a new connection with TLS, and one request
 SURVEY_ROUND_TRIPS = 40  # a login, and a few commands or requests in turn
 STEP_ROUND_TRIPS = 100
@@ -16,7 +16,7 @@ RATE_VALID_S = 7 * 86400.0
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """What was measured; 0 means unknown."""
+    """The measurements of one link. A value of 0 is unknown."""
 
     round_trip_s: float = 0.0
     bytes_s: float = 0.0  # to all nodes of the cluster together, or from the store
@@ -47,3 +47,6 @@ class Link:
     def compute_window_bytes(self, least_bytes: int) -> int:
         """Return how much a sender may have on the way. A slow reader holds as much in its memory."""
         return max(least_bytes, min(WINDOW_BYTES_MAX, int(self.round_trip_s * WINDOW_RATE_BYTES_S)))
+
+
+LOCAL_LINK = Link()

@@ -6,10 +6,12 @@ from quorate.converge import Clock, Heartbeat
 from quorate.database.content_digest import COUNTED_MAX, OTHER_PREFIXES, get_key_prefix, select_largest_prefixes
 from quorate.errors import QuorateError
 from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord, LiveKeys
+from quorate.link import LOCAL_LINK, SURVEY_ROUND_TRIPS, Link
 from quorate.ports import EtcdClient
 
 KEYS_MAX = 1_000_000
-COUNT_S = 10.0
+COUNT_S = 10.0  # without the time of the link
+PAGE_ROUND_TRIPS, LISTED_KEY_BYTES = 4, 256  # with a margin, because the read-back shares the link
 PAGE_BYTES = 16 << 20  # approximate size of the values that a member holds in memory for one page
 
 
@@ -29,14 +31,17 @@ def count_keys(
     clock: Clock,
     tick: Heartbeat,
     *,
-    limit_s: float = COUNT_S,
+    link: Link = LOCAL_LINK,
 ) -> KeyCounts:
     """Count the keys at the revision. `keys` and `size_bytes` describe the database."""
     if keys > KEYS_MAX:
         return build_uncounted(f"there are {keys}, at most {KEYS_MAX} are counted")
+    page_keys = choose_page_keys(keys, size_bytes)
+    round_trips = SURVEY_ROUND_TRIPS + PAGE_ROUND_TRIPS * (keys // page_keys)
+    limit_s = link.extend_wait(COUNT_S, round_trips) + link.compute_transfer_s(keys * LISTED_KEY_BYTES)
     counted, limit = PrefixCounter(), clock.monotonic() + limit_s
     try:
-        for page in etcd.key_pages(revision, choose_page_keys(keys, size_bytes)):
+        for page in etcd.key_pages(revision, page_keys):
             counted.add(page)
             tick(f"{counted.keys} keys counted")
             if clock.monotonic() > limit:

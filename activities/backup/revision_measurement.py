@@ -1,19 +1,17 @@
-"""Measure a snapshot's revision on the members while the store processes the snapshot."""
+"""Measure a snapshot's revision on the members while the snapshot is read back."""
 
-from collections.abc import Callable
-from concurrent.futures import Future
 from dataclasses import dataclass
 
 from activities.attempt import AttemptThreads
-from activities.backup.key_counts import COUNT_S, count_keys
-from activities.cluster.queries import try_asking
+from activities.backup.key_counts import count_keys
+from activities.cluster.queries import ask_all, try_asking
 from activities.engine.services import Services
 from quorate.converge import Heartbeat
-from quorate.database.snapshot_check import SnapshotProperties
 from quorate.errors import NoAnswer, QuorateError
 from quorate.etcd.hash_comparison import MemberAgreement, compare_member_hashes
 from quorate.etcd.members import HashKV
 from quorate.link import SURVEY_ROUND_TRIPS
+from quorate.node.data.data_directory import build_cache_warm_up
 from quorate.ports import EtcdClient
 from quorate.remote.command import Ticket
 from quorate.runbooks.backup import (
@@ -21,10 +19,9 @@ from quorate.runbooks.backup import (
     BackupStepInput,
     SnapshotMeasurements,
     StreamedSnapshot,
-    add_measurements,
 )
 
-MeasuredSnapshot = SnapshotProperties | StreamedSnapshot
+WARM_UP_BYTES_MIN = 32 << 20
 COMPARE_S = 10.0  # for all members, so that a hash does not delay a backup
 
 
@@ -33,7 +30,7 @@ class RevisionMeasurement:
     services: Services
 
     def of(
-        self, task: BackupStepInput, ticket: Ticket, put: MeasuredSnapshot, tick: Heartbeat
+        self, task: BackupStepInput, ticket: Ticket, put: StreamedSnapshot, tick: Heartbeat
     ) -> SnapshotMeasurements:
         """Count keys and compare hashes at the snapshot's revision. A failure is a finding, and prevents no backup.
 
@@ -45,9 +42,9 @@ class RevisionMeasurement:
             with self.services.etcds.at(choice.target, ticket) as etcd, AttemptThreads(1, "compare") as pool:
                 keys, hash_kv, found = measure_revision(etcd, put.revision)
                 comparing = pool.submit(MemberHashReader(self.services).of, task, ticket, put, hash_kv, tick)
-                limit_s = self.services.links.extend_wait(COUNT_S, SURVEY_ROUND_TRIPS)
+                link = self.services.links.find_farthest(each.host for each in task.request.nodes)
                 counted = count_keys(
-                    etcd, put.revision, keys.get("", 0), put.size_bytes, self.services.clock, tick, limit_s=limit_s
+                    etcd, put.revision, keys.get("", 0), put.size_bytes, self.services.clock, tick, link=link
                 )
                 alike = comparing.result()
         except QuorateError as error:
@@ -61,21 +58,16 @@ class RevisionMeasurement:
         )
 
 
-@dataclass(slots=True)
-class EarlyMeasurement:
-    """A measurement that starts as soon as the sent revision is known, while the store completes the upload."""
+def start_cache_warm_up(services: Services, task: BackupStepInput, size_bytes: int) -> None:
+    """Let the members that will be compared read their databases, and do not wait for that.
 
-    ask: Callable[[SnapshotProperties], SnapshotMeasurements]
-    pool: AttemptThreads
-    answer: Future[SnapshotMeasurements] | None = None
-
-    def known(self, facts: SnapshotProperties) -> None:
-        self.answer = self.pool.submit(self.ask, facts)
-
-    def told(self, put: StreamedSnapshot) -> StreamedSnapshot:
-        """Add the results. If there are none, the members are asked again during the read-back."""
-        said = self.answer.result() if self.answer else SnapshotMeasurements()
-        return add_measurements(put, said) if said.keys else put
+    A hash fetches each page that the page cache lacks by itself, and blocks the member's writes meanwhile.
+    """
+    request = task.request
+    if task.choice and WARM_UP_BYTES_MIN <= size_bytes <= request.compare_bytes:
+        command = build_cache_warm_up(f"{request.data_dir}/member/snap/db")
+        nodes = {each.name: each for each in request.nodes if each.name in task.choice.others}
+        ask_all(nodes, lambda name: list(services.hosts.read(nodes[name], command)), within_s=0)
 
 
 def measure_revision(etcd: EtcdClient, revision: int) -> tuple[dict[str, int], HashKV | None, tuple[str, ...]]:
@@ -99,7 +91,7 @@ class MemberHashReader:
     services: Services
 
     def of(
-        self, task: BackupStepInput, ticket: Ticket, put: MeasuredSnapshot, mine: HashKV | None, tick: Heartbeat
+        self, task: BackupStepInput, ticket: Ticket, put: StreamedSnapshot, mine: HashKV | None, tick: Heartbeat
     ) -> MemberAgreement:
         """Compare the members that the choice names with the source, at the revision of its snapshot."""
         choice, most_bytes = task.choice, task.request.compare_bytes

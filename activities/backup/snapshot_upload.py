@@ -11,7 +11,7 @@ from temporalio import activity
 from activities.attempt import AttemptThreads, show_transfer
 from activities.backup.image_program_upload import keep_sandbox_programs
 from activities.backup.node_facts import NodeFactsReader
-from activities.backup.revision_measurement import EarlyMeasurement, RevisionMeasurement
+from activities.backup.revision_measurement import RevisionMeasurement, start_cache_warm_up
 from activities.backup.stream_check import StreamCheck, require_steady_leader
 from activities.backup.throttle import BackupThrottle, find_defragmenting, note_unwatched_disk, read_disks
 from activities.backup.tool_upload import RestoreToolUpload
@@ -45,7 +45,7 @@ from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.member_choice import choose_backup_member, choose_least_damaged_member, list_member_problems
 from quorate.converge import Heartbeat
 from quorate.database.page_reader import decode_page_usage, encode_page_usage
-from quorate.database.snapshot_check import SnapshotProperties, join_blobs
+from quorate.database.snapshot_check import join_blobs
 from quorate.errors import AlreadyThere, Corrupt, Failed, NoAnswer, QuorateError, Refusal, Unreachable
 from quorate.etcd.hash_comparison import order_hash_requests
 from quorate.etcd.members import EtcdStatus, EtcdTarget
@@ -123,10 +123,7 @@ class SnapshotActivities:
 
     @activity.defn(name="snapshots.read_back", no_thread_cancel_exception=True)
     def read_back(self, task: BackupStepInput) -> ReadBackResult:
-        """Read the snapshot back, and compare it with the bytes that etcd sent.
-
-        Measure members that were not measured before.
-        """
+        """Read the snapshot back, and compare it with the bytes that etcd sent. Compare the members meanwhile."""
         ticket = build_ticket(task)
         return self._proof(task, ticket, self.services.tick)
 
@@ -271,16 +268,14 @@ class SnapshotActivities:
                 lambda: run_both(lambda: get_lowest_revision(etcd, choice), etcd.look),
                 lambda: throttle.begin(ticket.attempt),
             )
-            measuring = RevisionMeasurement(self.services)
+            start_cache_warm_up(self.services, task, status.db_bytes)
 
             def sent() -> Iterator[bytes]:
                 pace = RateLimit(request.rate_bytes_s, clock)
                 blobs = require_steady_leader(pace.of(etcd.snapshot()), etcd, status, choice.target.name, guards)
                 return show_transfer("read", join_blobs(throttle.over(blobs, pace, guards)), status.db_bytes)
 
-            with AttemptThreads(1, "measure") as pool:
-                early = EarlyMeasurement(lambda facts: measuring.of(task, ticket, facts, tick), pool)
-                return early.told(self._put(task, sent, started, floor, ticket, tick, early.known))
+            return self._put(task, sent, started, floor, ticket, tick)
 
     def _put(
         self,
@@ -290,27 +285,23 @@ class SnapshotActivities:
         floor: int,
         ticket: Ticket,
         tick: Heartbeat,
-        known: Callable[[SnapshotProperties], None] = lambda _: None,
     ) -> StreamedSnapshot:
-        """Check, compress, encrypt and store the stream. A damaged snapshot is never stored completely.
-
-        `known` receives the properties as soon as all bytes were sent.
-        """
+        """Check, compress, encrypt and store the stream. A damaged snapshot is never stored completely."""
         request, choice = task.request, get_choice(task)
         store = self.services.stores.at(request.store, ticket)
         place = request.store.place
-        others = clean_up_uploads(
-            store, place, f"{request.cluster}/{choice.cluster_id}/", self.uploads, self.services.clock.time()
-        )
         name, sealed = self._sealed(request.recipients)
         where = format_snapshot_directory(
             request.cluster, choice.cluster_id, datetime.fromtimestamp(started, UTC), floor
         )
-        passing = StreamCheck(floor, known)
+        passing = StreamCheck(floor)
         with (
             prefetch_chunks(chunks(), CHUNKS_AHEAD, tick) as sent,
             prefetch_chunks(passing.examined(sent), CHUNKS_AHEAD, tick) as pieces,
         ):
+            others = clean_up_uploads(  # while the member begins to send
+                store, place, f"{request.cluster}/{choice.cluster_id}/", self.uploads, self.services.clock.time()
+            )
             try:
                 with self.uploads.storing(place, join_key(where, name)):
                     stored = store.put(
@@ -346,8 +337,7 @@ class SnapshotActivities:
     def _proof(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> ReadBackResult:
         """Read back in one thread while the members compute their hashes, which costs this machine nothing."""
         put = get_streamed(task)
-
-        if put.keys:
+        if put.keys:  # a daemon of 0.4.0 has measured them with the stream
             return self._read_back(task, ticket, tick)
         found, said = run_both(
             lambda: self._read_back(task, ticket, tick),

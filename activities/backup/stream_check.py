@@ -1,6 +1,6 @@
 """Check a snapshot while it is uploaded, and that the member's leader does not change."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from activities.cluster.queries import try_asking
@@ -19,7 +19,6 @@ class StreamCheck:
     """Collects the properties of a snapshot. It holds back the last byte unless the snapshot is sound."""
 
     floor: int
-    known_to: Callable[[SnapshotProperties], None]
     stored: StreamChecksum = field(default_factory=StreamChecksum)
     facts: SnapshotProperties | None = None
     uses: bytes = b""
@@ -34,7 +33,6 @@ class StreamCheck:
             raise Corrupt(
                 f"the snapshot is older than revision {self.floor}, which the member had before it started to send"
             )
-        self.known_to(self.facts)
 
     def out(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
         return self.stored.of(chunks)

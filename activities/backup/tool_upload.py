@@ -12,6 +12,7 @@ from activities.backup.upload_cleanup import abandon_upload, list_open_uploads
 from activities.engine.services import Services
 from activities.streams.checksums import StreamChecksum, drain_stream
 from activities.streams.compression import compress_zstd, decompress_zstd
+from activities.streams.pipeline import run_both
 from quorate.backup.restore_tools import (
     TOOLS_PREFIX,
     NodeTool,
@@ -101,14 +102,16 @@ class RestoreToolUpload:
     def _keep(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> None:
         assert task.choice, "published before it was chosen"
         store = self.services.stores.at(task.request.store, ticket)
-        abandon_dead_uploads(store, f"{TOOLS_PREFIX}/", self.services.clock)
-        sizes = list_object_sizes(store, format_tools_prefix(task.choice.version))
+        sizes, _ = run_both(
+            partial(list_object_sizes, store, format_tools_prefix(task.choice.version)),
+            partial(abandon_dead_uploads, store, f"{TOOLS_PREFIX}/", self.services.clock),
+        )
         signers = self.services.find_signers(task.request.cluster)
         signed = [each.manifest_key for each in read_signed_tools(store, sizes, signers)]
         on_nodes = select_missing_tools(get_node_information(task).tools, task.choice.version, signed)
         for offer in on_nodes:
             node = next(node for node in task.request.nodes if node.name == offer.node)
-            read = partial(self.services.hosts.read, node, Command(("cat", "--", offer.path)))
+            read = partial(self.services.hosts.read, node, Command(("cat", "--", offer.path), prints_much=True))
             upload = ProgramUpload(read, store, tick)
             self._store(upload, offer, find_undescribed_tool(sizes, offer), task.request.cluster, ticket)
         if task.request.programs and not on_nodes and (release_tool := self._try_release(task, signed, ticket, tick)):

@@ -9,7 +9,13 @@ from quorate.cluster.answers import NOT_ASKED
 from quorate.cluster.connectivity import list_dial_targets, needs_connection_tests
 from quorate.cluster.state import ClusterState, OutageDetails
 from quorate.database.last_revision import build_file_part_command, find_last_revision
-from quorate.database.wal import LogPosition, build_last_segment_command, read_log_position
+from quorate.database.wal import (
+    LogPosition,
+    build_last_segment_command,
+    build_log_ends_command,
+    read_log_ends,
+    read_log_position,
+)
 from quorate.errors import NoAnswer
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import Probe
@@ -24,7 +30,7 @@ class OutageSurveyor:
     name: str
     cluster: Cluster
     timeout_s: float | None
-    is_distant: bool = False  # a log has up to 64 MB, so its transfer then ends only if it stalls
+    is_distant: bool = False  # a whole log has up to 64 MB, so its transfer then ends only if it stalls
 
     def survey(self, seen: ClusterState) -> OutageDetails:
         """Ask what the first answers leave open. A healthy cluster is not asked, so it gets no load from surveys."""
@@ -50,7 +56,9 @@ class OutageSurveyor:
         database = f"{self.cluster.etcd.data_dir}/member/snap/db"
         return ask_all(
             logs,
-            lambda name: read_data_position(self.hosts, nodes[name], log=logs[name], database=database),
+            lambda name: read_data_position(
+                self.hosts, nodes[name], log=logs[name], database=database, is_distant=self.is_distant
+            ),
             None if self.is_distant else self.timeout_s,
         )
 
@@ -64,7 +72,7 @@ class OutageSurveyor:
         return ask_all(members, dial_peers, self.timeout_s)
 
 
-def read_data_position(hosts: RemoteNodes, node: Node, *, log: str, database: str) -> LogPosition:
+def read_data_position(hosts: RemoteNodes, node: Node, *, log: str, database: str, is_distant: bool) -> LogPosition:
     """Read the end of a log, with the highest possible revision: the database's plus one for each later entry."""
 
     def read_database(offset: int, size_bytes: int) -> bytes:
@@ -72,8 +80,10 @@ def read_data_position(hosts: RemoteNodes, node: Node, *, log: str, database: st
 
     with AttemptThreads(1) as pool:
         search = pool.submit(try_asking, find_last_revision, read_database)
-        segment = decompress_any(hosts.read(node, build_last_segment_command(log)), f"the log of {node.name}")
-        position = read_log_position(segment)
+        ends = read_log_ends(b"".join(hosts.read(node, build_log_ends_command(log)))) if is_distant else None
+        position = ends or read_log_position(
+            decompress_any(hosts.read(node, build_last_segment_command(log)), f"the log of {node.name}")
+        )
     if isinstance(last := search.result(), NoAnswer):
         return position  # the member's own etcd will report the defect
     return replace(position, revision=last.revision + max(0, position.index - last.index))

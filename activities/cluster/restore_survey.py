@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -19,6 +20,7 @@ from activities.cluster.survey import ClusterSurveyor
 from activities.continuous.fold_file import check_fold_room
 from activities.continuous.moment_search import find_latest_moment, read_moment_survey
 from activities.engine.services import DEFAULT_FOLD_DIRECTORY
+from activities.streams.pipeline import run_both
 from quorate.advice import advise
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, parse_manifest, read_small_object
 from quorate.backup.manifest_signature import find_untrusted_backups
@@ -103,6 +105,7 @@ class RestoreSurveyor(ClusterSurveyor):
             return self._add_estimate(plan, plan.snapshot.size_bytes, plan.snapshot.stored_bytes)
         removed = select_listed(request.settings, self.read_removed(request.cluster))
         narrowed = leave_out_removed(request, removed)
+        self._start_bulk_logins(narrowed)
         seen = self._survey_until_settled(narrowed)
         if (still := tuple(each for each in removed if not has_rejoined(each, seen))) != removed:
             narrowed = leave_out_removed(request, still)
@@ -110,6 +113,12 @@ class RestoreSurveyor(ClusterSurveyor):
         plan = self._plan_surveyed(narrowed, seen)
         notices = () if narrowed is request else tuple(map(describe_removed_member, still))
         return replace(plan, afterwards=(*notices, *plan.afterwards))
+
+    def _start_bulk_logins(self, request: OperationRequest[RestoreOptions]) -> None:
+        """Open the second connection to distant nodes beside the survey, whose later part needs it."""
+        members = (each for each in request.settings.members if self.links.get_link(each.host).is_distant)
+        nodes = {each.name: build_node(request.cluster, request.settings, each) for each in members}
+        ask_all(nodes, lambda name: list(self.hosts.read(nodes[name], Command(("true",)))), within_s=0)
 
     def _add_estimate(self, plan: Plan, size_bytes: int, stored_bytes: int) -> Plan:
         shares = plan.chosen.shares
@@ -149,14 +158,10 @@ class RestoreSurveyor(ClusterSurveyor):
             seen = self._add_kept_positions(request, seen)
         if request.options.without:
             seen = self._add_url_mentions(request, seen)
-        if request.options.moment and not seen.store_error:
-            seen = self.add_moment_survey(request, request.options.moment, seen)
-        else:
-            seen = self.add_latest_moment(request.cluster, request.settings, request.store, seen)
-            if not (request.options.from_member or request.options.from_kept):
-                seen = self._try_opening_backup(request, self._reload_manifest(request, seen))
+        seen, tried = run_both(partial(self._add_source, request, seen), partial(self._try_firewalls, request, seen))
+        seen = replace(seen, nodes=tried.nodes)
         seen = self.add_forwarding(request.cluster, request.settings, self._add_installed_versions(request, seen))
-        seen = self._add_k0s_ports(request, self._try_firewalls(request, seen))
+        seen = self._add_k0s_ports(request, seen)
         if kubernetes := request.settings.kubernetes:
             why = self.explain_unusable_kubeconfig(kubernetes.kubeconfig)
             if not why and seen.has_quorum:  # without a quorum the API servers cannot answer
@@ -216,6 +221,15 @@ class RestoreSurveyor(ClusterSurveyor):
                 is_archive = Path(scratch.release).is_file()  # `fetch-etcd` writes only into a directory
                 edit = advise("page", "restore-tool", comment="set `etcd.programs` to a complete release")
                 raise Refusal(message, next=edit if is_archive else advise_fetch(context.request.cluster)) from error
+
+    def _add_source(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
+        """Add what the store says about the requested moment or backup."""
+        if request.options.moment and not seen.store_error:
+            return self.add_moment_survey(request, request.options.moment, seen)
+        seen = self.add_latest_moment(request.cluster, request.settings, request.store, seen)
+        if request.options.from_member or request.options.from_kept:
+            return seen
+        return self._try_opening_backup(request, self._reload_manifest(request, seen))
 
     def _try_firewalls(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
         """Mark the nodes on which the rule against clients would keep etcd from starting."""
@@ -386,8 +400,12 @@ class RestoreSurveyor(ClusterSurveyor):
             if (found := find_kept_data(request.settings, node, request.options.from_kept))
         }
         dbs = {name: f"{found.member}/snap/db" for name, found in kept.items()}
+        is_distant = self.links.find_farthest(each.host for each in nodes.values()).is_distant
         disks = ask_all(
-            kept, lambda name: read_data_position(self.hosts, nodes[name], log=kept[name].wal, database=dbs[name])
+            kept,
+            lambda name: read_data_position(
+                self.hosts, nodes[name], log=kept[name].wal, database=dbs[name], is_distant=is_distant
+            ),
         )
         return replace(seen, outage=replace(seen.outage, disks=disks))
 

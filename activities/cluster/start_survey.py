@@ -103,7 +103,7 @@ def open_planned_database(
     member = settings.member(source.member, request.cluster)
     if source.scratch:
         member_dir = source.scratch.member or f"{settings.etcd.data_dir}/member"
-        command = Command(("cat", "--", f"{member_dir}/snap/db"))
+        command = Command(("cat", "--", f"{member_dir}/snap/db"), prints_much=True)
         yield surveyor.hosts.read(build_node(request.cluster, settings, member), command)
     else:
         with surveyor.etcds.at(build_etcd_target(settings, member)) as etcd:

@@ -299,7 +299,7 @@ class SandboxActivities:
             raise CommandFailed(f"{trial.data} has changed since it was restored")
         if manifest.content is None:
             return BackupComparison(note="the manifest has no content digest: only HashKV was compared")
-        command = Command(("cat", "--", trial.db))
+        command = Command(("cat", "--", trial.db), prints_much=True)
         examination = SnapshotCheck(manifest.revision)
 
         def examined(chunks: Iterator[bytes]) -> str:

@@ -242,5 +242,5 @@ def copy_to_sandbox(cluster: RollingCluster, request: ProveRequest, program: str
     upload = ReleaseProgram(REHEARSED_PROGRAM, PROGRAM_BYTES, sha256).get_upload(request.trial.home)
     sandbox = hosts.at(request.node, upload.look(), cluster.ticket)
     require_success(sandbox.do(request.trial.prepare(), cluster.tick))
-    chunks = hosts.read(share.node, Command(("cat", program), silence_s=60))
+    chunks = hosts.read(share.node, Command(("cat", program), silence_s=60, prints_much=True))
     send_program(sandbox, upload, chunks, cluster.tick)

@@ -46,9 +46,10 @@ def decompress_zstd(chunks: Iterator[bytes], what: str) -> Iterator[bytes]:
 
 def decompress_any(chunks: Iterator[bytes], what: str) -> Iterator[bytes]:
     """Decompress zstd or gzip, which every node has. Their first bytes differ."""
-    first = next(chunks, b"")
-    whole = chain((first,), chunks)
-    return decompress_zstd(whole, what) if first.startswith(zstandard.FRAME_HEADER) else decompress_gzip(whole)
+    filled = filter(None, chunks)
+    first = next(filled, b"")
+    whole = chain((first,), filled)
+    return decompress_zstd(whole, what) if first[:1] == zstandard.FRAME_HEADER[:1] else decompress_gzip(whole)
 
 
 def decompress_gzip(chunks: Iterable[bytes]) -> Iterator[bytes]:
@@ -56,7 +57,9 @@ def decompress_gzip(chunks: Iterable[bytes]) -> Iterator[bytes]:
     unpacker = zlib.decompressobj(zlib.MAX_WBITS | 16)
     try:
         for chunk in chunks:
-            yield unpacker.decompress(chunk)
+            yield unpacker.decompress(chunk, PIECE_BYTES)
+            while unpacker.unconsumed_tail and not unpacker.eof:
+                yield unpacker.decompress(unpacker.unconsumed_tail, PIECE_BYTES)
         yield unpacker.flush()
     except zlib.error as error:
         raise Corrupt(f"the data from a node cannot be decompressed: {error}") from error

@@ -74,6 +74,11 @@ class BackupRequest:
     images: tuple[PodSource, ...] = ()  # pods whose programs the store keeps for the sandbox
     programs: str = ""  # a release of etcd on this machine; its restore tool is stored if no node has one
 
+    @property
+    def data_dir(self) -> str:
+        """The data directory of etcd, whose free space the probe reads."""
+        return next(iter(self.look.spaces), "")
+
 
 def build_backup_request(
     inventory: Inventory, cluster: str, operation: str, actor: str, *, accepted: str = "", member: str = ""

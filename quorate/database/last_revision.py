@@ -34,7 +34,8 @@ class LastRevision:
 
 def build_file_part_command(path: str, offset: int, size_bytes: int) -> Command:
     """Print a part of a file."""
-    return Command(("sh", "-c", 'tail -c +"$1" -- "$0" | head -c "$2"', path, str(offset + 1), str(size_bytes)))
+    argv = ("sh", "-c", 'tail -c +"$1" -- "$0" | head -c "$2"', path, str(offset + 1), str(size_bytes))
+    return Command(argv, prints_much=size_bytes >= START_BYTES)
 
 
 def find_last_revision(read: ReadAt) -> LastRevision:

@@ -6,8 +6,9 @@ etcdserverpb/etcdserver.proto (Metadata). Checksums are not checked here: etcd i
 before a restore. A torn end counts as the end.
 """
 
+import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from quorate.protobuf import read_protobuf_integers, read_protobuf_message
 from quorate.remote.command import Command
@@ -15,6 +16,19 @@ from quorate.remote.command import Command
 METADATA_RECORD, ENTRY_RECORD, STATE_RECORD = 1, 2, 3
 FRAME_BYTES = 8
 RECORD_BYTES_MAX = 1 << 28
+HEAD_BYTES = 512  # of a file, with the ids
+RECORD_START = re.compile(rb"\0\0\0[\0\x81-\x87]\x08[\x01-\x05]\x10")  # half of the length, and the type
+FIND_LAST_FILE = 'f=$(ls "$0" | grep "[.]wal$" | sort | tail -n 1); [ -n "$f" ] || exit 1; f="$0/$f"; '
+# A bisection finds the last block with data. Three blocks before it are printed too, and four for a log that grows.
+PRINT_ENDS = f"""
+blocks() {{ dd if="$f" bs=65536 skip="$1" count="$2" 2>/dev/null; }}
+low=0 high=$(($(stat -c %s "$f") / 65536 + 1))
+while middle=$(((low + high) / 2)); [ $middle -gt $low ]; do
+  if [ "$(blocks $middle $((high - middle)) | tr -d '\\000' | head -c 1 | wc -c)" = 0 ]
+  then high=$middle; else low=$middle; fi
+done
+head -c {HEAD_BYTES} "$f" && blocks $((low > 3 ? low - 3 : 0)) 8
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,11 +57,29 @@ def build_last_segment_command(directory: str) -> Command:
 
     Gzip is used on a node without zstd.
     """
-    newest = (
-        'f=$(ls "$0" | grep "[.]wal$" | sort | tail -n 1); [ -n "$f" ] || exit 1; '
-        'if command -v zstd >/dev/null; then zstd -1 -q -c "$0/$f"; else gzip -1 -c "$0/$f"; fi'
-    )
-    return Command(("sh", "-c", newest, directory))
+    pack = 'if command -v zstd >/dev/null; then zstd -1 -q -c "$f"; else gzip -1 -c "$f"; fi'
+    return Command(("sh", "-c", FIND_LAST_FILE + pack, directory))
+
+
+def build_log_ends_command(directory: str) -> Command:
+    """Print only the beginning and the last records of the newest file, for a distant node."""
+    return Command(("sh", "-c", FIND_LAST_FILE + PRINT_ENDS, directory), prints_much=True)
+
+
+def read_log_ends(output: bytes) -> LogPosition | None:
+    """Read the position from the ends of a file; None if only the whole file can tell it.
+
+    The last records begin at an unknown offset, and a value may look like a record. So all that looks like one has
+    to form one row, which only zeros follow.
+    """
+    owner, tail = read_log_position([output[:HEAD_BYTES]]), output[HEAD_BYTES:]
+    starts = [at for each in RECORD_START.finditer(tail) if not (at := each.start() - FRAME_BYTES // 2) % FRAME_BYTES]
+    ends = [at + FRAME_BYTES + sum(parse_frame(tail[at : at + FRAME_BYTES])) for at in starts]
+    kinds = {tail[at + FRAME_BYTES + 1] for at in starts}
+    if not kinds >= {ENTRY_RECORD, STATE_RECORD} or starts[1:] != ends[:-1] or set(tail[ends[-1] :]) != {0}:
+        return None
+    position = replace(read_log_position([tail[starts[0] :]]), cluster_id=owner.cluster_id, member_id=owner.member_id)
+    return position if owner.cluster_id else None
 
 
 def read_log_position(chunks: Iterable[bytes]) -> LogPosition:

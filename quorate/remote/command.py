@@ -25,6 +25,7 @@ class Command:
     given: tuple[str, ...] = ()
     stdin: str = ""
     silence_s: float = 0.0  # how long one that is only read may print nothing, if longer than a connection may take
+    prints_much: bool = False  # if it is read over a slow link, the node compresses its output
 
     def __str__(self) -> str:
         return shlex.join(self.argv)

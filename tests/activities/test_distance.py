@@ -14,7 +14,7 @@ import pytest
 from temporalio.exceptions import CancelledError
 from temporalio.testing import ActivityEnvironment
 
-from activities.adapters.stores.resumed_download import resume_download
+from activities.adapters.stores.slow_link import resume_download
 from activities.attempt import Attempt, report_progress, show_transfer, track_transfer
 from activities.engine import attempt_limit
 from activities.engine.attempt_limit import AttemptTimeoutError, run_attempt

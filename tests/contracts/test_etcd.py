@@ -26,7 +26,7 @@ from deploy.lab.process import poll_until
 from quorate.database.last_revision import find_last_revision
 from quorate.database.page_check import PageCheck
 from quorate.database.snapshot_check import SnapshotCheck, SnapshotProperties, join_blobs
-from quorate.database.wal import read_log_position
+from quorate.database.wal import build_log_ends_command, read_log_ends, read_log_position
 from quorate.errors import (
     BadInput,
     Corrupt,
@@ -326,7 +326,7 @@ def test_disk_of_killed_member_shows_its_ids_and_log_position(tmp_path: Path) ->
     """Its database lags behind its log; no more than one revision comes with each entry."""
     with run_etcd("3.6", tmp_path) as cluster, cluster.first.at() as etcd:
         for number in range(300):
-            revision = etcd.put(f"key-{number}", b"value")
+            revision = etcd.put(f"key-{number}", b"value" * 500)
         status = etcd.look()
         cluster.first.kill()
     (log,) = (tmp_path / "a/member/wal").glob("*.wal")
@@ -338,6 +338,7 @@ def test_disk_of_killed_member_shows_its_ids_and_log_position(tmp_path: Path) ->
     assert (disk.cluster_id, disk.member_id, disk.index) == (status.cluster_id, status.member_id, status.raft_index)
     assert last.revision <= revision <= last.revision + disk.index - last.index
     assert disk.index + 1 >= revision
+    assert read_log_ends(subprocess.check_output(build_log_ends_command(str(log.parent)).argv)) == disk
 
 
 @pytest.mark.parametrize("minor", MINORS)

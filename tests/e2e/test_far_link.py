@@ -70,7 +70,7 @@ def test_data_of_a_survivor_reaches_each_node_once_and_the_store_afterwards(bare
     assert (result["outcome"], result["findings"], result["steps"][-1]["id"]) == ("restored", [], "upload")
     assert digest(bare.lab).sha256 == before.sha256
     assert end.sent - start.sent < 4.8 * stored_bytes
-    assert end.received - start.received < 3.8 * stored_bytes  # the member's log, its snapshot, the read-back
+    assert end.received - start.received < 2.8 * stored_bytes  # the member's snapshot, and the read-back
     objects = connect_store(bare.lab.s3).list_objects_v2(Bucket=bare.lab.s3.bucket)["Contents"]
     taken_at = result["snapshot"].partition("/")[2].partition("-")[0]
     assert any(taken_at in each["Key"] and each["Key"].endswith("manifest.json") for each in objects)

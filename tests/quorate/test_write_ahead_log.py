@@ -1,8 +1,10 @@
 """How far a log goes, told from its bytes; tests/contracts/test_etcd.py compares it with a real member."""
 
+import subprocess
+
 import pytest
 
-from quorate.database.wal import LogPosition, read_log_position
+from quorate.database.wal import LogPosition, build_log_ends_command, read_log_ends, read_log_position
 
 
 def varint(value: int) -> bytes:
@@ -71,3 +73,24 @@ def test_invalid_log_has_no_position() -> None:
     assert (
         read_log_position([]) == read_log_position([b"\xff" * 64]) == read_log_position([bytes(64)]) == LogPosition()
     )
+
+
+LONG_LOG = OWNER + b"".join(entry(2, index, b"x" * 9001) + state(2, index - 1) for index in range(1, 200))
+LOG_ENDS = {
+    "short": (LOG, True),
+    "long": (LONG_LOG, True),
+    "zeros in a value": (LONG_LOG + entry(2, 200, bytes(1 << 20)) + entry(3, 201) + state(3, 201), True),
+    "large last value": (LONG_LOG + entry(2, 200, b"x" * (1 << 20)) + state(2, 200), False),
+    "records in a value": (LONG_LOG + entry(2, 200, (entry(9, 9) + state(9, 9) + b"x") * 8), False),
+    "torn": (LONG_LOG + bytes(512) + entry(2, 300), False),
+    "empty": (b"", False),
+}
+
+
+@pytest.mark.parametrize(("log", "is_enough"), LOG_ENDS.values(), ids=LOG_ENDS)
+def test_ends_of_a_log_give_its_true_position_or_none(tmp_path, log, is_enough):
+    (tmp_path / "0-0.wal").write_bytes(LOG + entry(7, 7))
+    (tmp_path / "1-9.wal").write_bytes(log.ljust(4_000_000, b"\0"))
+    output = subprocess.check_output(build_log_ends_command(str(tmp_path)).argv)
+    assert len(output) < 600_000
+    assert read_log_ends(output) == (read_log_position([log]) if is_enough else None)

@@ -24,7 +24,7 @@ from worker.runtime.store_wiring import CLI_CHAIN
 from worker.runtime.temporal_connection import DATA_CONVERTER
 from worker.runtime.wiring import Wiring
 from worker.service.json.plans import plan_json
-from worker.service.operations.plan_and_run import plan_operation, run_planned_operation
+from worker.service.operations.plan_and_run import Planner, plan_operation, run_planned_operation
 from worker.service.operations.requests import build_request
 from worker.service.operations.steering import control_operation
 from worker.service.operations.waiting import Waiting, follow_operation
@@ -55,10 +55,14 @@ def build_wiring(fakes: OperationsOnFakes, address: str) -> Wiring:
     return wiring
 
 
+def wrap_wiring(wiring: Wiring) -> Planner:
+    return Planner(wiring.settings, lambda: wiring, wiring.timeout_s, wiring.report_progress)
+
+
 async def restore_with_hold(fakes: OperationsOnFakes, wiring: Wiring) -> dict[str, Any]:
     settings, requester = wiring.settings, Requester("ann", ("quorum-healthy",), "a test")
     request = build_request(settings, "restore", "demo", requester, RestoreOptions())
-    planned = await plan_operation(wiring, "restore", request)
+    planned = await plan_operation(wrap_wiring(wiring), "restore", request)
     report: dict[str, Any] = {"operation": request.operation, "plan": plan_json(planned.plan, str)}
 
     fakes.cluster.wrong["members.verify"] = DidNotConverge("the members elect no leader")
@@ -67,7 +71,7 @@ async def restore_with_hold(fakes: OperationsOnFakes, wiring: Wiring) -> dict[st
     except Held as error:
         report["held"] = {"message": str(error), "next": str(error.advice)}
     try:
-        await plan_operation(wiring, "restore", request)
+        await plan_operation(wrap_wiring(wiring), "restore", request)
     except Busy as error:
         report["busy"] = str(error)
 

@@ -33,6 +33,7 @@ from tests.support.orphaned_restore import find_orphan, orphan_restore
 from tests.support.planning_daemon import PlanningDaemon, run_planning_daemon
 from tests.support.queues import STEPS_QUEUE
 from tests.support.restore_on_fakes import RestoreOnFakes, resolve_hold, wait_for_hold
+from tests.support.restore_through_service import wrap_wiring
 from worker.daemon.inventory_reload import InventoryInForce
 from worker.daemon.temporal.admission import AdmissionActivity
 from worker.daemon.temporal.registry import WORKFLOWS
@@ -161,7 +162,7 @@ async def planner(
 
 async def test_plan_is_used_at_once_and_made_again_after_a_second_person(planner: PlanningDaemon) -> None:
     planner.fakes.people = 2
-    planned = await plan_operation(planner.wiring, "restore", planner.request, starts_at_once=True)
+    planned = await plan_operation(wrap_wiring(planner.wiring), "restore", planner.request, starts_at_once=True)
     async with asyncio.timeout(120), open_operations(planner.wiring.settings) as client:
         assert await client.list_open_runs() == ()
         run = await client.start_operation("restore", approve_shown_plan(planned.request, planned.plan))
@@ -179,7 +180,7 @@ async def test_plan_is_used_at_once_and_made_again_after_a_second_person(planner
 
 
 async def test_change_while_a_person_reads_the_plan_voids_the_confirmation(planner: PlanningDaemon) -> None:
-    planned = await plan_operation(planner.wiring, "restore", planner.request)
+    planned = await plan_operation(wrap_wiring(planner.wiring), "restore", planner.request)
     planner.fakes.moved = {"bump": 7}
     result = await run_planned_operation(planner.wiring.settings, planned, Waiting(timeout_s=120))
     assert result.error

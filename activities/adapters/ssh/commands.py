@@ -16,6 +16,7 @@ from activities.adapters.ssh.forwarding import accept_connections, open_first_ch
 from activities.adapters.ssh.keepalive import KeepaliveCheck
 from activities.adapters.ssh.sessions import start_command
 from activities.attempt import track_transfer
+from activities.streams.compression import decompress_any
 from quorate.converge import ActRun, ActsDone, Heartbeat
 from quorate.errors import CommandFailed, QuorateError, Unreachable
 from quorate.inventory.machines import Ssh
@@ -43,6 +44,11 @@ TRY_PROGRAM = (
     'cat >"$d/program" && chmod 0700 "$d/program" && "$d/program" "$@" || '
     f'{{ findmnt -no OPTIONS -T "$d" | grep -qw noexec && echo {shlex.quote(NOEXEC_REASON)} >&2; exit 1; }}'
 )
+# POSIX sh has no `pipefail`, so each side of the pipe reports its failure on descriptor 3.
+COMPRESS_OUTPUT = (
+    'pack="gzip -1 -c"; ! command -v zstd >/dev/null || pack="zstd -1 -q -c"; exec 4>&1; '
+    'failed=$({ { "$@" 3>&- 4>&- || echo 1 >&3; } | $pack >&4 || echo 1 >&3; } 3>&1); [ -z "$failed" ]'
+)
 TRY_S = 120.0
 SURVEY_S = 120.0  # a machine that swaps answers slowly, but one that hangs delays a plan
 
@@ -67,6 +73,10 @@ class SshHosts(SshConnections):
 
     def read(self, node: Node, command: Command) -> Iterator[bytes]:
         """Yield a command's standard output on the bulk connection. Its standard error is for the error message."""
+        if command.prints_much and self.links.get_link(node.host).is_slower_than_gzip:
+            packing = Command(("sh", "-c", COMPRESS_OUTPUT, "compress", *command.argv), silence_s=command.silence_s)
+            yield from decompress_any(self.read(node, packing), f"the data from {node.name}")
+            return
         marks, quote = OutputMarkers(), self._quoting(node)
         with map_ssh_errors(node):
             channel = self.open_session(node, "bulk")

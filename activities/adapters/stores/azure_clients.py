@@ -12,9 +12,12 @@ from azure.core.credentials import AzureNamedKeyCredential, AzureSasCredential
 from azure.core.pipeline.transport import RequestsTransport
 from azure.storage.blob import ContainerClient, LinearRetry
 from requests.adapters import HTTPAdapter
+from urllib3 import HTTPConnectionPool, HTTPSConnectionPool
+from urllib3.connection import HTTPConnection, HTTPSConnection
 
 from activities.adapters.stores.azure_errors import AZURE_PAGE, map_azure_errors, restrict_library_logs
 from activities.adapters.stores.azure_store import AzureStore
+from activities.adapters.stores.slow_link import SlowSending
 from quorate.errors import Denied
 from quorate.inventory.stores import SYSTEM_IDENTITY, Azure
 from quorate.ports import SecretResolver
@@ -47,11 +50,23 @@ class AzureStores:
         return AzureStore(client, settings)
 
 
+class SlowAzurePool(HTTPConnectionPool):
+    ConnectionCls = type("HTTPConnection", (HTTPConnection, SlowSending), {})
+
+
+class SlowAzureTlsPool(HTTPSConnectionPool):
+    ConnectionCls = type("HTTPSConnection", (HTTPSConnection, SlowSending), {})
+
+
 class PiecewiseAdapter(HTTPAdapter):
     """Sends a body in small pieces.
 
-    urllib3 gives each write the time limit of a connection. A whole block in one write would fail on a slow link.
+    Each write has a time limit, so a whole block in one write would fail on a slow link.
     """
+
+    def init_poolmanager(self, *arguments: Any, **options: Any) -> None:
+        super().init_poolmanager(*arguments, **options)
+        self.poolmanager.pool_classes_by_scheme = {"http": SlowAzurePool, "https": SlowAzureTlsPool}
 
     def send(self, request: requests.PreparedRequest, *arguments: Any, **options: Any) -> requests.Response:
         if isinstance(request.body, bytes):

@@ -15,7 +15,7 @@ from azure.storage.blob import BlobClient, BlobProperties, ContainerClient, Immu
 from activities.adapters.stores.azure_errors import AZURE_PAGE, map_azure_errors
 from activities.adapters.stores.azure_upload import BlockUpload, parse_block_time
 from activities.adapters.stores.part_reader import PartReader
-from activities.adapters.stores.resumed_download import resume_download
+from activities.adapters.stores.slow_link import resume_download
 from quorate.advice import Advice
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, Archived, Denied, Missing, QuorateError, Unreachable

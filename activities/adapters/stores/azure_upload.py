@@ -4,7 +4,6 @@ import time
 from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
-from io import BytesIO
 
 from azure.storage.blob import BlobBlock, BlobClient
 
@@ -54,9 +53,8 @@ class BlockUpload:
                 self._wait_for_block(tick)
 
     def _send_block(self, block_id: str, data: bytes) -> None:
-        """Send it as a file, so that the socket's time limit holds for each piece and not for the whole block."""
         with map_azure_errors(self.what):
-            self.blob.stage_block(block_id, BytesIO(data), len(data), validate_content=True)
+            self.blob.stage_block(block_id, data, validate_content=True)
 
     def _wait_for_block(self, tick: Heartbeat) -> None:
         oldest, is_done = self.under_way.popleft(), False

@@ -27,10 +27,10 @@ from botocore.loaders import JSONFileLoader, Loader
 from botocore.utils import determine_content_length, parse_timestamp
 
 from activities.adapters.stores.part_reader import PartReader
-from activities.adapters.stores.resumed_download import resume_download
 from activities.adapters.stores.s3_features import StoreFeatures
 from activities.adapters.stores.s3_listing import OBJECT_LISTING, VERSION_LISTING, ListingKind, list_rows
-from activities.adapters.stores.s3_upload import STALL_S, UPLOADERS, PartUpload, allow_slow_sending
+from activities.adapters.stores.s3_upload import UPLOADERS, PartUpload, allow_slow_sending
+from activities.adapters.stores.slow_link import STALL_S, resume_download
 from quorate.advice import Advice
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, QuorateError, Unreachable

@@ -5,7 +5,6 @@ from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import suppress
 from dataclasses import dataclass, field
-from http.client import HTTPConnection
 from itertools import count
 from typing import TYPE_CHECKING, Any
 
@@ -13,6 +12,7 @@ from botocore.awsrequest import AWSHTTPConnection, AWSHTTPConnectionPool, AWSHTT
 
 from activities.adapters.stores.part_reader import PartReader
 from activities.adapters.stores.s3_features import StoreFeatures
+from activities.adapters.stores.slow_link import SlowSending
 from quorate.converge import Heartbeat
 
 if TYPE_CHECKING:
@@ -20,16 +20,6 @@ if TYPE_CHECKING:
 
 UPLOADERS = 2
 TICK_S = 1.0
-STALL_S = 30
-
-
-class SlowSending(HTTPConnection):
-    """Gives each block of a request the time of an answer. urllib3 gives it only the short time for connecting."""
-
-    def send(self, data: Any) -> None:
-        if self.sock:
-            self.sock.settimeout(STALL_S)
-        super().send(data)
 
 
 class SlowSendingPool(AWSHTTPConnectionPool):

@@ -309,12 +309,8 @@ class DataDir:
         return (*wal.dressed(looks, seen), together, build_tree_sync(wal.part, self.home), *wal.named())
 
     def warm(self) -> Command:
-        """Read the staged database once more, because a full memory may have evicted it from the page cache.
-
-        The time is limited: a slow disk is no reason to undo a restore.
-        """
-        db = f"{self.staged}/snap/db" if self.mounted else f"{self.staged}/member/snap/db"
-        return Command(("sh", "-c", f'timeout {CACHE_WARM_UP_S} cat "$0" >/dev/null; true', db), given=(db,))
+        """Read the staged database once more, because a full memory may have evicted it from the page cache."""
+        return build_cache_warm_up(f"{self.member}/snap/db")
 
     def discard(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Remove what this operation built and no etcd has run on; only this operation's own names are removed."""
@@ -351,6 +347,12 @@ class DataDir:
             for each, inode in zip(self.swapped, inodes, strict=True)
         )
         raise Refusal(f"will not start etcd: its write-ahead log and its database do not belong together: {told}")
+
+
+def build_cache_warm_up(database: str) -> Command:
+    """Read a database into the page cache. The time is limited, because a slow disk is no reason to fail."""
+    argv = ("sh", "-c", f'timeout {CACHE_WARM_UP_S} cat "$0" >/dev/null; true', database)
+    return Command(argv, given=(database,), silence_s=CACHE_WARM_UP_S)
 
 
 def build_trailer_check(snapshot: str, db_sha256: str, given: tuple[str, ...] = ()) -> Command:

@@ -5,7 +5,7 @@ kubeadm installs no tool on a node, and a cluster that is down runs no pod that 
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
 from quorate.advice import Advice, advise
@@ -50,7 +50,7 @@ def build_image_command(image: str, program: str, action: str) -> Command:
 
 
 def build_image_read_command(image: str, program: str) -> Command:
-    return build_image_command(image, program, 'cat -- "$d/$1"')
+    return replace(build_image_command(image, program, 'cat -- "$d/$1"'), prints_much=True)
 
 
 @dataclass(frozen=True, slots=True)

@@ -52,18 +52,18 @@ class CliContext:
 
         return StoreWiring(self.open_settings(), CLI_CHAIN)
 
-    def build_wiring(self, *, begins_operation: bool = False) -> "Wiring":
+    def build_wiring(self, *, begins_operation: bool = False, settings: "Settings | None" = None) -> "Wiring":
         from worker.runtime.wiring import Wiring
 
         if begins_operation:
             return Wiring(
-                self.open_settings(),
+                settings or self.open_settings(),
                 chain="cli",
                 begins_operation=True,
                 timeout_s=self.timeout_s,
                 report_progress=print_warning,
             )
-        return Wiring(self.open_settings(), chain="cli", timeout_s=self.timeout_s)
+        return Wiring(settings or self.open_settings(), chain="cli", timeout_s=self.timeout_s)
 
     def format_advice(self, advice: Advice) -> str:
         """Format a command to run next, with the same inventory, store and `--timeout` as this one.

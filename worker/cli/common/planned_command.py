@@ -5,7 +5,7 @@ Commands import this module when they run, because `--help` does not need the se
 
 import asyncio
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import typer
 
@@ -31,12 +31,16 @@ from worker.service.inputs import parse_duration_option
 from worker.service.json.plans import dry_run_plan_json, planned_result_json, refusal_json
 from worker.service.operations.plan_and_run import (
     PlannedRequest,
+    Planner,
     check_daemon_runs,
     plan_operation,
     run_planned_operation,
 )
 from worker.service.operations.plans import choose_next_command, choose_source_options, use_other_store
 from worker.service.operations.requests import build_request
+
+if TYPE_CHECKING:
+    from worker.runtime.wiring import Wiring
 
 
 def run_planned_command(
@@ -54,14 +58,13 @@ def run_planned_command(
     """
     cli, runbook, output = get_cli_context(ctx), get_runbook(name), shared.output
     with json_errors(cli, output, runbook.build_empty_result(), after_refusal=advise("page", name)) as fields:
-        wiring = cli.build_wiring(begins_operation=True)
-        wiring.hosts.shares_connections = True  # a plan moves little data, so one login to each node is enough
-        request = build_request(wiring.settings, name, cluster, shared.requester, read_options(), store=store)
+        planner = build_planner(cli)
+        request = build_request(planner.settings, name, cluster, shared.requester, read_options(), store=store)
         if not shared.dry_run:
             check_requester(cli, request)
             check_confirmation(cli, name, cluster, shared.confirm)
         starts_at_once = bool(shared.confirm) and not shared.dry_run
-        planned = asyncio.run(plan_operation(wiring, name, request, starts_at_once=starts_at_once))
+        planned = asyncio.run(plan_operation(planner, name, request, starts_at_once=starts_at_once))
         plan = planned.plan
         fields |= {field: value for field, value in planned_result_json(plan).items() if field in fields}
         if plan.refusals:
@@ -70,11 +73,22 @@ def run_planned_command(
             print_text(render_plan(plan, cli.style))
         if shared.dry_run:
             return end_planned_dry_run(cli, output, fields, plan)
-        check_daemon_runs(wiring.settings, has_daemon=planned.has_daemon)
+        check_daemon_runs(planner.settings, has_daemon=planned.has_daemon)
         if not shared.confirm:
             ask_for_name(runbook.question or name.capitalize(), cluster, fields)
-        result = follow_planned_operation(cli, wiring.settings, planned, shared, fields)
+        result = follow_planned_operation(cli, planner.settings, planned, shared, fields)
     return print_result(result, cli, output)
+
+
+def build_planner(cli: CliContext) -> Planner:
+    settings = cli.open_settings()
+
+    def build_wiring() -> "Wiring":
+        wiring = cli.build_wiring(begins_operation=True, settings=settings)
+        wiring.hosts.shares_connections = True  # a plan moves little data, so one login to each node is enough
+        return wiring
+
+    return Planner(settings, build_wiring, cli.timeout_s, print_warning)
 
 
 def check_requester(cli: CliContext, request: OperationRequest[Any]) -> None:

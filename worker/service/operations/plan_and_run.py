@@ -1,6 +1,7 @@
 """Plan an operation that changes nodes, and run it with the approval of the plan that was shown."""
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
@@ -15,7 +16,6 @@ from quorate.restore.untried_distributions import add_untried_gate
 from quorate.runbooks import get_runbook
 from worker.inventory_file import Settings
 from worker.runtime import daemon_status
-from worker.runtime.wiring import Wiring
 from worker.service.operations.changed_members import complete_member_change
 from worker.service.operations.requests import approve_shown_plan, build_adoption_request
 from worker.service.operations.waiting import Waiting, run_operation
@@ -25,6 +25,7 @@ from worker.service.threads import start_thread
 
 if TYPE_CHECKING:
     from activities.cluster.plan_activities import TidySurvey
+    from worker.runtime.wiring import Wiring
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +38,17 @@ class PlannedRequest:
     timeout_s: float = 0.0  # how long the planning waited for each answer; the daemon plans again with the same
 
 
-def make_plan(wiring: Wiring, runbook: str, request: OperationRequest[Any]) -> Plan:
+@dataclass(frozen=True, slots=True)
+class Planner:
+    """What a command plans with. It loads the wiring only if no daemon makes the plan."""
+
+    settings: Settings
+    build_wiring: Callable[[], "Wiring"]
+    timeout_s: float
+    report_progress: Callable[[str], None]
+
+
+def make_plan(wiring: "Wiring", runbook: str, request: OperationRequest[Any]) -> Plan:
     """Survey the cluster and make the plan. The Temporal server is not asked."""
     if runbook == "restore":  # `wiring.plan_activities` loads Temporal's library, which `plan restore` does not need
         return add_untried_gate(wiring.surveyor.plan(request), request, wiring.list_tried_distributions)
@@ -45,36 +56,36 @@ def make_plan(wiring: Wiring, runbook: str, request: OperationRequest[Any]) -> P
 
 
 async def plan_operation(
-    wiring: Wiring, runbook: str, request: OperationRequest[Any], *, starts_at_once: bool = False
+    planner: Planner, runbook: str, request: OperationRequest[Any], *, starts_at_once: bool = False
 ) -> PlannedRequest:
     """Get the plan from the daemon, or else make it here. Ask the server meanwhile whether a daemon is free.
 
     `starts_at_once` says that no person is asked before the start, so the operation needs no second survey.
     Busy if an operation runs on the cluster. It is the reason even if the plan failed too.
     """
-    query = PlanQuery(runbook, replace(request, timeout_s=wiring.timeout_s), starts_at_once)
-    daemon_query = asyncio.create_task(has_free_daemon(wiring.settings, request.cluster))
+    query = PlanQuery(runbook, replace(request, timeout_s=planner.timeout_s), starts_at_once)
+    daemon_query = asyncio.create_task(has_free_daemon(planner.settings, request.cluster))
     try:
-        if not (plan := await ask_daemon_for_plan(wiring, query)):
+        if not (plan := await ask_daemon_for_plan(planner, query)):
             # This thread loads Temporal's library, because two threads that do so at once can wait for each other.
-            planning = wiring.plan_activities
+            planning = planner.build_wiring().plan_activities
             plan = await start_thread(lambda: planning.plan(get_runbook(runbook), request))
     except QuorateError:
         await daemon_query
         raise
     else:
-        return PlannedRequest(request, plan, await daemon_query, wiring.timeout_s)
+        return PlannedRequest(request, plan, await daemon_query, planner.timeout_s)
     finally:
         daemon_query.cancel()
 
 
-async def ask_daemon_for_plan(wiring: Wiring, query: PlanQuery) -> Plan | None:
+async def ask_daemon_for_plan(planner: Planner, query: PlanQuery) -> Plan | None:
     """Return the daemon's plan; None if there is no daemon, or if it makes none."""
-    if not (wiring.settings.inventory.temporal.address or daemon_status.is_daemon_ready(wiring.settings)):
+    if not (planner.settings.inventory.temporal.address or daemon_status.is_daemon_ready(planner.settings)):
         return None
     with gc_disabled():
         from worker.service.operations.daemon_plan import fetch_daemon_plan  # it loads Temporal's library
-    return await fetch_daemon_plan(wiring.settings, query, wiring.report_progress)
+    return await fetch_daemon_plan(planner.settings, query, planner.report_progress)
 
 
 async def run_planned_operation(settings: Settings, planned: PlannedRequest, waiting: Waiting) -> RunbookResult:
@@ -87,12 +98,12 @@ async def run_planned_operation(settings: Settings, planned: PlannedRequest, wai
     return await complete_member_change(result, settings, planned.plan)
 
 
-def survey_kept_data(wiring: Wiring, request: OperationRequest[TidyOptions]) -> "TidySurvey":
+def survey_kept_data(wiring: "Wiring", request: OperationRequest[TidyOptions]) -> "TidySurvey":
     """List the data that operations have kept on the nodes, and plan the removal of what is no longer needed."""
     return wiring.plan_activities.tidy(request)
 
 
-def find_adoptable_operation(wiring: Wiring, cluster: str) -> AdoptedOperation:
+def find_adoptable_operation(wiring: "Wiring", cluster: str) -> AdoptedOperation:
     """Read from the nodes which operation has claimed them, and where it has stopped."""
     from quorate.runbooks.adopt import find_adoption_point  # other operations load only their own runbook
 
