@@ -5,13 +5,13 @@ from dataclasses import dataclass, field
 from quorate.converge import Clock, Heartbeat
 from quorate.database.content_digest import COUNTED_MAX, OTHER_PREFIXES, get_key_prefix, select_largest_prefixes
 from quorate.errors import QuorateError
-from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord, LiveKeys
+from quorate.etcd.key_differences import LISTED_KEY_BYTES, PAGE_KEYS, KeyRecord, LiveKeys
 from quorate.link import LOCAL_LINK, SURVEY_ROUND_TRIPS, Link
 from quorate.ports import EtcdClient
 
 KEYS_MAX = 1_000_000
 COUNT_S = 10.0  # without the time of the link
-PAGE_ROUND_TRIPS, LISTED_KEY_BYTES = 4, 256  # with a margin, because the read-back shares the link
+PAGE_ROUND_TRIPS = 4  # with a margin, because the read-back shares the link
 PAGE_BYTES = 16 << 20  # approximate size of the values that a member holds in memory for one page
 
 

@@ -5,6 +5,7 @@ from concurrent.futures import Executor
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 from temporalio import activity
 
@@ -339,11 +340,9 @@ class SnapshotActivities:
         put = get_streamed(task)
         if put.keys:  # a daemon of 0.4.0 has measured them with the stream
             return self._read_back(task, ticket, tick)
-        found, said = run_both(
-            lambda: self._read_back(task, ticket, tick),
-            lambda: RevisionMeasurement(self.services).of(task, ticket, put, tick),
-        )
-        return replace(found, measured=said)
+        measure = partial(RevisionMeasurement(self.services).of, task, ticket, put, tick)
+        found, measured = run_both(lambda: self._read_back(task, ticket, tick), measure)
+        return replace(found, measured=measured if measured.keys else measure())  # the source may be back by now
 
     def _read_back(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> ReadBackResult:
         wanted, request = get_streamed(task), task.request

@@ -126,7 +126,8 @@ class RestoreSurveyor(ClusterSurveyor):
             return plan
         self.link_surveyor.renew_rate([] if plan.refusals else [each.node for each in shares])
         program_bytes = sum(each.pushed.size_bytes for each in shares if each.pushed)
-        volume = RestoreVolume(size_bytes, stored_bytes, len(shares), program_bytes)
+        canary_writes = max(0, plan.mark - (plan.snapshot.revision or plan.high_water))
+        volume = RestoreVolume(size_bytes, stored_bytes, len(shares), program_bytes, canary_writes)
         link = self.links.find_farthest(each.node.host for each in shares)
         store = self.links.get_link(plan.chosen.store.place)
         return replace(plan, estimate=estimate_restore(plan.chosen.steps, volume, link, store))

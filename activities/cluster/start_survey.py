@@ -13,6 +13,7 @@ from pathlib import Path
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from activities.attempt import track_transfer
 from activities.cluster.bundle_reader import read_bundled_token
 from activities.cluster.rejoin_survey import read_servers
 from activities.cluster.survey import ClusterSurveyor, ignore_message
@@ -42,6 +43,7 @@ from quorate.text.quantities import format_size
 
 KEY_ROUNDS, KEY_BYTES, NONCE_BYTES = 4096, 32, 12
 PLAN_READ_BYTES_MAX = 256 << 20  # a plan has to be ready within a minute
+OUTAGE_READ_BYTES_MAX = 32 << 20  # over a distant link, while the cluster is down
 CHECKED_LATER = "the step `bootstrap` checks it before anything is stopped"
 
 
@@ -56,9 +58,11 @@ def survey_start(surveyor: ClusterSurveyor, context: RestoreContext, directory: 
         for name, answer in answers.items()
         if isinstance(answer, NoAnswer)
     ]
+    is_distant = surveyor.links.find_farthest(each.host for each in settings.members).is_distant
+    limit_bytes = OUTAGE_READ_BYTES_MAX if is_distant and not context.seen.has_quorum else PLAN_READ_BYTES_MAX
     data = None
     try:
-        with open_planned_database(surveyor, context, directory) as chunks:
+        with open_planned_database(surveyor, context, directory, limit_bytes) as chunks:
             data = parse_stored_data(read_database_keys(chunks, STORED_PREFIXES, directory, ignore_message))
     except QuorateError as error:
         unknown.append(f"the token that the data needs is unknown ({error}); {CHECKED_LATER}")
@@ -78,12 +82,12 @@ def survey_start(surveyor: ClusterSurveyor, context: RestoreContext, directory: 
 
 @contextmanager
 def open_planned_database(
-    surveyor: ClusterSurveyor, context: RestoreContext, directory: Path
+    surveyor: ClusterSurveyor, context: RestoreContext, directory: Path, limit_bytes: int = PLAN_READ_BYTES_MAX
 ) -> Iterator[Iterable[bytes]]:
     """Open the database that a plan restores. That of a stopped member lacks the last writes of its log."""
     request, settings, source = context.request, context.settings, context.source
-    if context.origin.size_bytes > PLAN_READ_BYTES_MAX:
-        raise Refusal(f"a plan reads no data above {format_size(PLAN_READ_BYTES_MAX)}")
+    if context.origin.size_bytes > limit_bytes:
+        raise Refusal(f"a plan reads no data above {format_size(limit_bytes)}")
     if source is None:
         survey = context.seen.restore.moment_survey
         backup = survey.backup if survey else context.origin
@@ -107,7 +111,7 @@ def open_planned_database(
         yield surveyor.hosts.read(build_node(request.cluster, settings, member), command)
     else:
         with surveyor.etcds.at(build_etcd_target(settings, member)) as etcd:
-            yield etcd.snapshot()
+            yield track_transfer("read", etcd.snapshot())
 
 
 def read_database_keys(

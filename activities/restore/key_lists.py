@@ -9,6 +9,7 @@ from dataclasses import asdict, dataclass, replace
 
 from temporalio import activity
 
+from activities.attempt import get_attempt
 from activities.backup.key_counts import choose_page_keys
 from activities.cluster.queries import ask_all, try_asking
 from activities.continuous.change_log import open_change_log
@@ -25,6 +26,7 @@ from quorate.errors import AlreadyThere, Failed, NoAnswer, QuorateError, Unreach
 from quorate.etcd.data_loss import LossAccount, account_loss
 from quorate.etcd.key_differences import (
     KEYS_MAX,
+    LISTED_KEY_BYTES,
     KeyRecord,
     compare_keys,
     encode_key_listing,
@@ -156,8 +158,11 @@ class KeyListActivities:
         page_keys = max(
             choose_page_keys(key_count, etcd.look().db_in_use_bytes), min(key_count, KEYS_MAX) // PAGES_MAX
         )
+        began = get_attempt().read_clock()
         for page in etcd.key_pages(revision, page_keys):
             found += page
+            # The limit of the attempt would fail the restore, and the one below only leaves the keys unlisted.
+            get_attempt().note_position("keys", len(found) * LISTED_KEY_BYTES, began)
             limit += self.services.links.extend_wait(0.0)  # each page is a request of its own
             tick(f"{len(found)} keys listed")
             if len(found) > KEYS_MAX:

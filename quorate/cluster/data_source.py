@@ -10,7 +10,7 @@ from quorate.cluster.revision_loss import describe_lost_revisions
 from quorate.cluster.state import ClusterState
 from quorate.database.wal import LogPosition
 from quorate.digest_fields import Added
-from quorate.errors import BadInput
+from quorate.errors import BadInput, NoAnswer, Unreachable
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
@@ -130,6 +130,17 @@ def find_newer_members(name: str, seen: ClusterState) -> str:
     )
     return "; ".join(
         f"{each} {format_log_position(reaches[each])}, {name} {format_log_position(reaches[name])}" for each in ahead
+    )
+
+
+def find_uncompared_logs(name: str, seen: ClusterState) -> str:
+    """Describe the logs whose transfer has failed, if another member may therefore be ahead unnoticed."""
+    if seen.has_quorum or not seen.log_positions.keys() - {name}:
+        return ""
+    return "; ".join(
+        f"it is unknown how far the log of {member} goes: {answer}"
+        for member, answer in sorted(seen.log_positions.items())
+        if isinstance(answer, NoAnswer) and answer.kind == Unreachable.kind
     )
 
 

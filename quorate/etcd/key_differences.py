@@ -9,6 +9,7 @@ from quorate.kubernetes.storage_names import KUBEADM_CONFIG_KEY, OTHER_KINDS, RE
 
 KEYS_MAX = 500_000
 PAGE_KEYS = 10_000
+LISTED_KEY_BYTES = 256  # a wait allows so much for each key of a listing
 NAMES_MAX = 3  # per kind and direction in the report; the record has all of them
 KINDS_MAX = 40
 NAME_LENGTH_MAX = 400  # in the report; a key may be as long as a value

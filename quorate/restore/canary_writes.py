@@ -6,6 +6,9 @@ from quorate.cluster.state import ClusterState
 # cores), and 5,600 without the tunnel. So 200,000 writes take at most 67 s. The step `verify` allows nine times as
 # long, because another lab with the same cores did not complete 160,000 in 120 s.
 PUTS_PER_S = 3_000
+# Measured through a tunnel to three members on two cores: 3,300 puts a second with 500, 3,900 with 1,000, 4,100 with
+# 2,000 in flight. One at a time, each would cost a round trip and an fsync.
+PUTS_IN_FLIGHT = 1_000
 PUTS_MAX = 200_000
 CANARY_S = 600.0
 
@@ -46,7 +49,7 @@ def describe_canary_writes(seen: ClusterState, revision: int) -> str:
     )
     return (
         f"the restore tool cannot raise the revision: {number} canary writes raise it above {seen.high_water()} "
-        f"before clients are admitted{guess}; this takes about {max(1, number // PUTS_PER_S)} s more"
+        f"before clients are admitted{guess}; on a local link, this takes about {max(1, number // PUTS_PER_S)} s more"
     )
 
 

@@ -8,6 +8,7 @@ from quorate.backup.catalogue import Manifest
 from quorate.engine.approved_plan import Step
 from quorate.engine.plan import TimeEstimate
 from quorate.link import Link
+from quorate.restore.canary_writes import PUTS_IN_FLIGHT, PUTS_PER_S
 
 GIB = 1 << 30
 USUAL_COMPRESSION = 0.25  # of a database, if no backup shows it
@@ -46,6 +47,7 @@ class RestoreVolume:
     stored_bytes: int  # the same, compressed
     nodes: int
     program_bytes: int = 0  # of the restore tools that all nodes together get
+    canary_writes: int = 0
 
 
 def estimate_stored_bytes(size_bytes: int, backups: Sequence[Manifest]) -> int:
@@ -66,6 +68,9 @@ def estimate_restore(steps: Iterable[Step], volume: RestoreVolume, link: Link, s
     sending_s = {"take": upload_s, "fold": download_s + upload_s, "stage": max(download_s, upload_s)}
     sender = next(key for key in SENDING_STEPS if key in seconds)
     seconds[sender] += sending_s[sender]
+    seconds["verify"] += volume.canary_writes * (1 / PUTS_PER_S + link.round_trip_s / PUTS_IN_FLIGHT)
+    if "bootstrap" in seconds and sender == "stage":  # it reads the backup once more
+        seconds["bootstrap"] += download_s
     if "equip" in seconds:
         seconds["equip"] += link.compute_transfer_s(PROGRAM_COMPRESSION * volume.program_bytes)
     return TimeEstimate({key: round(each, 1) for key, each in seconds.items()}, volume.size_bytes, link)

@@ -6,7 +6,13 @@ from dataclasses import dataclass
 from quorate.backup.catalogue import Manifest
 from quorate.cluster import history, unreadable_members
 from quorate.cluster.answers import NOT_ASKED, get_answer
-from quorate.cluster.data_source import MemberHoldings, RestoreOrigin, find_newcomer_evidence, find_newer_members
+from quorate.cluster.data_source import (
+    MemberHoldings,
+    RestoreOrigin,
+    find_newcomer_evidence,
+    find_newer_members,
+    find_uncompared_logs,
+)
 from quorate.cluster.deleted_data import is_quorum_ending
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.power import find_power_doubts
@@ -280,8 +286,9 @@ def check_newest_member(case: RestoreCase) -> str:
     """Refuse a member's own data if another member has newer data. Kept data is older on purpose."""
     if not isinstance(case.origin, MemberHoldings):
         return ""
-    why = "" if case.origin.operation else history.find_replaced_members(case.seen).get(case.origin.member, "")
-    return why or find_newer_members(case.origin.member, case.seen)
+    member = case.origin.member
+    why = "" if case.origin.operation else history.find_replaced_members(case.seen).get(member, "")
+    return why or find_newer_members(member, case.seen) or find_uncompared_logs(member, case.seen)
 
 
 def check_wal_replay(case: RestoreCase) -> str:

@@ -181,6 +181,12 @@ def test_estimate_counts_the_transfer_once_for_each_node(steps, sender):
     assert slow == pytest.approx(unlimited | {sender: unlimited[sender] + 30})
 
 
+def test_estimate_has_a_round_trip_for_each_thousand_canary_writes():
+    volumes = (RestoreVolume(MIB, MIB, nodes=3, canary_writes=count) for count in (0, 60_000))
+    without, with_writes = (estimate_restore(RESTORE_STEPS, each, FAR, Link()).step_s["verify"] for each in volumes)
+    assert with_writes - without == pytest.approx(20 + 18)
+
+
 def test_progress_shows_the_present_rate_and_the_time_left():
     rates = ByteRates()
     rates.update_rate("a", 0, "1 MiB stored")

@@ -62,9 +62,9 @@ def test_member_with_different_data_degrades_backup_and_is_named(backup_run: Bac
 
 
 def test_silent_member_is_noted_when_hashes_are_compared(backup_run: BackupRun, cluster: FakeCluster) -> None:
-    task = replace(backup_run.chosen(), turn=2, step="stream")
+    task = replace(backup_run.streamed(), turn=3, step="read-back")
     cluster.silent.add("c")
-    put = backup_run.environment.run(backup_run.snapshots.stream, task)
+    put = backup_run.environment.run(backup_run.snapshots.read_back, task).measured
     assert put.hash_kv
     assert put.findings == ()
     assert ["c was not compared with b" in each for each in put.notes] == [True]
@@ -88,14 +88,10 @@ def test_source_is_measured_again_after_short_absence(backup_run: BackupRun, clu
     assert backup_run.manifest().hash_kv is not None
 
 
-def test_measurements_made_during_upload_are_not_repeated(backup_run: BackupRun) -> None:
-    task = backup_run.read_back()
-    assert task.read_back
-    assert task.read_back.measured is None
-    assert {act.split()[0] for act in backup_run.notes.acts if "hashkv" in act} == {"stream"}
-    backup_run.publish(task)
-    assert backup_run.manifest().keys == get_streamed(task).keys
-    assert backup_run.manifest().hash_kv is not None
+def test_measurements_that_an_earlier_release_made_with_the_stream_are_not_repeated(backup_run: BackupRun) -> None:
+    task = backup_run.streamed()
+    task = replace(task, turn=3, step="read-back", streamed=replace(task.streamed, keys={"": 41}))
+    assert backup_run.environment.run(backup_run.snapshots.read_back, task).measured is None
 
 
 def dying(cluster: FakeCluster) -> Callable[[Iterator[bytes]], Iterator[bytes]]:

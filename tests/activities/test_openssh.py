@@ -7,6 +7,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from contextvars import copy_context
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,6 +15,7 @@ import pytest
 
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.ssh.commands import SshHosts, ignore_tick
+from activities.attempt import CURRENT_ATTEMPT, Attempt
 from deploy.lab.process import poll_until
 from quorate.errors import CommandFailed, HostKeyChanged, NotForwarded, Unreachable
 from quorate.inventory.machines import Jump
@@ -64,6 +66,21 @@ class TestLoginShells:
     def test_first_ssh_request_can_be_an_upload(self, accounts: OpenSsh, hosts: SshHosts, user: str) -> None:
         exit_code, output = hosts.answered(accounts.as_user(user), "bulk", "wc -c", [b"12345"], ignore_tick, 10)
         assert (exit_code, output.strip()) == (0, "5")
+
+
+def test_node_compresses_large_output_for_a_slow_link_and_reports_a_failure(accounts, hosts):
+    node = accounts.as_user("in-sh")
+
+    def read_zeros(script):
+        hosts.links.note_round_trip(node.host, 0.3)
+        CURRENT_ATTEMPT.set(attempt := Attempt())
+        return b"".join(hosts.read(node, Command(("sh", "-c", script), prints_much=True))), attempt.furthest_bytes
+
+    output, carried_bytes = copy_context().run(read_zeros, "head -c 5000000 /dev/zero")
+    assert output == bytes(5_000_000)
+    assert 0 < sum(carried_bytes.values()) < 50_000
+    with pytest.raises(CommandFailed, match="bad disk"):
+        copy_context().run(read_zeros, "head -c 5000 /dev/zero; echo bad disk >&2; exit 3")
 
 
 @pytest.fixture(scope="module")

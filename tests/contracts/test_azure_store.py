@@ -14,7 +14,7 @@ import pytest
 from azure.core.exceptions import AzureError
 
 from activities.adapters.local.local_secrets import LocalSecrets
-from activities.adapters.stores.azure_clients import CONNECT_TIMEOUT_S
+from activities.adapters.stores.azure_clients import CONNECT_TIMEOUT_S, FIRST_READ_BYTES, RETRIES
 from activities.adapters.stores.azure_errors import map_azure_errors
 from activities.adapters.stores.azure_store import BLOCK_BYTES, AzureStore
 from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, QuorateError, Unreachable
@@ -63,6 +63,24 @@ def open_stand_in(answer_request: Callable[[Request], Answer]) -> Iterator[Azure
 
 def format_with_causes(error: BaseException) -> str:
     return "".join(traceback.format_exception(error))
+
+
+@pytest.mark.long
+def test_download_continues_after_the_library_has_given_up():
+    content, offsets = "a" * FIRST_READ_BYTES + "rest", []
+
+    def answer(request):
+        first, last = map(int, request.headers["x-ms-range"].removeprefix("bytes=").split("-"))
+        offsets.append(first)
+        if 1 < len(offsets) <= RETRIES + 2:
+            return build_refusal(503, "ServerBusy")
+        part = content[first : last + 1]
+        span = f"bytes {first}-{first + len(part) - 1}/{len(content)}"
+        return Answer(206, {"Content-Range": span, "ETag": '"1"', "x-ms-blob-type": "BlockBlob"}, part)
+
+    with open_stand_in(answer) as store:
+        assert b"".join(store.get("a")) == content.encode()
+    assert offsets == [0] + [FIRST_READ_BYTES] * (RETRIES + 2)
 
 
 @pytest.mark.long

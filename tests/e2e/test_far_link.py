@@ -61,8 +61,9 @@ def test_restore_at_300_ms_lets_the_clients_in_again(bare):
 def test_data_of_a_survivor_reaches_each_node_once_and_the_store_afterwards(bare):
     load(bare.lab, 40)
     stored_bytes, before = bare.backup()["stored_bytes"], digest(bare.lab)
-    with temporary_cluster_fields(bare, ssh={"forward": True}), move_away(bare, LINKS["far"]):
-        bare.run("doctor")  # measures the rate, which would be counted too
+    fields = {"ssh": {"forward": True}, "objectives": {"rto": "20s"}}
+    with temporary_cluster_fields(bare, **fields), move_away(bare, LINKS["far"]):
+        assert "which misses the RTO" in bare.run("doctor", "-o", "json").stdout  # it also measures the rate
         wreck(bare.lab, "quorum-loss")
         start = read_carried_bytes(bare.lab)
         result = bare.restore("--from-member", bare.lab.nodes[-1].name)

@@ -13,7 +13,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.quorum import get_quorum_state
 from quorate.diagnosis.rules import collect_findings
-from quorate.errors import CredentialUnreadable, LoginRefused, NoAnswer, TlsRefused
+from quorate.errors import CommandFailed, CredentialUnreadable, LoginRefused, NoAnswer, TlsRefused, Unreachable
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.machines import Component
 from quorate.inventory.models import Cluster
@@ -78,6 +78,12 @@ def offered(seen: ClusterState, settings: Cluster, finding: str) -> list[tuple[s
 def shut(member: str, seen: ClusterState, settings: Cluster) -> list[str]:
     gates = list_restore_gates(settings, seen, find_member_source(member, "demo", settings, seen)[1])
     return [gate.id for gate in gates if gate.id in {"newcomer", "not-the-newest", "lineage"}]
+
+
+@pytest.mark.parametrize(("kind", "gates"), [(Unreachable.kind, ["not-the-newest"]), (CommandFailed.kind, [])])
+def test_member_is_refused_if_the_link_broke_while_another_log_was_read(settings, kind, gates):
+    seen = change_state(FROZEN, disks={"b": NoAnswer("it failed", kind), "c": SURVIVOR})
+    assert shut("c", seen, settings) == gates
 
 
 class TestEmptyClusterWithOldIds:

@@ -39,7 +39,7 @@ from quorate.errors import (
     TlsRefused,
     Unreachable,
 )
-from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
+from quorate.etcd.key_differences import LISTED_KEY_BYTES, PAGE_KEYS, KeyRecord
 from quorate.etcd.members import (
     EtcdStatus,
     EtcdTarget,
@@ -52,6 +52,7 @@ from quorate.etcd.members import (
 from quorate.etcd.transactions import GuardedWrite, StoredRecord
 from quorate.link import SURVEY_ROUND_TRIPS, Link
 from quorate.ports import EtcdClient, SecretResolver
+from quorate.restore.canary_writes import PUTS_IN_FLIGHT
 
 R = TypeVar("R", bound=Message)
 RANGE_END_ALL = b"\0"  # as the end of a range: every key from its start on
@@ -62,9 +63,6 @@ SCAN_S = 120.0  # counting, hashing and compacting read all keys
 DEFRAGMENT_S = 3600.0  # 8 GiB on a slow disk. A member that is gone is noticed much sooner, by keepalive
 IDLE_S = 30.0
 
-# Measured through a tunnel to three members on two cores: 3,300 puts a second with 500, 3,900 with 1,000, 4,100 with
-# 2,000 in flight. One at a time, each would cost a round trip and an fsync.
-IN_FLIGHT = 1_000
 PAGE_RECORDS = 64  # a value may have 1.5 MiB
 
 
@@ -227,6 +225,7 @@ class GrpcEtcd:
 
     def key_pages(self, revision: int = 0, page_keys: int = PAGE_KEYS) -> Iterator[tuple[KeyRecord, ...]]:
         start, more, fast = RANGE_END_ALL, True, self._lists_without_leases()
+        page_s = self.call_s + self.link.compute_transfer_s(2 * page_keys * LISTED_KEY_BYTES)  # on a shared link
         while more:
             request = rpc.RangeRequest(
                 key=start,
@@ -236,10 +235,10 @@ class GrpcEtcd:
                 serializable=bool(revision),
                 keys_only=True,
             )
-            answer = self._call("KV/Range", request, rpc.RangeResponse, self.call_s)
+            answer = self._call("KV/Range", request, rpc.RangeResponse, page_s)
             revision, more = revision or answer.header.revision, answer.more
             after = answer.kvs[-1].key + b"\0" if answer.kvs else b""
-            leased = self._leased(start, after, revision) if fast and after else find_leased_keys(answer)
+            leased = self._leased(start, after, revision, page_s) if fast and after else find_leased_keys(answer)
             yield tuple(
                 KeyRecord(each.key.decode(errors="backslashreplace"), each.mod_revision, each.key in leased)
                 for each in answer.kvs
@@ -251,7 +250,7 @@ class GrpcEtcd:
         status = self._call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse, self.look_s)
         return parse_vendor_version(status.version) >= (3, 7, 0)
 
-    def _leased(self, start: bytes, end: bytes, revision: int) -> set[bytes]:
+    def _leased(self, start: bytes, end: bytes, revision: int, deadline_s: float) -> set[bytes]:
         """Return the keys with a lease. Sorting by value makes etcd read the values, and with them the leases."""
         request = rpc.RangeRequest(
             key=start,
@@ -261,7 +260,7 @@ class GrpcEtcd:
             serializable=True,
             keys_only=True,
         )
-        return find_leased_keys(self._call("KV/Range", request, rpc.RangeResponse, self.call_s))
+        return find_leased_keys(self._call("KV/Range", request, rpc.RangeResponse, deadline_s))
 
     def put(self, key: str, value: bytes) -> int:
         request = rpc.PutRequest(key=key.encode(), value=value)
@@ -271,7 +270,7 @@ class GrpcEtcd:
         revision = self.put(key, b"")
         while revision <= past:
             tick(f"revision {revision} of {past}")
-            revision = self._puts(key, min(IN_FLIGHT, past + 1 - revision))
+            revision = self._puts(key, min(PUTS_IN_FLIGHT, past + 1 - revision))
         return revision
 
     def _puts(self, key: str, times: int) -> int:

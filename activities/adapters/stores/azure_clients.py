@@ -12,7 +12,7 @@ from azure.core.credentials import AzureNamedKeyCredential, AzureSasCredential
 from azure.core.pipeline.transport import RequestsTransport
 from azure.storage.blob import ContainerClient, LinearRetry
 from requests.adapters import HTTPAdapter
-from urllib3 import HTTPConnectionPool, HTTPSConnectionPool
+from urllib3 import HTTPConnectionPool, HTTPSConnectionPool, ProxyManager
 from urllib3.connection import HTTPConnection, HTTPSConnection
 
 from activities.adapters.stores.azure_errors import AZURE_PAGE, map_azure_errors, restrict_library_logs
@@ -30,6 +30,7 @@ CONNECT_TIMEOUT_S, READ_TIMEOUT_S = 5, 30
 RETRIES, RETRY_PAUSE_S = 2, 1
 CONNECTIONS = 20  # for the threads that read manifests, and those that upload
 READ_BYTES = 4 << 20  # of one request; the library holds each answer in memory
+FIRST_READ_BYTES = 1 << 20  # a command waits only a fixed time for the beginning of an object
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +59,9 @@ class SlowAzureTlsPool(HTTPSConnectionPool):
     ConnectionCls = type("HTTPSConnection", (HTTPSConnection, SlowSending), {})
 
 
+SLOW_POOLS = {"http": SlowAzurePool, "https": SlowAzureTlsPool}
+
+
 class PiecewiseAdapter(HTTPAdapter):
     """Sends a body in small pieces.
 
@@ -66,7 +70,13 @@ class PiecewiseAdapter(HTTPAdapter):
 
     def init_poolmanager(self, *arguments: Any, **options: Any) -> None:
         super().init_poolmanager(*arguments, **options)
-        self.poolmanager.pool_classes_by_scheme = {"http": SlowAzurePool, "https": SlowAzureTlsPool}
+        self.poolmanager.pool_classes_by_scheme = SLOW_POOLS
+
+    def proxy_manager_for(self, proxy: str, **options: Any) -> Any:
+        manager = super().proxy_manager_for(proxy, **options)
+        if isinstance(manager, ProxyManager):  # SOCKS has pools of its own
+            manager.pool_classes_by_scheme = SLOW_POOLS
+        return manager
 
     def send(self, request: requests.PreparedRequest, *arguments: Any, **options: Any) -> requests.Response:
         if isinstance(request.body, bytes):
@@ -95,7 +105,7 @@ def build_client(settings: Azure, secret: str) -> ContainerClient:
             ),
             retry_policy=LinearRetry(backoff=RETRY_PAUSE_S, retry_total=RETRIES, random_jitter_range=1),
             permit_redirects=False,  # a credential goes only to the endpoint of the inventory
-            max_single_get_size=READ_BYTES,
+            max_single_get_size=FIRST_READ_BYTES,
             max_chunk_get_size=READ_BYTES,
         )
 
