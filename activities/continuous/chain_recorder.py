@@ -31,6 +31,7 @@ class ChainRecorder:
     revision: int = field(init=False)  # the last one that was received
     last_changes: tuple[Change, ...] = ()
     silent_watches: int = 0  # the watches that were given up since that revision arrived
+    overtaken_watches: int = 0  # those that were left since then, because another member had newer writes
     buffer: WriteBuffer = field(default_factory=WriteBuffer)
     sealing: WriteBuffer = field(default_factory=WriteBuffer)  # taken from `buffer`, and not yet in the outbox
     readings: HeadReadings = field(default_factory=HeadReadings)
@@ -63,7 +64,8 @@ class ChainRecorder:
             Transaction(revision, changes, not_before, not_after), now=now, every_s=self.every_s
         )
         self.leases.note_changes(changes)
-        self.revision, self.last_changes, self.silent_watches = revision, changes, 0
+        self.revision, self.last_changes = revision, changes
+        self.silent_watches = self.overtaken_watches = 0
         if self.buffer.due_at < due_at:
             self.due_changed.set()
         if self.buffer.is_full:

@@ -41,12 +41,15 @@ class MemberRotation:
     async def leave_if_overtaken(self, watched: EtcdTarget, recorder: ChainRecorder) -> NoReturn:
         """Run beside a reading. If that is late, raise Unreachable as soon as another member has newer writes.
 
-        A machine without power or network closes no connection, and the others go on without it.
+        A machine without power or network closes no connection, and the others go on without it. But on a slow
+        link, a reading also waits behind a large write. So the time doubles until that revision has arrived.
         """
-        await asyncio.sleep(self.members.find_link(watched).extend_wait(LATE_S, round_trips=2))
+        late_s = self.members.find_link(watched).extend_wait(LATE_S)
+        await asyncio.sleep(late_s * (1 << recorder.overtaken_watches))
         others = (self._wait_for_newer_write(each, recorder) for each in self.targets if each != watched)
         ahead = await run_until_first_ends(*others)
         self.turn = self.targets.index(ahead)
+        recorder.overtaken_watches += 1
         raise Unreachable(f"{watched.name} answers late, and {ahead.name} has newer writes")
 
     async def _wait_for_newer_write(self, target: EtcdTarget, recorder: ChainRecorder) -> EtcdTarget:

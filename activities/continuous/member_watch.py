@@ -46,7 +46,8 @@ class MemberWatch:
     @property
     def silent_limit_s(self) -> float:
         """The wait for a revision. It doubles with each attempt, so that a large answer arrives in the end."""
-        return SILENT_S * (1 << min(self.recorder.silent_watches, SILENT_DOUBLINGS_MAX))
+        silent_s = self.rotation.members.find_link(self.target).extend_wait(SILENT_S)
+        return silent_s * (1 << min(self.recorder.silent_watches, SILENT_DOUBLINGS_MAX))
 
     async def find_contradiction(self, head: ClusterHead) -> Contradiction | None:
         """Compare the member with the end of the chain. If the next revision has to be read for that, record it."""

@@ -25,6 +25,7 @@ from quorate.continuous.moment_choice import MomentChoice
 from quorate.ports import KeySigner
 from tests.support.etcd_processes import ETCD_CLIENTS, EtcdCluster, EtcdProcess, make_programs, prepare_etcd, run_etcd
 from tests.support.etcd_writer import EtcdWriter, encode_field
+from tests.support.far_link import run_far_link
 from tests.support.openssh import openssh
 from tests.support.running_follower import CLUSTER, FollowedCluster
 from tests.support.signing import SIGNING_KEY
@@ -212,6 +213,18 @@ def test_follower_leaves_a_frozen_member_and_survives_a_change_of_leader(
         followed.wait_until_stored(writer.write_keys(5))
         assert followed.state.member != watched.name
     assert_log_is_whole(followed, writer)
+
+
+@long
+@pytest.mark.parametrize("names", [("a", "b", "c")])
+def test_large_write_reaches_the_log_although_readings_wait_behind_it_on_a_slow_link(etcd, followed):
+    with run_far_link(mbit_s=4) as link:
+        followed.targets = tuple(replace(each, url=link.route_url(each.url)) for each in followed.targets)
+        with followed.follow(), etcd.first.at() as client:
+            followed.wait_for_backup()
+            followed.wait_until_stored(revision := client.put("large", bytes(1_300_000)))
+    assert followed.read_journal()[revision] == {b"large": bytes(1_300_000)}
+    assert link.carried_bytes["down"] < 5 * 1_300_000
 
 
 def is_leader(member: EtcdProcess) -> bool:

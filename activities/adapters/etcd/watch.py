@@ -23,6 +23,7 @@ from quorate.link import Link
 
 R = TypeVar("R", bound=Message)
 HEAD_S = 3.0  # a member that needs longer for a linearizable read is left
+QUEUED_BYTES = 4 << 20  # an answer waits behind the watch's data in the send buffer of the member's kernel
 LAST_EVENTS_S = 0.2  # for what the member has sent before
 REQUIRE_LEADER = ("hasleader", "true")  # a member without a leader ends the watch, and does not just stay silent
 
@@ -220,7 +221,8 @@ class GrpcWatchedMember:
         deadline_s: float,
         metadata: tuple[tuple[str, str], ...] = (),
     ) -> R:
-        deadline_s = find_member_link(self.etcds.links, self.target).extend_wait(deadline_s)
+        link = find_member_link(self.etcds.links, self.target)
+        deadline_s = link.extend_wait(deadline_s) + link.compute_transfer_s(QUEUED_BYTES)
         if not (call := self.methods.get(method)):
             call = self.methods[method] = self.channel.unary_unary(
                 f"/etcdserverpb.{method}",
