@@ -35,8 +35,8 @@ class Link:
         """Whether compression saves time. A distant link counts as slow until its rate is measured."""
         return not self.is_local and (self.bytes_s < GZIP_BYTES_S if self.bytes_s else self.is_distant)
 
-    def needs_rate(self, now: float) -> bool:
-        return not self.is_local and now - self.rate_measured_at > RATE_VALID_S
+    def needs_rate(self, now: float, busy_since: float) -> bool:
+        return not (self.is_local or now - RATE_VALID_S <= self.rate_measured_at < busy_since)
 
     def extend_wait(self, wait_s: float, round_trips: int = REQUEST_ROUND_TRIPS) -> float:
         return wait_s + round(round_trips * self.round_trip_s, 1) if self.is_distant else wait_s

@@ -146,7 +146,7 @@ class SnapshotActivities:
 
         tool_notes, program_notes = keep_programs(self.services.tick)
         if self.link_surveyor:  # so that the plan of a restore need not wait for it
-            self.link_surveyor.renew_rate(task.request.nodes)
+            self.link_surveyor.renew_rate(task.request.nodes, busy_since=get_streamed(task).started)
         return replace(published, notes=(*published.notes, *tool_notes, *program_notes))
 
     def taken(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> Manifest:
@@ -274,7 +274,7 @@ class SnapshotActivities:
             def sent() -> Iterator[bytes]:
                 pace = RateLimit(request.rate_bytes_s, clock)
                 blobs = require_steady_leader(pace.of(etcd.snapshot()), etcd, status, choice.target.name, guards)
-                return show_transfer("read", join_blobs(throttle.over(blobs, pace, guards)), status.db_bytes)
+                return join_blobs(show_transfer("read", throttle.over(blobs, pace, guards), status.db_bytes))
 
             return self._put(task, sent, started, floor, ticket, tick)
 

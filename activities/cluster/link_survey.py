@@ -1,5 +1,6 @@
 """Measure the rate of the link to a cluster's nodes. Every SSH connection measures the round trip by itself."""
 
+import math
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -28,8 +29,11 @@ class LinkSurveyor:
         self.links.note_rate(hosts, self.measure_rate(nodes))
         return self.links.find_farthest(hosts)
 
-    def renew_rate(self, nodes: Sequence[Node]) -> None:
-        """Measure a link that is not local, unless its rate is known and recent. After a failure it stays unknown."""
-        if any(self.links.get_link(each.host).needs_rate(time.time()) for each in nodes):
+    def renew_rate(self, nodes: Sequence[Node], *, busy_since: float = math.inf) -> None:
+        """Measure a link that is not local, unless its rate is known and recent. After a failure it stays unknown.
+
+        A measurement after `busy_since` has shared the link with a transfer, so it does not count.
+        """
+        if any(self.links.get_link(each.host).needs_rate(time.time(), busy_since) for each in nodes):
             with suppress(QuorateError):
                 self.measure_link(nodes)

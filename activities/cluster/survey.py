@@ -4,7 +4,7 @@ import math
 import socket
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from threading import Lock, Timer
@@ -201,6 +201,7 @@ class ClusterSurveyor:
         }
         stored = pool.submit(try_asking, self._read_store, name, cluster, store)
         asked |= nodes | {f"etcd on {member}": each for member, each in etcd.items()} | {STORE_NAME: stored}
+        wait(etcd.values(), self.limits.node_s)  # the first logins measure the link, which extends the limits
         statuses = collect_answers(etcd, began, self.limits.node_s)
         node_states = self._note_logins(name, cluster, collect_answers(nodes, began, self.limits.node_s))
         read = self._collect_reads(cluster, node_states, statuses, reads, began)

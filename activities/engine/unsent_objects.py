@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
 
+from activities.attempt import show_transfer
 from activities.engine.store_wrappers import StoreWrapper
 from activities.streams.checksums import StreamChecksum, drain_stream
 from quorate.backup.catalogue import FOLD_FOLDER, MANIFEST_FILE, find_snapshot_directory
@@ -112,8 +113,9 @@ def send_objects(unsent: ObjectStore, open_store: Callable[[], ObjectStore]) -> 
 
 def send_object(unsent: ObjectStore, store: ObjectStore, key: str) -> None:
     """Send an object, and remove it here. The data of a backup is read back first."""
+    size_bytes = sum(each.size_bytes for each in unsent.ls(key) if each.key == key)
     with suppress(AlreadyThere):
-        store.put(key, unsent.get(key), lambda _: None)
+        store.put(key, show_transfer("stored", unsent.get(key), size_bytes), lambda _: None)
     if find_snapshot_directory(key) and hash_object(store, key) != hash_object(unsent, key):
         raise Corrupt(f"the store returned other data than was written to {key}")
     unsent.remove(key)

@@ -60,6 +60,8 @@ def count_revisions_since(seen: ClusterState, cluster_id: str, revision: int) ->
         return 0
     links = {link.after: link for link in seen.lineages}
     (known, at), written = max(points), 0
+    if cluster_id in links and known < links[cluster_id].served_revision:
+        return 0  # all that is known is older than the restore with which this history began
     while at != cluster_id:
         if (link := links.pop(at, None)) is None or not link.served_revision:
             return written

@@ -36,6 +36,7 @@ STEP_COSTS = {
     "differ": StepCost(0.3, 16, 1),
 }
 OTHER_ROUND_TRIPS = 6
+PLANNING_COST = StepCost(3, 40)  # from the command to the first step
 SENDING_STEPS = ("take", "fold", "stage")  # the first of these in a plan sends the snapshot to the nodes
 
 

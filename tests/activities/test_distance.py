@@ -5,6 +5,7 @@ import hashlib
 import itertools
 import subprocess
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -16,6 +17,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.adapters.stores.slow_link import resume_download
 from activities.attempt import Attempt, report_progress, show_transfer, track_transfer
+from activities.cluster.link_survey import LinkSurveyor
 from activities.engine import attempt_limit
 from activities.engine.attempt_limit import AttemptTimeoutError, run_attempt
 from activities.links import MeasuredLinks
@@ -155,6 +157,14 @@ def test_damaged_beginning_of_a_continued_transfer_is_found_and_sent_again(node)
 )
 def test_gzip_is_used_only_where_the_link_is_the_limit(link, compresses):
     assert link.is_slower_than_gzip is compresses
+
+
+@pytest.mark.parametrize(("busy_for_s", "bytes_s"), [(60, 2e6), (-60, 1e5)])
+def test_rate_is_measured_again_only_if_a_backup_has_shared_the_link(busy_for_s, bytes_s):
+    links = MeasuredLinks(by_place={"far": Link(0.3, 1e5, time.time())})
+    surveyor = LinkSurveyor(links, measure_rate=lambda _: 2e6, measure_round_trip=print)
+    surveyor.renew_rate([SimpleNamespace(host="far")], busy_since=time.time() - busy_for_s)
+    assert links.get_link("far").bytes_s == bytes_s
 
 
 @pytest.mark.parametrize("damage", ["", "[1]", '{"a": 1}', '{"a": ["x"]}'])

@@ -139,6 +139,7 @@ class TestRevisions:
             (Y, 1_000_000_057, ONCE, X, 41, 16),  # an older one
             (Y, 1_000_000_057, ONCE, X, 55, 7),  # what was given up before is not lost again
             (Z, 2_000_000_061, TWICE, X, 50, 31),
+            (Y, 1_000_000_070, TWICE, Z, 2_000_000_090, 0),  # a moment that is newer than all else that is known
             (Z, 2_000_000_061, (*ONCE, Lineage("r2", Y, Z, 2_000_000_060, 50)), X, 41, 10),
             (Z, 2_000_000_061, (), X, 41, 0),  # how they belong together is on no record
         ],

@@ -7,9 +7,11 @@ from quorate.cluster.state import ClusterState
 from quorate.errors import QuorateError
 from quorate.inventory.models import Cluster
 from quorate.link import Link
+from quorate.node.programs.restore_tool import find_restore_tool
 from quorate.remote.command import build_node
-from quorate.restore.estimates import RestoreVolume, estimate_restore, estimate_stored_bytes
-from quorate.runbooks.restore import select_restore_steps
+from quorate.restore.bootstrap_steps import add_bootstrap_steps
+from quorate.restore.estimates import PLANNING_COST, RestoreVolume, estimate_restore, estimate_stored_bytes
+from quorate.runbooks.restore import EQUIP_STEP, UNEQUIP_STEP, select_restore_steps
 from quorate.text.quantities import format_seconds, format_size
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, build_warning
@@ -36,10 +38,24 @@ def judge_link(name: str, cluster: Cluster, survey: ClusterState, link: Link, st
     evidence = f"the link to the nodes has {describe_link(link)}"
     if not (size_bytes := max(sizes, default=0)):
         return DoctorCheck("link", name, ok=True, evidence=evidence)
-    volume = RestoreVolume(size_bytes, estimate_stored_bytes(size_bytes, survey.counting), len(cluster.members))
-    restore_s = sum(estimate_restore(select_restore_steps(cluster), volume, link, store).step_s.values())
+    restore_s = estimate_whole_restore_s(cluster, survey, size_bytes, link, store)
     evidence += f"; a restore of {format_size(size_bytes)} takes about {format_estimate(restore_s)}"
     if cluster.objectives and (rto_s := cluster.objectives.rto) and restore_s > rto_s:
         advice = advise("page", "link", comment="says how to shorten it")
         return build_warning("link", name, f"{evidence}, which misses the RTO of {format_seconds(rto_s)}", advice)
     return DoctorCheck("link", name, ok=True, evidence=evidence)
+
+
+def estimate_whole_restore_s(
+    cluster: Cluster, survey: ClusterState, size_bytes: int, link: Link, store: Link
+) -> float:
+    """Estimate the restore of a backup from the command on, because the planning counts against the RTO too."""
+    tools = (find_restore_tool(cluster.etcd, each).stored for each in survey.reachable.values())
+    program_bytes = sum(each.size_bytes for each in tools if each)
+    steps = select_restore_steps(cluster) + ((EQUIP_STEP, UNEQUIP_STEP) if program_bytes else ())
+    if cluster.has_server_token:
+        steps = add_bootstrap_steps(steps, ())
+    stored_bytes = estimate_stored_bytes(size_bytes, survey.counting)
+    volume = RestoreVolume(size_bytes, stored_bytes, len(cluster.members), program_bytes)
+    planning_s = PLANNING_COST.fixed_s + PLANNING_COST.round_trips * link.round_trip_s
+    return planning_s + sum(estimate_restore(steps, volume, link, store).step_s.values())
