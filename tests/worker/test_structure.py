@@ -49,8 +49,15 @@ def test_wiring_has_no_statement_that_branches_loops_or_catches() -> None:
         ("drill ls", "quorate.drill.coverage", CLUSTER_MODULES | ADAPTER_MODULES | {"quorate.engine.plan"}),
         (
             "restore unknown",  # it ends before it asks a node
-            "worker.runtime.wiring",
-            {"botocore", "activities.undelete", "activities.drill", "activities.rolling", "quorate.report"},
+            "worker.service.operations.plan_and_run",
+            {
+                "botocore",
+                "paramiko",
+                "activities.undelete",
+                "activities.drill",
+                "activities.rolling",
+                "quorate.report",
+            },
         ),
     ],
 )
