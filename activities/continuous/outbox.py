@@ -9,8 +9,10 @@ from pathlib import Path
 
 from activities.continuous.change_log import ChangeLog
 from activities.continuous.spool import Spool
+from activities.links import MeasuredLinks
 from quorate.continuous.segment import EncodedSegment, LogPosition
 from quorate.errors import Corrupt, QuorateError
+from quorate.link import SURVEY_ROUND_TRIPS
 
 MEMORY_BYTES_MAX = 16 << 20
 SLOW_S = 2.0  # after this long without an answer of the store, segments go to the spool
@@ -34,12 +36,14 @@ class Outbox:
     open_log: Callable[[], ChangeLog]
     spool: Spool
     warn: Callable[[str], None]
+    links: MeasuredLinks = field(default_factory=MeasuredLinks)
     waiting: deque[WaitingSegment] = field(default_factory=deque)
     stored: LogPosition | None = None
     stored_key: str = ""  # of the last segment that the store has taken
     memory_bytes: int = 0
     spooled_bytes: int = 0
     lost_segments: int = 0  # damaged or removed while they waited in the spool
+    is_store_slow: bool = False  # on a distant link, that alone is no problem
     store_problem: str = ""
     spool_problem: str = ""
     changed: asyncio.Event = field(default_factory=asyncio.Event)
@@ -64,7 +68,7 @@ class Outbox:
         self.waiting.append(WaitingSegment(segment, segment.position, len(segment.data), first_write))
         self.memory_bytes += len(segment.data)
         self.changed.set()
-        if self.store_problem:
+        if self.store_problem or self.is_store_slow:
             await self.spool_segments()
 
     async def wait_for_room(self) -> None:
@@ -125,10 +129,14 @@ class Outbox:
         try:
             await asyncio.wait({storing}, timeout=SLOW_S)
             if not storing.done():
-                self.store_problem = self.store_problem or f"the store has not answered for over {SLOW_S:.0f} s"
+                self.is_store_slow, silent_s = True, self.links.extend_wait(SLOW_S, SURVEY_ROUND_TRIPS)
                 await self.spool_segments()
+                await asyncio.wait({storing}, timeout=silent_s - SLOW_S)
+                if not (storing.done() or self.store_problem):
+                    self.store_problem = f"the store has not answered for over {silent_s:.0f} s"
             is_stored = await storing
         finally:
+            self.is_store_slow = False
             storing.cancel()
         async with self.spool_lock:
             self.waiting.popleft()

@@ -227,6 +227,20 @@ def test_large_write_reaches_the_log_although_readings_wait_behind_it_on_a_slow_
     assert link.carried_bytes["down"] < 5 * 1_300_000
 
 
+@long
+def test_distant_store_is_reported_only_after_its_round_trips_and_the_spool_does_not_wait(followed, writer):
+    followed.links.note_round_trip("far", 0.1)
+    with followed.follow():
+        followed.wait_for_backup()
+        followed.store.answers.clear()
+        revision = writer.write_keys(1)
+        wait_until(followed.spool.list_files)
+        assert not followed.state.stuck_reason
+        wait_until(lambda: "for over 6 s" in followed.state.stuck_reason)
+        followed.store.answers.set()
+        followed.wait_until_stored(revision)
+
+
 def is_leader(member: EtcdProcess) -> bool:
     with member.at() as client:
         return client.look().leads

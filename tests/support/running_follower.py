@@ -16,6 +16,7 @@ from activities.continuous.follower import Follower
 from activities.continuous.outbox import Outbox
 from activities.continuous.paced_loop import PacedLoop
 from activities.continuous.spool import Spool
+from activities.links import MeasuredLinks
 from quorate.continuous.changes import Transaction
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.loop_pace import LoopPace
@@ -106,6 +107,7 @@ class FollowedCluster:
         self.folder, self.key, self.clock = folder, AgeKeyFile(folder), JumpingClock()
         self.store: Any = UnsteadyStore(DirectoryStore(str(folder / "store"), folder))
         self.log: ChangeLog = build_change_log(self.store, CLUSTER, self.key)
+        self.links = MeasuredLinks()
         self.spool = Spool(folder / "spool", 1 << 30)
         self.tunnels: Any = None
         self.state = FollowerState(CLUSTER)
@@ -118,7 +120,7 @@ class FollowedCluster:
         stop, pace = threading.Event(), LoopPace(PAUSE_S_MAX)  # as in a large fleet
 
         async def run_follower() -> None:
-            outbox = Outbox(lambda: self.log, self.spool, self.warnings.append)
+            outbox = Outbox(lambda: self.log, self.spool, self.warnings.append, self.links)
             members = ObservedMembers(GrpcWatchedMembers(ETCD_CLIENTS, self.tunnels), self.before_watch)
             follower = Follower(
                 self.targets, members, outbox, every_s, self.take_backup, self.clock, self.state, loop_pace=pace

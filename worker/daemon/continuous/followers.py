@@ -117,6 +117,7 @@ class Followers:
             lambda: replace(open_first_log(), store=wiring.stores.at(store)),  # credentials may have changed
             Spool(wiring.settings.state / SPOOL_FOLDER / name, spool_bytes),
             lambda warning: log.warning("change log", cluster=name, warning=warning),
+            wiring.links,
         )
         targets = list_etcd_targets(cluster)
         return Follower(
