@@ -54,7 +54,6 @@ from quorate.runbooks.backup import (
     BackupResult,
     BackupStepInput,
     NodeInformation,
-    SnapshotMeasurements,
     find_backup_clock_skew,
 )
 from tests.fakes import database
@@ -286,7 +285,7 @@ class TestSteps:
         asked, rest = (
             [act for act in backup_run.notes.acts if ("hashkv" in act) is wanted] for wanted in (True, False)
         )
-        assert asked == [f"stream {name}: etcd hashkv 502 -> ActRun" for name in "bca"]  # while the store finishes
+        assert asked == [f"read-back {name}: etcd hashkv 502 -> ActRun" for name in "bca"]
         assert rest == [
             "stream b: etcd snapshot -> ActRun",
             f"stream file:///unused: store put {where}/snapshot.db.zst -> ActRun",
@@ -570,16 +569,10 @@ class TestContent:
         ).read_back()
         nodes = NodeInformation(dict.fromkeys(names, flags | {f"flag-{n}": "x" * 40 for n in range(40)}))
         live = {f"/registry/{'n' * 60}{number}": LiveKeys(1 << 40, 1 << 40) for number in range(41)}
-        assert get_streamed(task).keys
         put = replace(get_streamed(task), uses="x" * ENCODED_USAGE_MAX, nodes=nodes)
-        full = replace(task, streamed=replace(put, live=live))
-        assert task.read_back
-        members = SnapshotMeasurements(put.keys, put.hash_kv, live)
-        late = replace(full, streamed=replace(put, keys={}), read_back=replace(task.read_back, measured=members))
-        assert [len(TypeAdapter(BackupStepInput).dump_json(each)) < 128 << 10 for each in (full, late)] == [
-            True,
-            True,
-        ]
+        members = replace(task.read_back.measured, live=live)
+        full = replace(task, streamed=put, read_back=replace(task.read_back, measured=members))
+        assert len(TypeAdapter(BackupStepInput).dump_json(full)) < 128 << 10
 
     def test_backup_without_identity_has_no_content_digest(self) -> None:
         backup_run = BackupRun(recipients=(str(x25519.Identity.generate().to_public()),))
