@@ -202,3 +202,15 @@ def trusting(made: Lab, *keys: str) -> Iterator[None]:
         yield
     finally:
         config.write_text(before)
+
+
+@pytest.mark.long
+def test_hash_of_a_member_fetches_no_single_pages_from_the_disk(bare):
+    def count_page_faults(script="true"):
+        line = f"{script} && cut -d' ' -f12 /proc/$(pgrep -xo etcd)/stat"
+        return sum(int(node_exec(bare.lab, node, ["sh", "-c", line])[1]) for node in bare.lab.nodes)
+
+    load(bare.lab, 60)  # 15,000 pages on each member
+    before = count_page_faults("dd status=none if=/var/lib/etcd/default/member/snap/db iflag=nocache count=0")
+    assert bare.backup()["outcome"] == "verified"
+    assert count_page_faults() - before < 5_000
