@@ -41,6 +41,7 @@ class ConfiguredStores:
     def _open_store(self, settings: Store) -> ObjectStore:
         store = self.open_adapter(settings)
         if self.is_interactive:
-            timeout_s = self.links.extend_wait(ANSWER_S, SURVEY_ROUND_TRIPS)
+            # After a drop of a long link, TCP pauses for about as long again before it repeats a packet.
+            timeout_s = self.links.extend_wait(ANSWER_S, 2 * SURVEY_ROUND_TRIPS)
             store = TimeLimitedStore(store, settings.place, timeout_s, self.hung_at)
         return CacheInvalidatingStore(store, self.cache, settings.place)
