@@ -14,7 +14,7 @@ import pytest
 from azure.core.exceptions import AzureError
 
 from activities.adapters.local.local_secrets import LocalSecrets
-from activities.adapters.stores.azure_clients import CONNECT_TIMEOUT_S, FIRST_READ_BYTES, RETRIES
+from activities.adapters.stores.azure_clients import CONNECT_TIMEOUT_S, FIRST_READ_BYTES, READ_BYTES, RETRIES
 from activities.adapters.stores.azure_errors import map_azure_errors
 from activities.adapters.stores.azure_store import BLOCK_BYTES, AzureStore
 from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, QuorateError, Unreachable
@@ -67,12 +67,13 @@ def format_with_causes(error: BaseException) -> str:
 
 @pytest.mark.long
 def test_download_continues_after_the_library_has_given_up():
-    content, offsets = "a" * FIRST_READ_BYTES + "rest", []
+    """The library hands over only whole chunks, so the download continues after the first of those."""
+    content, offsets = "a" * READ_BYTES + "b" * FIRST_READ_BYTES + "rest", []
 
     def answer(request):
         first, last = map(int, request.headers["x-ms-range"].removeprefix("bytes=").split("-"))
         offsets.append(first)
-        if 1 < len(offsets) <= RETRIES + 2:
+        if 2 < len(offsets) <= RETRIES + 3:
             return build_refusal(503, "ServerBusy")
         part = content[first : last + 1]
         span = f"bytes {first}-{first + len(part) - 1}/{len(content)}"
@@ -80,7 +81,7 @@ def test_download_continues_after_the_library_has_given_up():
 
     with open_stand_in(answer) as store:
         assert b"".join(store.get("a")) == content.encode()
-    assert offsets == [0] + [FIRST_READ_BYTES] * (RETRIES + 2)
+    assert offsets[RETRIES + 3 :] == [READ_BYTES, READ_BYTES + FIRST_READ_BYTES]
 
 
 @pytest.mark.long
