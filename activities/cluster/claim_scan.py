@@ -67,9 +67,7 @@ class ClaimScan:
         home = f"{node.lock_dir}/{node.cluster}"
         try:
             last = parse_claim(
-                b"".join(self.hosts.read(node, Command(("sh", "-c", READ_NEWEST_RELEASED, home)))).decode(
-                    errors="replace"
-                )
+                b"".join(self.hosts.read(node, Command(("sh", "-c", READ_NEWEST_RELEASED, home)))).decode()
             )
         except (CommandFailed, Unreachable):
             return ""
@@ -77,7 +75,7 @@ class ClaimScan:
 
     def _text(self, node: Node, path: str) -> str:
         try:
-            return b"".join(self.hosts.read(node, Command(("cat", path)))).decode(errors="replace")
+            return b"".join(self.hosts.read(node, Command(("cat", path)))).decode()
         except CommandFailed:
             return ""  # the file does not exist
 

@@ -34,12 +34,7 @@ reasons() {{
 refuse() {{
   [ -z "$1" ] || {{ printf 'refused, nothing was changed: %s\n' "$1" >&2; exit 4; }}
 }}
-once() {{ echo "$*" >>"$laid"; sync -d "$laid"; }}
-flush() {{  # only the file systems of these files, because a dead volume would never answer
-  {{ rows; echo file - - /etc/passwd; echo file - - "$laid"; }} | while read -r _ _ _ path; do
-    [ ! -d "${{path%/*}}/" ] || stat -L -c '%d %n' -- "${{path%/*}}/"
-  done | sort -nu | cut -d ' ' -f 2- | xargs -r -d '\n' sync -f
-}}
+once() {{ echo "$*" >>"$laid"; sync "$laid"; }}
 lay() {{
   refuse "$(reasons)"
   mkdir -p -- "$(dirname -- "$laid")"
@@ -68,7 +63,7 @@ lay() {{
       systemctl is-enabled --quiet -- "$path" || {{ once unit "$path"; systemctl enable --quiet -- "$path"; }} ;;
     esac
   done
-  flush
+  sync
 }}
 undo() {{
   [ -f "$laid" ] || exit 0
@@ -85,7 +80,7 @@ undo() {{
     esac
   done
   rm -f -- "$laid"
-  flush
+  sync
 }}
 case ${{1:-}} in
 '') lay ;;

@@ -8,7 +8,6 @@ from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, find_backup
 from quorate.cluster import control_plane
 from quorate.cluster.data_source import (
-    AssumedBackup,
     MemberHoldings,
     MemberSource,
     RestoreOrigin,
@@ -377,9 +376,7 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState, 
     )
 
 
-def build_restore_context(
-    request: OperationRequest[RestoreOptions], seen: ClusterState, assumed: AssumedBackup | None = None
-) -> RestoreContext:
+def build_restore_context(request: OperationRequest[RestoreOptions], seen: ClusterState) -> RestoreContext:
     """Build the context, in which nodes vouched for as powered off, or left out, count as such.
 
     A member that an earlier operation left out and that is still unreachable stays out without being named again.
@@ -394,9 +391,6 @@ def build_restore_context(
     powered_off = {**away, **parse_power_claims(request.options.powered_off)}
     seen = replace(seen, absences=Absences(powered_off, left_out=without))
     staying, gone = split_members(request, seen)
-    if assumed:
-        placeholder = build_member_snapshot_ref(request, MemberHoldings("", "", version=assumed.version))
-        return RestoreContext(request, seen, staying, gone, None, assumed, placeholder)
     source, origin, snapshot = find_restore_source(request, seen)
     return RestoreContext(request, seen, staying, gone, source, origin, snapshot)
 

@@ -227,8 +227,7 @@ EtcdUnitOption = Annotated[
     typer.Option(
         "--etcd",
         metavar="UNIT",
-        help="If a node runs several etcd processes, choose one by its systemd unit or its manifest. "
-        "With `none`, an etcd without either gets an inventory for backups only.",
+        help="If a node runs several etcd processes, choose one by its systemd unit or its manifest.",
     ),
 ]
 

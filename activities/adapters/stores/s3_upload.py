@@ -13,7 +13,6 @@ from botocore.awsrequest import AWSHTTPConnection, AWSHTTPConnectionPool, AWSHTT
 from activities.adapters.stores.part_reader import PartReader
 from activities.adapters.stores.s3_features import StoreFeatures
 from activities.adapters.stores.slow_link import SlowSending
-from activities.adapters.tls import WithOwnContext
 from quorate.converge import Heartbeat
 
 if TYPE_CHECKING:
@@ -28,7 +27,7 @@ class SlowSendingPool(AWSHTTPConnectionPool):
 
 
 class SlowSendingTlsPool(AWSHTTPSConnectionPool):
-    ConnectionCls = type("AWSHTTPSConnection", (WithOwnContext, AWSHTTPSConnection, SlowSending), {})
+    ConnectionCls = type("AWSHTTPSConnection", (AWSHTTPSConnection, SlowSending), {})
 
 
 def allow_slow_sending(client: Any) -> None:
