@@ -81,7 +81,8 @@ def test_download_continues_after_the_library_has_given_up():
 
     with open_stand_in(answer) as store:
         assert b"".join(store.get("a")) == content.encode()
-    assert offsets[RETRIES + 3 :] == [READ_BYTES, READ_BYTES + FIRST_READ_BYTES]
+    end = READ_BYTES + FIRST_READ_BYTES
+    assert offsets == [0, FIRST_READ_BYTES, *[end] * (RETRIES + 1), READ_BYTES, end]
 
 
 @pytest.mark.long
