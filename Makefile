@@ -85,13 +85,13 @@ robustness: setup  ## restores with a fault or two each, judged by the cluster a
 	@$(BIN)/python -m tests.tools.robustness --runs $(RUNS) --seed $(SEED) --faults $(FAULTS) --control-plane $(WITH) \
 		$(if $(ONLY),--only $(ONLY)) $(if $(AT),--at $(AT)) $(if $(LOST),--lost) $(WITH_LINK)
 
-year: setup  ## 17 operations and faults in a row, each judged by the cluster alone: ON=kubeadm (or systemd, kubespray, cfssl, k3s) SEED=1 SEQUENCE= LINK=
+year: setup  ## 17 operations and faults in a row, each judged by the cluster alone: ON=kubeadm (or systemd, uutils, kubespray, cfssl, k3s) SEED=1 SEQUENCE= LINK=
 	@$(BIN)/python -m tests.tools.year --lab $(ON) --seed $(SEED) $(if $(SEQUENCE),--sequence $(SEQUENCE)) $(WITH_LINK)
 
 soak: setup  ## scheduled runs back to back through one daemon, then a year of records: RUNS=2000
 	@$(BIN)/python -m tests.tools.soak $(if $(filter file,$(origin RUNS)),,--runs $(RUNS))
 
-lab-up: setup  ## a real cluster: LAB=demo MEMBERS=3 ETCD=3.6 CONTROL_PLANE=systemd (or static-pods, external, none) SHAPE=plain (or kubeadm, hardened, debian, centos, moved, kubespray, cfssl, k3s) SANDBOX= SPARES=0 NEXT_ETCD= VARIANT= (virtual-ip, moved, sqlite) LINK= (region, far, edge)
+lab-up: setup  ## a real cluster: LAB=demo MEMBERS=3 ETCD=3.6 CONTROL_PLANE=systemd (or static-pods, external, none) SHAPE=plain (or kubeadm, hardened, uutils, debian, centos, moved, kubespray, cfssl, k3s) SANDBOX= SPARES=0 NEXT_ETCD= VARIANT= (virtual-ip, containerd-2, moved, sqlite) LINK= (region, far, edge)
 	@$(BIN)/python -m deploy.lab up $(LAB) --members $(MEMBERS) --etcd $(ETCD) --shape $(SHAPE) --spares $(SPARES) $(if $(VARIANT),--variant $(VARIANT)) \
 		$(if $(CONTROL_PLANE),--control-plane $(CONTROL_PLANE)) $(if $(SANDBOX),--sandbox) $(if $(NEXT_ETCD),--next-etcd $(NEXT_ETCD)) $(WITH_LINK)
 

@@ -14,7 +14,7 @@ from temporalio.worker import (
     WorkflowInterceptorClassInput,
 )
 
-from quorate.engine.plan_query import QUERY_WORKFLOW
+from quorate.engine.plan_query import QUERY_WORKFLOW, REHEARSAL_WORKFLOW
 from workflows import timeouts
 
 ADMIT_ACTIVITY = "requests.admit"
@@ -40,8 +40,8 @@ class AdmissionInterceptor(Interceptor):
 class AdmittedWorkflow(WorkflowInboundInterceptor):
     async def execute_workflow(self, input: ExecuteWorkflowInput) -> Any:  # noqa: A002
         """Run the workflow with the admitted request. That of a child comes from the admitted one of its parent."""
-        is_plan_query = workflow.info().workflow_type == QUERY_WORKFLOW  # its only activity begins with the check
-        if workflow.info().parent is None and not is_plan_query and workflow.patched(ADMISSION_PATCH):
+        is_query = workflow.info().workflow_type in {QUERY_WORKFLOW, REHEARSAL_WORKFLOW}  # its activity checks it
+        if workflow.info().parent is None and not is_query and workflow.patched(ADMISSION_PATCH):
             request = await ask_for_admission(input.args[0])
             input.args = [request]
             if isinstance(instance := workflow.instance(), HoldsRequest):

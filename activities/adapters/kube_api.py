@@ -11,7 +11,7 @@ from urllib.parse import quote, urlsplit
 import urllib3
 
 from activities.adapters.local.kubeconfig_files import read_kubeconfig
-from activities.adapters.tls import open_memory_file
+from activities.adapters.tls import build_tls_context, open_memory_file
 from activities.links import MeasuredLinks
 from quorate.errors import AlreadyThere, Denied, Failed, Forbidden, Refusal, Unreachable
 from quorate.kubernetes.kubeconfig import Kubeconfig
@@ -298,13 +298,13 @@ def open_connections(found: Kubeconfig, timeout: urllib3.Timeout, name: str) -> 
     named: dict[str, Any] = {"server_hostname": name, "assert_hostname": name} if name else {}
     if not found.verified:
         named["assert_hostname"] = False
-    given = {"ssl_context": build_tls_context(found), "retries": False, "timeout": timeout, **named}
+    given = {"ssl_context": build_kubeconfig_context(found), "retries": False, "timeout": timeout, **named}
     return urllib3.ProxyManager(found.proxy, **given) if found.proxy else urllib3.PoolManager(**given)
 
 
-def build_tls_context(found: Kubeconfig) -> ssl.SSLContext:
+def build_kubeconfig_context(found: Kubeconfig) -> ssl.SSLContext:
     """Build a TLS context from the CA and the certificate of a kubeconfig. The key is never written to a disk."""
-    context = ssl.create_default_context(cadata=found.authority.data.decode() or None)
+    context = build_tls_context(found.authority.data.decode() or None)
     if found.certificate and found.key:
         with open_memory_file(found.certificate.data + b"\n" + found.key.data) as path:
             context.load_cert_chain(path)

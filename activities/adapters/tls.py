@@ -1,16 +1,34 @@
-"""Prepare Python's `ssl`: the trust of etcd's own clients, and keys that are never on a disk."""
+"""Prepare Python's `ssl`: the trust of `etcdctl` and `kubectl`, and keys that are never on a disk."""
 
 import os
 import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 
-def build_etcd_context(authorities: str | None) -> ssl.SSLContext:
-    """Trust each of these authorities by itself, also an intermediate one or one without extensions."""
-    context = ssl.create_default_context(cadata=authorities)
+def build_tls_context(authorities: str | Path | None = None, *, is_server: bool = False) -> ssl.SSLContext:
+    """Build any TLS context of Quorate. Without `authorities`, a client trusts those of the system.
+
+    As in Go, each authority counts by itself, also an intermediate one or one without extensions. Python's own
+    rules differ between its versions.
+    """
+    purpose = ssl.Purpose.CLIENT_AUTH if is_server else ssl.Purpose.SERVER_AUTH
+    file, text = (authorities, None) if isinstance(authorities, Path) else (None, authorities)
+    context = ssl.create_default_context(purpose, cafile=file, cadata=text)
     context.verify_flags = (context.verify_flags | ssl.VERIFY_X509_PARTIAL_CHAIN) & ~ssl.VERIFY_X509_STRICT
     return context
+
+
+class WithOwnContext:
+    """Gives a connection of urllib3 our context, with the authorities that its library has chosen."""
+
+    ca_certs: str | None
+
+    def connect(self) -> None:
+        if self.ca_certs and Path(self.ca_certs).is_file():
+            self.ssl_context, self.ca_certs = build_tls_context(Path(self.ca_certs)), None
+        super().connect()  # type: ignore[misc]
 
 
 @contextmanager

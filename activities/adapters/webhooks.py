@@ -6,6 +6,7 @@ from urllib.parse import unquote, urlsplit
 
 import urllib3
 
+from activities.adapters.tls import build_tls_context
 from quorate.errors import Denied, QuorateError, Unreachable
 
 TIMEOUT = urllib3.Timeout(connect=5.0, read=10.0)
@@ -19,11 +20,14 @@ def use_no_proxy(_url: str) -> str:
 
 
 def open_pool(proxy: str) -> urllib3.PoolManager:
+    context = build_tls_context()
     if not proxy:
-        return urllib3.PoolManager(retries=False, timeout=TIMEOUT)
+        return urllib3.PoolManager(retries=False, timeout=TIMEOUT, ssl_context=context)
     auth = urlsplit(proxy).username and unquote(urlsplit(proxy).netloc.rpartition("@")[0])
     headers = urllib3.make_headers(proxy_basic_auth=auth) if auth else None
-    return urllib3.ProxyManager(proxy, retries=False, timeout=TIMEOUT, proxy_headers=headers)
+    return urllib3.ProxyManager(
+        proxy, retries=False, timeout=TIMEOUT, proxy_headers=headers, ssl_context=context, proxy_ssl_context=context
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -12,7 +13,14 @@ from activities.continuous.change_log import ChangeLog
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from quorate.advice import advise
-from quorate.backup.catalogue import MANIFEST_FILE, Manifest, get_snapshot_id, strip_revision
+from quorate.backup.catalogue import (
+    MANIFEST_FILE,
+    SNAPSHOT_FILE,
+    Manifest,
+    get_snapshot_id,
+    read_small_object,
+    strip_revision,
+)
 from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.manifest_signature import find_manifest_problem, find_untrusted_backups
 from quorate.backup.mark_signatures import find_mark_problem
@@ -22,7 +30,7 @@ from quorate.backup.signed_retention import decide_signed_retention
 from quorate.continuous.log_retention import find_backups_for_moments
 from quorate.converge import Heartbeat
 from quorate.engine.operation_records import find_published_snapshots, find_used_snapshots
-from quorate.errors import Denied, Failed
+from quorate.errors import Denied, Failed, Missing, QuorateError, Unreachable
 from quorate.ports import ObjectStore
 from quorate.remote.command import Ticket
 from quorate.runbooks.prune import (
@@ -61,7 +69,7 @@ class PruneActivities:
         A backup that has become the newest, protected or used stays. A retry continues.
         """
         ticket = build_ticket(task)
-        return self._prune(task, ticket, self.services.tick)
+        return self.remove_chosen(task, ticket, self.services.tick)
 
     def look(
         self, store: ObjectStore, request: PruneRequest
@@ -90,7 +98,7 @@ class PruneActivities:
             hidden,
         )
 
-    def _prune(self, task: PruneStepInput, ticket: Ticket, tick: Heartbeat) -> PruneResult:
+    def remove_chosen(self, task: PruneStepInput, ticket: Ticket, tick: Heartbeat) -> PruneResult:
         store = self.services.stores.at(task.request.store, ticket)
         rows, others, _ = self.look(store, task.request)
         may_go = {row.manifest.directory for row in rows if not row.stays}
@@ -131,10 +139,10 @@ class PruneActivities:
         }
 
     def _hidden(self, store: ObjectStore, cluster: str) -> tuple[str, ...]:
-        """List keys with hidden versions; empty without the right to list versions, which prevents no removal."""
+        """List keys with hidden versions; empty if the store lists no versions, which prevents no removal."""
         try:
             return list_hidden_objects(store, cluster)
-        except Denied:
+        except QuorateError:
             return ()
 
     def _used(self, store: ObjectStore, cluster: str) -> Mapping[str, str]:
@@ -149,27 +157,43 @@ class PruneActivities:
         return next((f"{operation} uses {id_}" for id_, operation in uses), "")
 
     def _remove(self, store: ObjectStore, directory: str, keys: tuple[str, ...], ticket: Ticket) -> tuple[str, ...]:
-        """Remove a snapshot. The mark comes first, so that the remaining objects are known as Quorate's own work."""
+        """Remove a snapshot. The mark comes first, so that the remaining objects are known as Quorate's own work.
+
+        A full store takes no mark, and is pruned without one. A snapshot that is held gets its manifest back.
+        """
         signers = self.services.find_signers(directory.partition("/")[0])
         begun = (each for each in list_mark_names(keys) if each.kind is MarkKind.PRUNED)
         mark = next((each.key for each in begun if not find_mark_problem(store, each, signers)), "")
-        if not mark:
-            at = datetime.fromtimestamp(self.services.clock.time(), UTC)
-            made = Mark(directory, MarkKind.PRUNED, at, ticket.actor, ticket.operation)
-            write_mark(store, made, self.services.load_key())
-            mark = made.key
-        stuck = []
+        mark = mark or self._try_marking(store, directory, ticket)
+        stuck, manifest_key = [], f"{directory}/{MANIFEST_FILE}"
+        manifest = read_small_object(store, manifest_key) if manifest_key in keys else b""
         # List again, because a mark may have been added meanwhile.
         for key in order_removal(list_keys(store, directory), mark):
             try:
-                store.remove(key)
-            except Denied as error:
+                with suppress(Missing):
+                    store.remove(key)
+            except QuorateError as error:
+                if manifest and SNAPSHOT_FILE in key and isinstance(error, Denied):
+                    store.put(manifest_key, (manifest,), self.services.tick)
                 if is_data(key):
+                    mark = mark or self._try_marking(store, directory, ticket)
                     raise
-                stuck.append(f"{key} stays until its lock ends: {error}")
+                stuck.append(
+                    f"{key} stays until {'its lock ends' if isinstance(error, Denied) else 'later'}: {error}"
+                )
         if left := [key for key in list_keys(store, directory) if is_data(key)]:
             raise Failed(f"{', '.join(left)} was removed but still exists", next=advise("snapshots ls"))
         return tuple(stuck)
+
+    def _try_marking(self, store: ObjectStore, directory: str, ticket: Ticket) -> str:
+        """Return the key of the new mark; "" if the store does not take it."""
+        at = datetime.fromtimestamp(self.services.clock.time(), UTC)
+        mark = Mark(directory, MarkKind.PRUNED, at, ticket.actor, ticket.operation)
+        try:
+            write_mark(store, mark, self.services.load_key())
+        except Unreachable:
+            return ""
+        return mark.key
 
 
 def list_keys(store: ObjectStore, directory: str) -> tuple[str, ...]:
@@ -182,7 +206,10 @@ def is_data(key: str) -> bool:
 
 
 def find_lock(store: ObjectStore, keys: tuple[str, ...]) -> str:
-    """Return the lock that prevents a removal, or an empty text: half a snapshot would be worse than a whole one."""
+    """Return the lock that prevents a removal, or an empty text: half a snapshot would be worse than a whole one.
+
+    Without the right to read locks, none is seen, and the store's answer to the removal decides.
+    """
     data = sorted(filter(is_data, keys), key=lambda key: not key.endswith(MANIFEST_FILE))
     held = ((key, store.describe_lock(key)) for key in data)
     return next((f"{key} is {why}" for key, why in held if why), "")

@@ -14,7 +14,7 @@ from activities.engine.step_ticket import build_ticket
 from activities.streams.snapshot_reader import verify_snapshot
 from quorate.backup.catalogue import Manifest
 from quorate.backup.manifest_signature import find_untrusted_backups
-from quorate.backup.marks import Mark, MarkKind, write_mark
+from quorate.backup.marks import Mark, MarkKind, date_after_overruled, write_mark
 from quorate.converge import Heartbeat
 from quorate.errors import Corrupt, QuorateError
 from quorate.ports import ObjectStore
@@ -115,4 +115,4 @@ class VerifyActivities:
     def _mark(self, store: ObjectStore, manifest: Manifest, kind: MarkKind, ticket: Ticket, reason: str = "") -> None:
         at = datetime.fromtimestamp(self.services.clock.time(), UTC)
         mark = Mark(manifest.directory, kind, at, ticket.actor, ticket.operation, reason)
-        write_mark(store, mark, self.services.load_key())
+        write_mark(store, date_after_overruled(store, mark), self.services.load_key())

@@ -14,7 +14,7 @@ from quorate.errors import NoAnswer
 from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.node.facts.probe import NodeState
 from quorate.remote.command import Node
-from quorate.runbooks.backup import NodeInformation, collect_etcd_flags, find_backup_clock_skew
+from quorate.runbooks.backup import NodeInformation, collect_etcd_flags, find_backup_clock_skew, measure_clock_error_s
 
 NODES_S = 1.0  # additional time for a node after the snapshot is complete
 # A small snapshot is complete long before a node has logged Quorate in and asked its container runtime.
@@ -67,8 +67,9 @@ class PendingNodeFacts:
         nodes = {name: each if isinstance(each, NoAnswer) else each[0] for name, each in heard.items()}
         last = max((each[1] for each in heard.values() if not isinstance(each, NoAnswer)), default=self.at)
         flags, notes = collect_etcd_flags(nodes)
+        skew = find_backup_clock_skew(nodes, self.at, last)
         return NodeInformation(
-            flags, list_node_tools(self.request.tool, nodes), find_backup_clock_skew(nodes, self.at, last), notes
+            flags, list_node_tools(self.request.tool, nodes), skew, notes, measure_clock_error_s(nodes, self.at, last)
         )
 
 

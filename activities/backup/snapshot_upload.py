@@ -1,7 +1,7 @@
 """Upload a snapshot and read it back: without a temporary file, and with a few megabytes of memory at any size."""
 
 from collections.abc import Callable, Iterator
-from concurrent.futures import Executor
+from concurrent.futures import Executor, wait
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
@@ -37,9 +37,11 @@ from quorate.backup.catalogue import (
     ENCRYPTED_SNAPSHOT_FILE,
     MANIFEST_FILE,
     SNAPSHOT_FILE,
+    BackupIndex,
     Manifest,
     format_snapshot_directory,
     join_key,
+    list_time_corrections,
     read_small_object,
 )
 from quorate.backup.manifest_signature import sign_manifest
@@ -68,6 +70,7 @@ from quorate.runbooks.backup_shrink_check import BackupBaseline, find_backup_bas
 
 CHUNKS_AHEAD = 1  # buffered chunk between the threads that read, check and compress; a second one gains nothing
 RATE_SAMPLE_S, RATE_SAMPLE_BYTES = 1.0, 4 << 20
+LISTING_S = 1.0
 LOOK_AGAIN_S = 0.5
 SETTLE_S = 10.0  # for an election, or a member that catches up
 ReadBackProof = Callable[[BackupStepInput, Ticket, Heartbeat], ReadBackResult]
@@ -109,18 +112,19 @@ class SnapshotActivities:
         Nodes and the store are queried while the member sends.
         """
         ticket, cluster, cluster_id = build_ticket(task), task.request.cluster, get_choice(task).cluster_id
-        store = self.services.stores.at(task.request.store, ticket)
+        store = self.services.stores.stores.at(task.request.store)  # a first reading may have thousands of manifests
         asked = NodeFactsReader(self.services).begun(task.request)
 
-        def sent(tick: Heartbeat) -> tuple[StreamedSnapshot, BackupBaseline | None]:
-            return run_both(
-                lambda: self._for_attempt(ticket).upload(task, ticket, tick),
-                lambda: find_backup_baseline(store, cluster, cluster_id),
-            )
+        def read_earlier_backups() -> tuple[BackupIndex, BackupBaseline | None]:
+            index = self.services.read_backup_index(store, task.request.store, cluster)
+            return index, find_backup_baseline(store, index, cluster_id)
 
-        put, before = sent(self.services.tick)
+        put, (index, before) = run_both(
+            lambda: self._for_attempt(ticket).upload(task, ticket, self.services.tick), read_earlier_backups
+        )
         nodes = asked.told()
-        return replace(put, nodes=nodes, before=before)
+        dating = list_time_corrections(index.manifests, put.started, nodes.clock_error_s)
+        return replace(put, nodes=nodes, before=before, unchecked=(*put.unchecked, *dating))
 
     @activity.defn(name="snapshots.read_back", no_thread_cancel_exception=True)
     def read_back(self, task: BackupStepInput) -> ReadBackResult:
@@ -151,7 +155,22 @@ class SnapshotActivities:
 
     def taken(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> Manifest:
         """Stream, read back and publish in one step, for a member that is already chosen."""
-        return self._proved(task, lambda: self.upload(task, ticket, tick), self._proof, ticket, tick)
+
+        def put() -> StreamedSnapshot:
+            request, earlier = task.request, list[Manifest]()
+
+            def read_earlier(cluster: str) -> None:
+                store = self.services.stores.stores.at(request.store)
+                earlier.extend(self.services.read_backup_index(store, request.store, cluster).manifests)
+
+            listing = (threads := AttemptThreads(1)).submit(read_earlier, request.cluster)
+            threads.shutdown(wait=False)
+            streamed = self.upload(task, ticket, tick)
+            wait([listing], LISTING_S)  # an outage does not wait for a silent store
+            dating = list_time_corrections(tuple(earlier), streamed.started, 0.0)
+            return replace(streamed, unchecked=(*streamed.unchecked, *dating))
+
+        return self._proved(task, put, self._proof, ticket, tick)
 
     def imported(
         self,

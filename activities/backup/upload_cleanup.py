@@ -1,26 +1,26 @@
 """Find uploads that failed attempts have left in a store, and distinguish them from running ones.
 
-A key without the right to list or abort uploads is no fault: a lifecycle rule of the bucket can remove them.
+This only tidies up, so no error of it fails a backup. A lifecycle rule of the bucket can remove the uploads too.
 """
 
 from contextlib import suppress
 
-from quorate.errors import Denied
+from quorate.errors import QuorateError
 from quorate.incomplete_uploads import UPLOAD_IDLE_S_MAX, IncompleteUpload, UploadOwner, find_upload_owner
 from quorate.ports import ObjectStore, UploadRegistry
 
 
 def list_open_uploads(store: ObjectStore, prefix: str) -> tuple[IncompleteUpload, ...]:
-    """List open uploads; empty without the right to list them."""
+    """List open uploads; empty if the store does not list them."""
     try:
         return store.list_unfinished_uploads(prefix)
-    except Denied:
+    except QuorateError:
         return ()
 
 
 def abandon_upload(store: ObjectStore, each: IncompleteUpload) -> None:
-    """Abort the upload, if we have the right."""
-    with suppress(Denied):
+    """Abort the upload, if the store allows it."""
+    with suppress(QuorateError):
         store.abandon(each)
 
 

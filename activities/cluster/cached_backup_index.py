@@ -12,6 +12,7 @@ from pydantic import ValidationError
 from quorate.backup.catalogue import (
     BackupIndex,
     Manifest,
+    age,
     build_backup_index,
     find_snapshot_directory,
     is_restore_outcome,
@@ -104,6 +105,8 @@ class CachedBackupIndex:
         if {each.key for each in select_manifests(found.listing)} != self.manifests_by_key.keys():
             return None  # only the store can tell why a manifest is not trusted
         shelf = build_backup_index(found.listing, {key: each.manifest for key, each in self.manifests_by_key.items()})
+        if found.older and any(age(each)[0] > self.clock() for each in shelf.manifests[-1:]):
+            return None  # they were selected by the times in their names, and a clock was wrong
         restores = sum(is_restore_outcome(each.key) for each in found.listing)
         return ComparedIndex(
             replace(shelf, strays={}) if found.older else shelf, found.compared, found.older, restores

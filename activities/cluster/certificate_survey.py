@@ -54,7 +54,10 @@ class CertificateSurveyor:
             with suppress(ValueError):
                 kubeconfig = settings.kubernetes.kubeconfig
                 found[kubeconfig] = parse_kubeconfig(self._resolve(kubeconfig)).certificate.data
-        read = {get_reference_path(each): self.certificates.read(pem.decode()) for each, pem in found.items()}
+        read = {
+            get_reference_path(each): self.certificates.read(pem.decode(errors="replace"))
+            for each, pem in found.items()
+        }
         return {path: each for path, each in read.items() if path and each}
 
     def read_given(self, settings: Cluster) -> dict[str, AuthorityKey]:

@@ -67,7 +67,9 @@ class ClaimScan:
         home = f"{node.lock_dir}/{node.cluster}"
         try:
             last = parse_claim(
-                b"".join(self.hosts.read(node, Command(("sh", "-c", READ_NEWEST_RELEASED, home)))).decode()
+                b"".join(self.hosts.read(node, Command(("sh", "-c", READ_NEWEST_RELEASED, home)))).decode(
+                    errors="replace"
+                )
             )
         except (CommandFailed, Unreachable):
             return ""
@@ -75,7 +77,7 @@ class ClaimScan:
 
     def _text(self, node: Node, path: str) -> str:
         try:
-            return b"".join(self.hosts.read(node, Command(("cat", path)))).decode()
+            return b"".join(self.hosts.read(node, Command(("cat", path)))).decode(errors="replace")
         except CommandFailed:
             return ""  # the file does not exist
 

@@ -198,7 +198,7 @@ class PlanActivities:
         return (*found, *parse_kept_pairs(node.name, self._read(node, files)))
 
     def _read(self, node: Node, command: Command) -> str:
-        return b"".join(self.hosts.read(node, command)).decode()
+        return b"".join(self.hosts.read(node, command)).decode(errors="replace")
 
     def _planned(self, request: OperationRequest, planner: Planner) -> Plan:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)

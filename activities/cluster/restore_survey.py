@@ -26,6 +26,7 @@ from quorate.backup.catalogue import LATEST, Manifest, find_backup, parse_manife
 from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.cluster.answers import NOT_ASKED, PASSED, Answer, Passed, build_check_result
 from quorate.cluster.control_plane import is_kubelet_starting
+from quorate.cluster.data_source import assume_backup
 from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.power import parse_power_claims
 from quorate.cluster.state import ClusterState
@@ -37,7 +38,7 @@ from quorate.diagnosis.startup import is_member_starting, may_soon_serve
 from quorate.distributions.k0s_config import read_k0s_ports
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import LayOptions, RestoreOptions
-from quorate.engine.plan import Plan
+from quorate.engine.plan import Gate, Plan
 from quorate.errors import Archived, BadInput, CommandFailed, NoAnswer, NoSpace, QuorateError, Refusal
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
@@ -50,8 +51,9 @@ from quorate.node.programs.temporary_etcd import find_etcd_program
 from quorate.node.tls.leaf_files import get_unit
 from quorate.ports import ObjectStore
 from quorate.remote.command import Command, Node, build_node
+from quorate.restore.distribution_notes import require_no_other_servers
 from quorate.restore.estimates import RestoreVolume, estimate_restore, estimate_stored_bytes
-from quorate.restore.gates import list_doubtful_versions
+from quorate.restore.gates import list_doubtful_versions, list_restore_gates
 from quorate.restore.kept_data import find_kept_data
 from quorate.restore.moments import offer_moment_before_shrink
 from quorate.restore.removed_members import (
@@ -62,7 +64,7 @@ from quorate.restore.removed_members import (
     select_listed,
 )
 from quorate.runbooks import lay
-from quorate.runbooks.restore import RestoreContext, build_restore_context, plan_restore
+from quorate.runbooks.restore import RestoreContext, approve_restore_plan, build_restore_context, plan_restore
 
 OPENED_BYTES = 1 << 17
 REACH_S = 2.0
@@ -161,13 +163,7 @@ class RestoreSurveyor(ClusterSurveyor):
             seen = self._add_url_mentions(request, seen)
         seen, tried = run_both(partial(self._add_source, request, seen), partial(self._try_firewalls, request, seen))
         seen = replace(seen, nodes=tried.nodes)
-        seen = self.add_forwarding(request.cluster, request.settings, self._add_installed_versions(request, seen))
-        seen = self._add_k0s_ports(request, seen)
-        if kubernetes := request.settings.kubernetes:
-            why = self.explain_unusable_kubeconfig(kubernetes.kubeconfig)
-            if not why and seen.has_quorum:  # without a quorum the API servers cannot answer
-                why = self.explain_missing_rights(request.cluster, request.settings)
-            seen = replace(seen, restore=replace(seen.restore, kubeconfig=build_check_result(why)))
+        seen = self._add_node_checks(request, seen)
         seen = self.add_write_times(request.cluster, seen)
         context = build_restore_context(request, seen)
         self._require_temporary_etcd(context)
@@ -181,6 +177,27 @@ class RestoreSurveyor(ClusterSurveyor):
         plan, size_bytes = add_leave_gate(plan, self, context, self.fold_directory), context.origin.size_bytes
         stored_bytes = plan.snapshot.stored_bytes or estimate_stored_bytes(size_bytes, seen.counting)
         return self._add_estimate(plan, size_bytes, stored_bytes)
+
+    def rehearse_gates(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> tuple[Gate, ...]:
+        """Plan as if the quorum were lost and a backup existed, and return the gates that refuse."""
+        require_no_other_servers(request.settings)
+        seen = replace(self._add_node_checks(request, seen), reads={})
+        context = build_restore_context(request, seen, assume_backup(request.settings, seen))
+        checks = replace(seen.restore, bootstrap=survey_start(self, context, self.fold_directory))
+        context = replace(context, seen=replace(context.seen, restore=checks))
+        approve_restore_plan(context)  # it raises Refusal for a node for which there can be no plan
+        return list_restore_gates(context.settings, context.seen, context.origin)
+
+    def _add_node_checks(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
+        """Add what every source needs: a way to each member, its version and ports, and the kubeconfig."""
+        seen = self.add_forwarding(request.cluster, request.settings, self._add_installed_versions(request, seen))
+        seen = self._add_k0s_ports(request, seen)
+        if kubernetes := request.settings.kubernetes:
+            why = self.explain_unusable_kubeconfig(kubernetes.kubeconfig)
+            if not why and seen.has_quorum:  # without a quorum the API servers cannot answer
+                why = self.explain_missing_rights(request.cluster, request.settings)
+            seen = replace(seen, restore=replace(seen.restore, kubeconfig=build_check_result(why)))
+        return seen
 
     def add_moment_survey(
         self, request: OperationRequest[RestoreOptions], choice: MomentChoice, seen: ClusterState

@@ -22,6 +22,7 @@ from activities.continuous.moment_snapshot import open_snapshot
 from quorate.backup.catalogue import Manifest
 from quorate.backup.signers import TrustedSigners
 from quorate.cluster.answers import NOT_ASKED, NotAsked
+from quorate.cluster.data_source import AssumedBackup
 from quorate.converge import Heartbeat
 from quorate.distributions.bootstrap_data import (
     STORED_PREFIXES,
@@ -86,6 +87,8 @@ def open_planned_database(
 ) -> Iterator[Iterable[bytes]]:
     """Open the database that a plan restores. That of a stopped member lacks the last writes of its log."""
     request, settings, source = context.request, context.settings, context.source
+    if isinstance(context.origin, AssumedBackup):
+        raise Refusal("a rehearsal reads no data")
     if context.origin.size_bytes > limit_bytes:
         raise Refusal(f"a plan reads no data above {format_size(limit_bytes)}")
     if source is None:

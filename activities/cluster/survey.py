@@ -441,6 +441,7 @@ def build_listing(index: BackupIndex, untrusted: Mapping[str, str]) -> BackupLis
         untrusted=dict(untrusted),
         quarantined=dict(index.quarantined),
         proved_at=get_last_proof_time(index),
+        listed_at=time.time(),
     )
 
 

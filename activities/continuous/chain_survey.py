@@ -1,5 +1,6 @@
 """Compare the store with the chain that a follower writes. Every function blocks."""
 
+from contextlib import suppress
 from dataclasses import dataclass, field
 from os.path import commonprefix
 
@@ -8,6 +9,7 @@ from quorate.backup.catalogue import Manifest
 from quorate.continuous.backup_triggers import ChainBase, find_chain_base, find_suspect_backup
 from quorate.continuous.lost_segments import LostSegments, find_lost_segments
 from quorate.continuous.segment import format_log_prefix, parse_segment_key
+from quorate.errors import QuorateError
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,8 +38,15 @@ def _survey_once(log: ChangeLog, chain_id: str, stored_revision: int) -> ChainSu
     chain = index.chains[-1] if index.chains else None
     if loss or not chain or chain.id != chain_id or chain.end:
         return ChainSurvey(is_current=False, loss=loss)
+    base = find_chain_base(index, chain, counting)
+    if base.backup and chain.named_backups.isdisjoint(each.id for each in counting):
+        with suppress(QuorateError):  # the next survey tries again
+            log.store.remove_many(
+                [each.key for each in chain.proofs if each.backup and each.last == base.backup.revision]
+            )
+            log.name_backup(chain_id, base.backup)
     return ChainSurvey(
-        base=find_chain_base(index, chain, counting),
+        base=base,
         suspect=find_suspect_backup(chain, sound),
         backup_ids=frozenset(each.id for each in sound if each.revision <= stored_revision),
         segment_count=sum(len(each.segments) for each in index.chains),

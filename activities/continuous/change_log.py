@@ -121,6 +121,11 @@ class ChangeLog:
         """Record that a full backup has proved these revisions."""
         self._write_record("proof", chain, first=first, last=last, now=now, reason="")
 
+    def name_backup(self, chain: str, backup: Manifest) -> None:
+        """Record that a backup belongs to a chain."""
+        revision, now = backup.revision, backup.created_at.timestamp()
+        self._write_record("proof", chain, first=revision, last=revision, now=now, reason="", backup=backup.id)
+
     def encode_segment(self, position: LogPosition, transactions: Iterable[Transaction]) -> EncodedSegment:
         """Encode the transactions that follow a position. The store is not touched."""
         return encode_segment(

@@ -23,7 +23,7 @@ from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, ManifestContent, parse_manifest, read_small_object
 from quorate.backup.image_programs import ETCD, RESTORE_TOOL
 from quorate.backup.manifest_signature import find_untrusted_backups
-from quorate.backup.marks import Mark, MarkKind, write_mark
+from quorate.backup.marks import Mark, MarkKind, date_after_overruled, write_mark
 from quorate.backup.restore_tools import choose_stored_tool
 from quorate.converge import Decide, Heartbeat, converge, require_success
 from quorate.database.content_digest import DatabaseContent
@@ -377,7 +377,7 @@ class SandboxActivities:
         store = self.services.stores.at(request.store, ticket)
         kind = MarkKind.QUARANTINED if task.differs else MarkKind.RESTORED
         mark = Mark(manifest.directory, kind, self._now(), ticket.actor, ticket.operation, task.differs)
-        write_mark(store, mark, self.services.load_key())
+        write_mark(store, date_after_overruled(store, mark), self.services.load_key())
         index = self.services.read_backup_index(store, request.store, request.cluster)
         return build_prove_result(task, get_newest_counting_id(index, self._doubted(index.manifests, request)))
 

@@ -172,3 +172,11 @@ def capture_outcome(read: Callable[[], T]) -> Callable[[], T]:
 
         return raise_error
     return lambda: answer
+
+
+def merge_listings(waiting: Collection[StoredObject], stored: tuple[StoredObject, ...]) -> tuple[StoredObject, ...]:
+    """Add the objects that wait on this machine to the listing of their store."""
+    if not waiting:
+        return stored
+    by_key = {each.key: each for each in (*waiting, *stored)}
+    return tuple(by_key[key] for key in sorted(by_key))

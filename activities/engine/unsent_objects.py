@@ -10,7 +10,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from activities.attempt import show_transfer
-from activities.engine.store_wrappers import StoreWrapper
+from activities.engine.store_wrappers import StoreWrapper, merge_listings
 from activities.streams.checksums import StreamChecksum, drain_stream
 from quorate.backup.catalogue import FOLD_FOLDER, MANIFEST_FILE, find_snapshot_directory
 from quorate.converge import Heartbeat
@@ -48,11 +48,7 @@ class StoreWithUnsent(StoreWrapper):
         waiting: list[StoredObject] = []
         with suppress(QuorateError):
             waiting = [each for each in self.unsent.ls(prefix, skip=skip) if not find_snapshot_directory(each.key)]
-        stored = self.store.ls(prefix, skip=skip)
-        if not waiting:
-            return stored
-        by_key = {each.key: each for each in (*waiting, *stored)}
-        return tuple(by_key[key] for key in sorted(by_key))
+        return merge_listings(waiting, self.store.ls(prefix, skip=skip))
 
     def remove(self, key: str) -> None:
         try:

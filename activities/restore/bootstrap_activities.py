@@ -130,7 +130,7 @@ class BootstrapActivities:
     def _rename_files(self, task: NodeStepInput, decide: DecideRenames) -> Receipt:
         services, ticket = self.services, build_node_ticket(task)
         listed = services.hosts.read_file(task.share.node, f"{task.claim.home}/{LIST_FILE}", ticket)
-        files = FilesAside(parse_differing_files(listed.decode()), task.operation)
+        files = FilesAside(parse_differing_files(listed.decode(errors="replace")), task.operation)
         host = services.hosts.at(task.share.node, files.build_probe(), ticket)
         receipt = converge(
             host, lambda seen, _: decide(files, seen), task.patience_s, services.clock, services.tick

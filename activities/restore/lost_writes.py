@@ -49,7 +49,8 @@ def find_source_chain(index: LogIndex, task: ClusterStepInput) -> Chain | None:
     own = (
         each
         for each in reversed(index.chains)
-        if each.cluster_id == snapshot.cluster_id and each.beginning.at <= taken_at
+        if each.cluster_id == snapshot.cluster_id
+        and (each.beginning.at <= taken_at or snapshot.id in each.named_backups)
     )
     return next((each for each in own if each.base_revision <= snapshot.revision <= each.last_revision), None)
 

@@ -171,7 +171,7 @@ class CertificateActivities:
     def _read_certificates(self, node: Node, path: str) -> str:
         """Read the certificates of a file, and nothing else that may be in it."""
         printed = b"".join(self.services.hosts.read(node, build_leaf_listing((path,), ())))
-        return parse_leaf_listing(printed.decode()).pems.get(path, "")
+        return parse_leaf_listing(printed.decode(errors="replace")).pems.get(path, "")
 
     def read_authorities(self, nodes: dict[str, Node], signer: AuthorityKey) -> str:
         if signer.member:
@@ -196,7 +196,7 @@ class CertificateActivities:
             raise Refusal(f"{signer.key} on {node.name} does not sign: {why}") from error
 
     def _find_defect(self, share: NodePlan, query: Command, ticket: Ticket) -> str:
-        if wrong := describe_unserved(b"".join(self.services.hosts.read(share.node, query)).decode()):
+        if wrong := describe_unserved(b"".join(self.services.hosts.read(share.node, query)).decode(errors="replace")):
             return wrong
         try:
             with self.services.etcds.at(share.target, ticket) as etcd:

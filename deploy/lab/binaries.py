@@ -1,4 +1,4 @@
-"""The real programs, kept in the cache by version: from a package where there is one, else built from Go modules."""
+"""The real programs, kept in the cache by version: from a package where there is one, else built from source."""
 
 from __future__ import annotations
 
@@ -29,6 +29,10 @@ CRI_TOOLS = "1.30.0"  # the newest that the Go module proxies serve; it speaks C
 # The compiler skips the debugging information that the linker drops, and spends memory to save time.
 BUILD_FLAGS = ("-mod=mod", "-trimpath", "-gcflags=all=-dwarf=false")
 BUILD_ENVIRONMENT = {**ENVIRONMENT, "CGO_ENABLED": "0", "GOGC": "400"}
+CARGO_ENVIRONMENT = {  # the crates' own settings optimize for many times as long
+    f"CARGO_PROFILE_RELEASE_{name}": value
+    for name, value in {"LTO": "off", "OPT_LEVEL": "1", "CODEGEN_UNITS": "4", "STRIP": "true"}.items()
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +49,7 @@ class Recipe:
     replaces: tuple[str, ...] = ()
     installed: bool = False  # by `make setup`, from a Python package of the part's name
     conda_packages: tuple[str, ...] = ()  # packages of conda-forge that have the programs in this version
+    cargo_options: tuple[str, ...] = ()  # if the part is a crate of Rust
 
     @property
     def folder(self) -> Path:
@@ -111,7 +116,7 @@ CONTROL_PLANE = build_kubernetes_recipe(
     "kubernetes", ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl"), 240
 )
 NODE_AGENT = build_kubernetes_recipe("kubelet", ("kubelet", "kubeadm"), 45)
-CONTAINERD = Recipe(  # a current one; the nodes have Debian's 1.6
+CONTAINERD = Recipe(  # of the variant `containerd-2`; other nodes have Debian's 1.6
     "containerd",
     "2.4.2",
     tuple(
@@ -121,6 +126,8 @@ CONTAINERD = Recipe(  # a current one; the nodes have Debian's 1.6
     ("github.com/containerd/containerd/v2",),
     180,
 )
+UUTILS = Recipe("coreutils", "0.8.0", (("coreutils", ""),), (), 400, cargo_options=("--features", "unix"))
+SUDO_RS = Recipe("sudo-rs", "0.2.15", (("sudo", ""), ("visudo", "")), (), 30, cargo_options=("--bins",))
 CRICTL = Recipe(
     "crictl",
     CRI_TOOLS,
@@ -143,6 +150,9 @@ def make_recipe(recipe: Recipe, say: Say) -> None:
             return
         if folder := find_packaged_programs(recipe, say):
             copy_programs(recipe, folder)
+        elif recipe.cargo_options:
+            say(f"lab: building {recipe.part} {recipe.version} from its crate (usually {recipe.usual_s} s)")
+            build_crate(recipe, say)
         else:
             say(f"lab: building {recipe.part} {recipe.version} from its Go module (usually {recipe.usual_s} s)")
             build_programs(recipe, say)
@@ -199,6 +209,17 @@ def build_programs(recipe: Recipe, say: Say) -> None:
     recipe.folder.mkdir(parents=True, exist_ok=True)
     for name, _ in recipe.programs:
         (work / "out" / name).replace(recipe.folder / name)
+    shutil.rmtree(work)
+
+
+def build_crate(recipe: Recipe, say: Say) -> None:
+    """Build with the `cargo` in PATH, else with that of conda-forge."""
+    work, log = get_cache() / "work" / recipe.part, get_cache() / "logs" / f"{recipe.part}-{recipe.version}.log"
+    cargo = Path(shutil.which("cargo") or install_conda_packages("rust", ("rust",), say) / "bin" / "cargo")
+    argv = [str(cargo), "install", "--locked", "--root", str(work), f"{recipe.part}@{recipe.version}"]
+    environment = {**CARGO_ENVIRONMENT, "PATH": f"{os.environ['PATH']}:{cargo.parent}"}
+    run_program([*argv, *recipe.cargo_options], log, say, env=environment)
+    copy_programs(recipe, work / "bin")
     shutil.rmtree(work)
 
 

@@ -7,8 +7,11 @@ import socket
 import ssl
 from dataclasses import dataclass
 from http.client import HTTPException, HTTPSConnection
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
+
+from activities.adapters.tls import build_tls_context
 
 TIMEOUT_S = 30
 NEAR_DSCP = 7  # marks the connections of a client beside the nodes, which a link does not delay
@@ -23,7 +26,7 @@ class Identity:
     key: str
 
     def context(self) -> ssl.SSLContext:
-        context = ssl.create_default_context(cafile=self.ca)
+        context = build_tls_context(Path(self.ca) if self.ca else None)
         context.load_cert_chain(self.cert, self.key)
         return context
 

@@ -11,6 +11,7 @@ from deploy.lab.hardened import hardened_files
 from deploy.lab.kubeadm import blank_files, kubeadm_files
 from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.machine import NodeFile
+from deploy.lab.newer_programs import list_newer_files
 from deploy.lab.packaged import PACKAGES
 from deploy.lab.units import (
     ETCD_PKI,
@@ -76,13 +77,14 @@ def sandbox_files(spec: LabSpec, trust: Trust, host_key: SshKey) -> list[NodeFil
 
 
 def list_identity_files(spec: LabSpec, trust: Trust, host_key: SshKey) -> list[NodeFile]:
-    """List machine id, host key, the authorized key, and the login's own files."""
+    """List machine id, host key, the authorized key, and what every machine of the shape has."""
     return [
         NodeFile("/etc/machine-id", f"{uuid4().hex}\n".encode(), 0o444),
         NodeFile("/etc/ssh/ssh_host_ed25519_key", host_key.private, 0o600),
         NodeFile("/etc/ssh/ssh_host_ed25519_key.pub", host_key.public + b"\n"),
         NodeFile("/home/quorate/.ssh/authorized_keys", trust.operator.public + b"\n", 0o600, "quorate"),
         *(hardened_files(spec) if spec.shape == "hardened" else ()),
+        *list_newer_files(spec),
     ]
 
 

@@ -15,6 +15,7 @@ from deploy.lab.cache import get_cache, lock_cache
 from deploy.lab.distributions import find_distribution
 from deploy.lab.errors import LabError
 from deploy.lab.etcd_release import DEBIAN_ETCD, debian_etcd_folder, etcd_programs, get_next_release, get_release
+from deploy.lab.newer_programs import install_build_needs, list_newer_recipes
 from deploy.lab.pod_images import get_folder as pod_images
 from deploy.lab.spec import LABEL
 
@@ -43,11 +44,12 @@ def list_recipes(spec: LabSpec) -> tuple[Recipe, ...]:
     kubernetes = KUBERNETES_PARTS[spec.control_plane]
     if spec.sandbox and (distribution := find_distribution(spec)) and not distribution.api_server:
         kubernetes = (CONTROL_PLANE,)
-    return (*wanted, *filter(None, [get_next_release(spec)]), *kubernetes)
+    return (*wanted, *filter(None, [get_next_release(spec)]), *kubernetes, *list_newer_recipes(spec))
 
 
 def make_parts(spec: LabSpec, say: Say) -> None:
     """Make all programs side by side; the ones on the host also get a name without a version."""
+    install_build_needs(spec, say)
     recipes = list_recipes(spec)
     with ThreadPoolExecutor(len(recipes)) as pool:
         list(pool.map(partial(make_recipe, say=say), recipes))
@@ -59,7 +61,7 @@ def make_parts(spec: LabSpec, say: Say) -> None:
 
 def node_programs(spec: LabSpec) -> list[Path]:
     """The folders a node sees under /opt, named for the part; etcd of a static pod is in its image alone."""
-    parts = [recipe.folder for recipe in KUBERNETES_PARTS[spec.control_plane]]
+    parts = [recipe.folder for recipe in (*KUBERNETES_PARTS[spec.control_plane], *list_newer_recipes(spec))]
     if spec.control_plane == "static-pods":
         return [*parts, pod_images(spec)]
     return [etcd_programs(spec), *parts]
@@ -69,7 +71,8 @@ def sandbox_programs(spec: LabSpec) -> list[Path]:
     """An etcd, and an API server where the cluster has one."""
     distribution = find_distribution(spec)
     api_server = (distribution.api_server if distribution else None) or CONTROL_PLANE
-    return [etcd_programs(spec), *([] if spec.control_plane == "none" else [api_server.folder])]
+    recipes = (*(() if spec.control_plane == "none" else (api_server,)), *list_newer_recipes(spec))
+    return [etcd_programs(spec), *(each.folder for each in recipes)]
 
 
 def make_debian_etcd(client: DockerClient, image: str, say: Say) -> None:

@@ -19,6 +19,7 @@ UNITS, PODS = ("systemd", "none", "external"), ("static-pods",)
 SHAPES = {
     "plain": (*UNITS, *PODS),
     "hardened": (*UNITS, *PODS),
+    "uutils": (*UNITS, *PODS),
     "debian": UNITS,
     "centos": UNITS,
     "kubespray": UNITS,
@@ -31,6 +32,7 @@ SHAPES = {
 }
 VARIANTS = {
     "virtual-ip": ("static-pods",),
+    "containerd-2": ("static-pods",),
     "moved": ("k3s",),
     "sqlite": ("k3s",),
 }  # with the shapes or control planes

@@ -13,6 +13,7 @@ from quorate.node.facts.endpoint_pods import is_endpoint_pod
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.tar_archive import TAR_END, PackedFile, write_tar_member
 from quorate.remote.command import Command
+from quorate.remote.node_output import contain_bad_output
 
 BUNDLE_FORMAT = "quorate/bundle/v1"
 FILE_BYTES_MAX = 512 << 10  # of one file; certificates and manifests have a hundredth of it
@@ -95,6 +96,7 @@ def build_unit_query(request: BundleRequest, seen: NodeState) -> Command:
     return Command(("systemctl", "show", f"--property={UNIT_FILE_PROPERTIES}", "--", *names))
 
 
+@contain_bad_output
 def parse_unit_blocks(output: str) -> dict[str, dict[str, str]]:
     """Parse the output by unit; units without a file are left out."""
     blocks = map(parse_unit_block, output.split("\n\n"))
@@ -207,6 +209,7 @@ def is_bundle_path(path: str) -> bool:
     )
 
 
+@contain_bad_output
 def parse_file_listing(output: str) -> tuple[tuple[NodeFile, ...], dict[str, str], dict[str, str]]:
     """Parse the files, and the lines of passwd(5) and group(5) by name."""
     rows = [line.split("\t") for line in output.splitlines()]

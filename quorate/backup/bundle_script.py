@@ -34,7 +34,12 @@ reasons() {{
 refuse() {{
   [ -z "$1" ] || {{ printf 'refused, nothing was changed: %s\n' "$1" >&2; exit 4; }}
 }}
-once() {{ echo "$*" >>"$laid"; sync "$laid"; }}
+once() {{ echo "$*" >>"$laid"; sync -d "$laid"; }}
+flush() {{  # only the file systems of these files, because a dead volume would never answer
+  {{ rows; echo file - - /etc/passwd; echo file - - "$laid"; }} | while read -r _ _ _ path; do
+    [ ! -d "${{path%/*}}/" ] || stat -L -c '%d %n' -- "${{path%/*}}/"
+  done | sort -nu | cut -d ' ' -f 2- | xargs -r -d '\n' sync -f
+}}
 lay() {{
   refuse "$(reasons)"
   mkdir -p -- "$(dirname -- "$laid")"
@@ -63,7 +68,7 @@ lay() {{
       systemctl is-enabled --quiet -- "$path" || {{ once unit "$path"; systemctl enable --quiet -- "$path"; }} ;;
     esac
   done
-  sync
+  flush
 }}
 undo() {{
   [ -f "$laid" ] || exit 0
@@ -80,7 +85,7 @@ undo() {{
     esac
   done
   rm -f -- "$laid"
-  sync
+  flush
 }}
 case ${{1:-}} in
 '') lay ;;

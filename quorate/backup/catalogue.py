@@ -1,7 +1,8 @@
 """The catalogue of snapshots in a store. A snapshot without a valid manifest does not count."""
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, Literal, Self
@@ -22,6 +23,8 @@ LATEST = "latest"
 FOLD_FOLDER = "folded/"  # beside the backups of a cluster
 NO_MEMBER_ID = "0"  # the source of an imported file
 ACCEPTED_NOTE = " accepts that: "  # stands between the person and the reason in a finding
+CLOCK_ERROR = re.compile(r"clock:([+-][0-9]{1,10})")
+FOLLOWS = re.compile(r"follows:([0-9]{1,12})\+([0-9]{1,12})")
 SNAPSHOT_DIRECTORY = re.compile(r"^([^/]+/[0-9a-f]{1,16}/\d{8}T\d{6}Z-\d+)/")
 RESTORE_OUTCOME_KEY = re.compile(
     r"^[^/]+/operations/restore-[^/]+/outcome(-\d+)?\.json$"
@@ -118,6 +121,10 @@ class Verification(StoredModel):
     `unchecked` names guarantees that this store does not give: `create-only` means that it may overwrite objects.
     Then Quorate checked for an existing object before and after. If `decrypted` is false, the object has the bytes
     that were sent, but no identity was available to open it.
+
+    `unchecked` also says what is known against the backup's time, because released versions refuse a new field.
+    `clock:+S`: it is S seconds ahead of the clocks of all nodes. `follows:T+N`: it is the Nth backup after one that
+    is dated T seconds after 1970, although its own time is not later.
     """
 
     trailer: Literal[True] = True
@@ -207,6 +214,17 @@ class Manifest(StoredModel):
     def is_imported(self) -> bool:
         """Whether it was made from a file, so that its time and its cluster id are only a person's word."""
         return self.source.id == NO_MEMBER_ID
+
+    @property
+    def clock_error_s(self) -> int:
+        """How far its time is ahead of the clocks of all nodes; 0 if they agreed, or did not answer."""
+        return next((int(each[1]) for each in map(CLOCK_ERROR.fullmatch, self.verification.unchecked) if each), 0)
+
+    def date_by_nodes(self) -> Self:
+        error = timedelta(seconds=self.clock_error_s)
+        with suppress(OverflowError):
+            return self.model_copy(update={"created_at": self.created_at - error}) if error else self
+        return self
 
     @property
     def accepted(self) -> bool:
@@ -428,8 +446,26 @@ def check_stored_size(manifest: Manifest, sizes: Mapping[str, int]) -> Manifest:
     return manifest
 
 
-def age(manifest: Manifest) -> tuple[datetime, int]:
-    return manifest.created_at, manifest.revision
+def age(manifest: Manifest) -> tuple[float, int, int]:
+    """Return the key that sorts backups in the order in which they were taken, also if a clock was wrong."""
+    if place := next(filter(None, map(FOLLOWS.fullmatch, manifest.verification.unchecked)), None):
+        return int(place[1]), int(place[2]), manifest.revision
+    return manifest.created_at.timestamp(), 0, manifest.revision
+
+
+def is_after_moment(backup: Manifest, at: float, base: Manifest) -> bool:
+    """Tell whether a backup is later than a moment. That shares the clock of `base`, from which it is folded."""
+    is_set_back = age(base) < age(backup) and backup.created_at < base.created_at
+    return is_set_back or backup.date_by_nodes().created_at.timestamp() > at - base.clock_error_s
+
+
+def list_time_corrections(earlier: Iterable[Manifest], started: float, clock_error_s: float) -> Iterator[str]:
+    """Yield the entries of `unchecked` for a new backup; none if its time is right, and later than the others."""
+    at, count, _ = max(map(age, earlier), default=(0, 0, 0))
+    if (at, count) > (started, 0):
+        yield f"follows:{at:.0f}+{count + 1}"
+    if clock_error_s:
+        yield f"clock:{clock_error_s:+.0f}"
 
 
 def prefer_own_backups(manifests: Collection[Manifest]) -> tuple[Manifest, ...]:
@@ -453,7 +489,7 @@ def find_newest_backup(manifests: Iterable[Manifest], lineage: Collection[str]) 
     last = max(related, key=age)
     own = [each for each in related if each.cluster_id == last.cluster_id]
     since = max(map(age, (each for each in own if each.accepted)), default=min(map(age, own)))
-    return max((each for each in own if age(each) >= since), key=lambda each: (each.revision, each.created_at))
+    return max((each for each in own if age(each) >= since), key=lambda each: (each.revision, age(each)))
 
 
 def find_backup(

@@ -8,7 +8,7 @@ is signed; `mark_signatures.py` decides where the signature matters.
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
+from datetime import MAXYEAR, UTC, datetime, timedelta
 from enum import StrEnum
 
 from quorate.audit import canonical_json
@@ -37,6 +37,13 @@ class MarkKind(StrEnum):
     PRUNED = "pruned"
 
 
+OVERRULED_KINDS = {
+    MarkKind.PROTECTED: {MarkKind.UNPROTECTED},
+    MarkKind.UNPROTECTED: {MarkKind.PROTECTED},
+    MarkKind.QUARANTINED: {MarkKind.VERIFIED, MarkKind.RESTORED},
+    MarkKind.VERIFIED: {MarkKind.QUARANTINED},
+    MarkKind.RESTORED: {MarkKind.QUARANTINED},
+}
 MARK_KEY = re.compile(
     rf"^(?P<directory>[^/]+/[^/]+/[^/]+)/marks/(?P<at>\d{{8}}T\d{{6}}Z)-(?P<kind>{'|'.join(MarkKind)})$"
 )
@@ -144,6 +151,13 @@ def is_notable_mark(key: str) -> bool:
     """Whether a key is a mark other than `verified`, which every backup has."""
     found = MARK_KEY.match(key)
     return found is not None and found["kind"] != MarkKind.VERIFIED
+
+
+def date_after_overruled(store: ObjectStore, mark: Mark) -> Mark:
+    """Date a mark after those that it overrules, which a wrong clock may have put into the future."""
+    names = list_mark_names(each.key for each in store.ls(f"{mark.directory}/marks/"))
+    overruled = (each.at for each in names if each.kind in OVERRULED_KINDS[mark.kind] and each.at.year < MAXYEAR)
+    return replace(mark, at=max([mark.at, *(at + timedelta(seconds=1) for at in overruled)]))
 
 
 def write_mark(store: ObjectStore, mark: Mark, signing: KeySigner) -> None:

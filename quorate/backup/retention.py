@@ -1,7 +1,7 @@
 """Decide which backups may be removed, from manifests and marks alone, for all lineages of a cluster's name.
 
 Age is measured from the newest backup that counts, not from now: if no backup was taken for a month, or a clock is
-wrong, no backup grows older.
+wrong, no backup grows older. If the nodes have contradicted a backup's time, both times count.
 """
 
 from collections.abc import Mapping
@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from itertools import groupby, pairwise
 
-from quorate.backup.catalogue import BackupIndex, Manifest, age
+from quorate.backup.catalogue import BackupIndex, Manifest, age, find_newest_backup
 from quorate.inventory.backup_policy import Retention
 
 PERIOD_FORMATS: Mapping[str, str] = {  # ISO weeks, so that no week is split at the new year
@@ -54,7 +54,7 @@ def decide_retention(
     aside, ahead = shelf.quarantined, find_future_backups(shelf, around.now)
     counting = [each for each in reversed(shelf.sound(around.doubted)) if each.counts and each.id not in ahead]
     frozen = find_retention_block(shelf, counting)
-    kept = apply_retention_rules(counting, policy) if policy else {}
+    kept = select_kept_backups(counting, policy) if policy else {}
     proved = next((each.id for each in counting if shelf.standing(each).restored), "")
     oldest = min(map(age, (each for each in counting if kept.get(each.id))), default=None)
 
@@ -139,11 +139,21 @@ def list_hard_reasons(
     return tuple(reason for true, reason in reasons if true)
 
 
-def list_evidence_reasons(each: Manifest, oldest: tuple[datetime, int] | None) -> tuple[str, ...]:
+def list_evidence_reasons(each: Manifest, oldest: tuple[float, int, int] | None) -> tuple[str, ...]:
     """Keep a suspect backup as evidence while an older one that counts is kept."""
     if each.counts or oldest is None or age(each) < oldest:
         return ()
     return ("it is suspect, and older backups that count are kept",)
+
+
+def select_kept_backups(counting: list[Manifest], policy: Retention) -> dict[str, tuple[str, ...]]:
+    """Apply the rules by the clock of this machine, and by those of the nodes. Either run keeps a backup."""
+    kept = apply_retention_rules(counting, policy)
+    for id_, reasons in apply_retention_rules([each.date_by_nodes() for each in counting], policy).items():
+        kept.setdefault(id_, tuple(f"{each}, by the clocks of the nodes" for each in reasons))
+    if latest := find_newest_backup(counting, ()):
+        kept.setdefault(latest.id, ("it is the one that a restore takes",))
+    return kept
 
 
 def apply_retention_rules(counting: list[Manifest], policy: Retention) -> dict[str, tuple[str, ...]]:
@@ -175,6 +185,8 @@ def select_newest_per_period(counting: list[Manifest], period: str) -> list[Mani
 
 
 def select_recent_backups(counting: list[Manifest], span_s: float) -> list[Manifest]:
+    """Select the backups within the span, and all that were taken after one of those."""
     if not counting or not span_s:
         return []
-    return [each for each in counting if (counting[0].created_at - each.created_at).total_seconds() <= span_s]
+    ages_s = [(counting[0].created_at - each.created_at).total_seconds() for each in counting]
+    return counting[: max((number for number, age_s in enumerate(ages_s, 1) if age_s <= span_s), default=0)]

@@ -72,6 +72,32 @@ class MemberHoldings:
     auth: bool = False  # taking the data requires the login already
 
 
+@dataclass(frozen=True, slots=True)
+class AssumedBackup:
+    """The backup that a rehearsal takes to exist: one of the cluster as it is now."""
+
+    cluster_id: str
+    revision: int
+    size_bytes: int
+    version: str
+    auth: bool
+    flags: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+
+
+def assume_backup(settings: Cluster, seen: ClusterState) -> AssumedBackup:
+    """Describe it by the members that answer, else by the newest backup, else by the nodes."""
+    members, newest = seen.answering.values(), seen.counting[-1:]
+    tools = (find_restore_tool(settings.etcd, node).version for node in seen.reachable.values())
+    versions = [each.version for each in members] or [each.version for each in newest] or list(filter(None, tools))
+    return AssumedBackup(
+        cluster_id="",
+        revision=seen.high_water(),
+        size_bytes=max([each.db_bytes for each in members] or [each.size_bytes for each in newest], default=0),
+        version=min(versions, default=""),
+        auth=any(each.auth for each in newest),
+    )
+
+
 def find_member_source(
     name: str, cluster: str, settings: Cluster, seen: ClusterState
 ) -> tuple[MemberSource, MemberHoldings]:

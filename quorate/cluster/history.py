@@ -5,12 +5,13 @@ so does its log. A log with an entry for every revision began empty. A restored 
 entry of its log has made.
 """
 
+import math
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
-from quorate.backup.catalogue import Manifest
+from quorate.backup.catalogue import Manifest, age
 from quorate.cluster.state import ClusterState, Lineage
 from quorate.database.wal import LogPosition
 from quorate.operation_ids import parse_operation_time
@@ -57,10 +58,10 @@ class ClusterHistory:
     @cached_property
     def current(self) -> str:
         """The cluster's last known id: from its newest backup, or from a later restore."""
-        newest = max(self.counting, key=lambda each: each.created_at, default=None)
+        newest = max(self.counting, key=age, default=None)
         last = max(self.lineages, key=lambda each: each.operation, default=None)
         if last and (newest is None or newest.created_at.timestamp() <= get_restore_time(last)):
-            return last.after
+            return (*self.after(last.after), last.after)[0]
         if newest:
             return (*self.after(newest.cluster_id), newest.cluster_id)[0]
         return max(self.clock, key=lambda each: self.clock[each], default="")
@@ -95,7 +96,7 @@ class ClusterHistory:
         """Return evidence that a restore has replaced the member's cluster by another one, or ""."""
         later = self.after(data.cluster_id)
         holders = sorted(each.member for each in others if each.cluster_id in later)
-        newest = max(self.counting, key=lambda each: each.created_at, default=None)
+        newest = max(self.counting, key=age, default=None)
         where = ", ".join(holders) or (f"backup {newest.id}" if newest and newest.cluster_id in later else "")
         if not where:
             return ""
@@ -123,8 +124,8 @@ class ClusterHistory:
     def _backups(self, cluster_id: str) -> tuple[Manifest, ...]:
         """Return the backups of a cluster id. Imports, and those before an accepted fall, prove nothing."""
         own = [each for each in self.manifests if each.cluster_id == cluster_id and not each.is_imported]
-        since = max((each.created_at for each in own if each.accepted), default=None)
-        return tuple(each for each in own if since is None or each.created_at >= since)
+        since = max((age(each) for each in own if each.accepted), default=None)
+        return tuple(each for each in own if since is None or age(each) >= since)
 
 
 def is_far_ahead(revision: int, of: int) -> bool:
@@ -139,8 +140,12 @@ def get_restore_time(link: Lineage) -> float:
 
 
 def build_cluster_history(seen: ClusterState) -> ClusterHistory:
-    """Build the history without backups begun after the members were asked, which may hold later writes."""
-    before = [each for each in seen.manifests if not seen.asked_at or each.created_at.timestamp() < seen.asked_at]
+    """Build the history without backups begun after the members were asked, which may hold later writes.
+
+    A time after that of the listing comes from a wrong clock.
+    """
+    since, until = seen.asked_at or math.inf, seen.backups.listed_at or math.inf
+    before = [each for each in seen.manifests if not since <= each.created_at.timestamp() <= until]
     return ClusterHistory(tuple(before), seen.counting, seen.lineages, seen.clock_revisions)
 
 

@@ -44,6 +44,7 @@ class BackupListing:
     proved_at: datetime | None = None  # the last proof in the sandbox
     compared_at: float = 0.0  # when a cached listing was last compared with the store; 0: just now
     older_count: int = 0  # backups in the store that are not among `manifests`
+    listed_at: float = field(default=0.0, compare=False)  # 0 if unknown
 
     @property
     def counting(self) -> tuple[Manifest, ...]:

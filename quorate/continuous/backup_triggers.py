@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from quorate.backup.catalogue import Manifest
+from quorate.backup.catalogue import Manifest, age
 from quorate.continuous.changes import Change
 from quorate.continuous.log_index import BACKUP_TIME_ERROR_S, Chain, LogIndex, find_restored_backup
 from quorate.continuous.watch import ClusterSetup
@@ -47,7 +47,7 @@ def find_chain_base(index: LogIndex, chain: Chain, backups: Collection[Manifest]
 
 def find_suspect_backup(chain: Chain, backups: Collection[Manifest]) -> Manifest | None:
     """Return the newest backup if it is suspect and was taken during the chain. Another one would be suspect too."""
-    newest = max(backups, key=lambda each: (each.created_at, each.revision), default=None)
+    newest = max(backups, key=age, default=None)
     if not newest or newest.counts or newest.cluster_id != chain.cluster_id or newest.revision < chain.base_revision:
         return None
     return newest if newest.created_at.timestamp() + BACKUP_TIME_ERROR_S >= chain.beginning.at else None

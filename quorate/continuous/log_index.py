@@ -83,6 +83,11 @@ class Chain:
         return tuple(each for each in records if each and not isinstance(each, InferredBeginning))
 
     @property
+    def named_backups(self) -> frozenset[str]:
+        """The ids of the backups that belong to the chain by one of its records."""
+        return frozenset(each.backup for each in (self.beginning, *self.proofs) if each.backup)
+
+    @property
     def last_revision(self) -> int:
         return self.cover[-1].last if self.cover else self.base_revision
 
@@ -177,10 +182,11 @@ class LogIndex:
         base_times = (each.created_at.timestamp() for each in related if each.id == chain.beginning.backup)
         since = min((chain.beginning.at, *base_times))
         later_chains = self.chains[self.chains.index(chain) + 1 :]
+        named = chain.named_backups
         foreign = {each.beginning.backup for each in later_chains}
 
         def is_of_chain(backup: Manifest) -> bool:
-            if backup.id == chain.beginning.backup:
+            if backup.id in named:
                 return True
             if backup.id in foreign or not chain.base_revision <= backup.revision <= chain.last_revision:
                 return False

@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field, replace
 
 from quorate.advice import Advice, advise
-from quorate.backup.catalogue import Manifest, find_newest_backup
+from quorate.backup.catalogue import Manifest, age, find_newest_backup, is_after_moment
 from quorate.continuous.changes import Moment, Transaction
 from quorate.continuous.log_index import Chain, Gap, LogIndex, RestorableRange, format_log_time
 from quorate.continuous.moment_choice import MomentChoice
@@ -155,13 +155,13 @@ class MomentFinder:
     def _find_backup_after(self, found: RestorableRange) -> Manifest | None:
         """Return the newest backup if it has writes that the range lacks."""
         backup = find_newest_backup(self.backups, self.lineage)
-        if backup is None or backup in found.backups or backup.created_at < found.backups[-1].created_at:
+        if backup is None or backup in found.backups or age(backup) < age(found.backups[-1]):
             return None
         if backup.cluster_id == found.cluster_id and backup.revision > found.last:
             return backup
         # A member that was cut off gives a later backup of earlier data. Only a person can vouch for a fall.
         is_other_history = backup.cluster_id != found.cluster_id or (backup.accepted and backup.revision < found.last)
-        return backup if is_other_history and backup.created_at.timestamp() > found.until else None
+        return backup if is_other_history and is_after_moment(backup, found.until, found.backups[-1]) else None
 
     def _explain_unreachable(
         self, wanted: str, before: RestorableRange | None, after: RestorableRange | None

@@ -28,7 +28,8 @@ class LogRecord(StoredModel):
     `base`: a restore has given the revision `last` the data of the revision `first`. That is `backup`, with the
     changes of `source_chain` if it names one.
     `end`: it was not continued after the revision `last`. `quarantine`: no moment may use `first` to `last`.
-    `proof`: the changes `first` to `last` lead from one full backup to the records of the next.
+    `proof`: the changes `first` to `last` lead from one full backup to the records of the next. With `backup`,
+    it only says that this backup has the chain's revision `last`, which no later jump of the clock can put in doubt.
     """
 
     format: Literal["quorate/log-record/v1"] = "quorate/log-record/v1"

@@ -9,7 +9,8 @@ import statistics
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
-from quorate.backup.catalogue import Manifest
+from quorate.backup.catalogue import Manifest, age
+from quorate.backup.retention import select_recent_backups
 from quorate.continuous.log_index import Chain, LogIndex
 from quorate.continuous.log_records import LogRecord
 from quorate.continuous.segment import SegmentName
@@ -70,8 +71,12 @@ def is_quarantined(chain: Chain, segment: SegmentName) -> bool:
 
 
 def compute_keep_limit(backups: Collection[Manifest], keep_s: float, now: float) -> float:
-    """Compute the time from which every moment is kept."""
-    return min(now, max((each.created_at.timestamp() for each in backups), default=0.0)) - keep_s
+    """Compute the time from which every moment is kept. The moments beside a backup share the error of its clock."""
+    dated = [each.date_by_nodes() for each in sorted(backups, key=age, reverse=True)]
+    if not dated:
+        return -keep_s
+    error_s = min(each.clock_error_s for each in dated[: len(select_recent_backups(dated, keep_s)) + 1])
+    return min(now, dated[0].created_at.timestamp() + error_s) - keep_s
 
 
 def list_needed_backups(
@@ -127,6 +132,6 @@ def list_expired_records(index: LogIndex, limit: float) -> Iterator[LogRecord]:
     """List the proofs of removed segments, and all records of old chains that have no segment left."""
     for chain in index.chains:
         if chain.segments:
-            yield from (each for each in chain.proofs if each.last < chain.segments[0].first)
+            yield from (each for each in chain.proofs if each.last + bool(each.backup) < chain.segments[0].first)
         elif chain is not index.chains[-1] and all(each.at < limit for each in chain.records):
             yield from reversed(chain.records)

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from quorate.advice import Advice, advise
-from quorate.backup.catalogue import LATEST
+from quorate.backup.catalogue import LATEST, is_after_moment
 from quorate.cluster.answers import get_answer
 from quorate.cluster.data_source import MemberHoldings, MemberSource, describe_member_losses, find_member_source
 from quorate.cluster.founders import describe_lone_loss, list_lone_founders, list_lone_servers
@@ -231,7 +231,8 @@ def offer_latest_moment(case: DiagnosisContext) -> RecoveryOption | None:
     if moment is None or case.newest is None:
         return None
     is_other_history = case.newest.accepted or case.newest.cluster_id != get_chain_cluster_id(moment.chain)
-    if is_other_history and moment.backup != case.newest.id and moment.not_after < case.newest.created_at.timestamp():
+    base = next((each for each in case.seen.manifests if each.id == moment.backup), case.newest)
+    if is_other_history and moment.backup != case.newest.id and is_after_moment(case.newest, moment.not_after, base):
         return None  # the log ends before that backup, so its higher revision is one of an earlier history
     loss = account_moment_loss(case.seen, moment).estimate(case.now.timestamp())
     losses = (

@@ -144,7 +144,9 @@ def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
         is_late = (case.now - newest.created_at).total_seconds() > allowed_s
         level: Literal["FAIL", "WARN"] = "FAIL" if is_late else "WARN"
         yield Finding("backup-other-id", level, "all backups are from another cluster id", evidence, take)
-    elif (age_s := (case.now - newest.created_at).total_seconds()) > allowed_s:
+    elif (
+        age_s := (case.now - min(newest.created_at, newest.date_by_nodes().created_at)).total_seconds()
+    ) > allowed_s:
         evidence = f"{newest.id} is {age_s / 60:.0f} minutes old, {allowed_s / 60:.0f} are allowed"
         yield Finding("backup-late", "WARN", "the newest backup is too old", evidence, take)
     for untrusted in case.seen.list_passed_over(newest):

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from quorate.discovery.credential_files import get_kubeconfig_path, has_tls
-from quorate.discovery.node_survey import VisitedNode, find_installation
+from quorate.discovery.node_survey import NO_SUPERVISOR, VisitedNode, find_installation
 from quorate.inventory.stores import Store
 from quorate.inventory.writer import InventoryEntry, build_entry
 
@@ -111,6 +111,8 @@ def has_ca_key_choice(met: tuple[VisitedNode, ...]) -> bool:
 
 
 def build_bundle_entries(met: tuple[VisitedNode, ...], *, ca_keys: bool) -> tuple[InventoryEntry, ...]:
+    if any(each.chosen == NO_SUPERVISOR for each in met):
+        return (InventoryEntry("bundle", "off", "No unit runs etcd, so this inventory is for backups only."),)
     if has_server_token(met):
         return (InventoryEntry("bundle", "on", "It has the server token, which opens the CA keys in the snapshot."),)
     comment = "Only with the keys of the authorities can a backup be restored onto new machines."

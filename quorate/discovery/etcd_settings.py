@@ -6,7 +6,13 @@ from pathlib import PurePosixPath
 from urllib.parse import urlsplit
 
 from quorate.discovery.credential_files import DraftValue
-from quorate.discovery.node_survey import VisitedNode, find_distribution, find_supervisor, list_client_urls
+from quorate.discovery.node_survey import (
+    NO_SUPERVISOR,
+    VisitedNode,
+    find_distribution,
+    find_supervisor,
+    list_client_urls,
+)
 from quorate.errors import Refusal
 from quorate.etcd.members import EtcdStatus, get_minor_version, parse_version
 from quorate.inventory.distributions import Distribution
@@ -48,7 +54,9 @@ def build_etcd_entries(files: TlsValues, known: tuple[VisitedNode, ...]) -> tupl
     names = ("ca", "cert", "key")
     tls = tuple(InventoryEntry(n, v.value, v.source, v.decide) for n, v in zip(names, files, strict=True))
     return (
-        build_process_entry(keeper, "This runs etcd."),
+        build_process_entry(
+            keeper, "A restore needs this unit." if known[0].chosen == NO_SUPERVISOR else "This runs etcd."
+        ),
         InventoryEntry(
             "data_dir", require_one_value("data_dir", known, find_data_dir), source="Read from --data-dir."
         ),

@@ -11,7 +11,6 @@ from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.etcd.members_in_database import StoredMembers
 from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
-from quorate.node.facts.containers import NEEDS_PAGE
 from quorate.node.facts.effective_flags import parse_arguments
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.facts.processes import API_SERVER_PROGRAM, CLUSTER_PROGRAMS, ETCD_PROGRAM, PodManifest
@@ -34,6 +33,7 @@ WILDCARD_HOSTS = {*WILDCARD_ADDRESSES, ""}
 CLIENT_PORT = 2379
 LOCAL_ETCD_URL = f"https://127.0.0.1:{CLIENT_PORT}"  # where a distribution's etcd listens for its own node
 KEY_PAIR_FLAGS = (("client-cert-file", "client-key-file"), ("cert-file", "key-file"))
+NO_SUPERVISOR, USUAL_UNIT = "none", "etcd.service"  # with `--etcd none`, the inventory is for backups only
 NOT_ASKED = NoAnswer("it was not asked")
 
 
@@ -83,7 +83,11 @@ class VisitedNode:
 
     def unit(self, program: str) -> UnitState | None:
         """Return the unit or static pod that runs a program on this node."""
-        return self.there.units.get(find_supervisor(self, program)) if self.there else None
+        if self.there is None:
+            return None
+        if program == ETCD_PROGRAM and self.chosen == NO_SUPERVISOR and self.there.unsupervised_processes:
+            return next(iter(self.there.unsupervised_processes.values()))
+        return self.there.units.get(find_supervisor(self, program))
 
     @property
     def name(self) -> str:
@@ -138,10 +142,13 @@ def find_supervisor(met: VisitedNode, program: str) -> str:
         return ""
     running = [each for each in met.there.programs.processes if each.program == program and not each.in_pod]
     if stray := [each for each in running if not each.unit]:
+        if met.chosen == NO_SUPERVISOR:
+            return USUAL_UNIT if program == ETCD_PROGRAM else ""
         raise Refusal(
             f"{met.host}: {program} (process {stray[0].pid}) is run by {describe_cgroup(stray[0].cgroup)}, "
-            "but Quorate can stop and start only system units and static pods",
-            next=NEEDS_PAGE,
+            "but Quorate can stop and start only system units and static pods. It can back up this cluster, but "
+            "not restore it; `quorate page needs` says how to change that",
+            next=advise("init …", "--etcd", NO_SUPERVISOR, comment="writes an inventory for backups only"),
         )
     manifests = {each.path for each in met.there.programs.manifests if each.program == program}
     units = {each.unit for each in running} or {

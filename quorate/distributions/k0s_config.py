@@ -10,6 +10,7 @@ from quorate.distributions.server_state import ReadOutput, read_rows
 from quorate.inventory.distribution_files import K0S_CONFIG
 from quorate.node.facts.effective_flags import parse_arguments
 from quorate.node.facts.probe import UnitState
+from quorate.remote.node_output import contain_bad_output
 from quorate.text.yaml_reader import load_typed_yaml
 
 PORT_PATHS = (
@@ -19,6 +20,7 @@ PORT_PATHS = (
 )
 
 
+@contain_bad_output
 def read_k0s_ports(read: ReadOutput, unit: UnitState) -> dict[str, int]:
     """Return the ports that the file sets, by the names of their keys. The file is optional."""
     arguments = parse_arguments(unit.argv)

@@ -10,9 +10,12 @@ from quorate.remote.command import Command
 BUNDLE_SOURCE = "the bundle of the backup"
 RELOAD = Command(("systemctl", "daemon-reload"))
 _KEEP = """umask 077; [ ! -e "$0" ] || exit 0
-readlink -ez -- "$@" | tar -cPf "$0.part" --null -T - && sync "$0.part" && mv "$0.part" "$0" """
+readlink -ez -- "$@" | tar -cPf "$0.part" --null -T - && sync -d "$0.part" && mv "$0.part" "$0" """
+_PUT_BACK = r"""[ -e "$0" ] || exit 0
+tar -xPpf "$0" && tar --quoting-style=literal -tPf "$0" | xargs -r -d '\n' sync -f"""
 _WRITE = """umask 077; f=$(readlink -m -- "$0"); [ ! -e "$f" ] || cp -a "$f" "$f.part" || exit
-cat >"$f.part" && [ "$(stat -c %s "$f.part")" = "$1" ] && sync "$f.part" && mv "$f.part" "$f" && sync "${f%/*}" """
+cat >"$f.part" && [ "$(stat -c %s "$f.part")" = "$1" ] && sync -d "$f.part" &&
+mv "$f.part" "$f" && sync -d "${f%/*}" """
 
 
 def assume_token(server: ServerState, token: str) -> ServerState:
@@ -61,7 +64,7 @@ class TokenFiles:
         return Command(("sh", "-c", _KEEP, self.archive, *paths))
 
     def build_undo_commands(self) -> tuple[Command, ...]:
-        return Command(("sh", "-c", '[ ! -e "$0" ] || { tar -xPpf "$0" && sync; }', self.archive)), RELOAD
+        return Command(("sh", "-c", _PUT_BACK, self.archive)), RELOAD
 
 
 def build_secret_write(path: str, size_bytes: int) -> Command:

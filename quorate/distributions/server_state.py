@@ -18,6 +18,7 @@ from quorate.distributions.server_token import parse_token_password
 from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES
 from quorate.node.facts.unit_command import parse_environment, parse_environment_file
 from quorate.remote.command import Command
+from quorate.remote.node_output import contain_bad_output
 
 RANCHER_AGENT_UNIT = "rancher-system-agent.service"
 ReadOutput = Callable[[Command], bytes]
@@ -77,6 +78,7 @@ class ServerState:
         }
 
 
+@contain_bad_output
 def read_server_state(read: ReadOutput, unit: str, program: str) -> ServerState:
     """Read the unit, then the configuration that it names, then the files that the configuration names."""
     raw_rows = read_raw_rows(read, _UNIT_SCRIPT, unit, RANCHER_AGENT_UNIT)
@@ -120,6 +122,7 @@ def decode_rows(rows: Mapping[str, Mapping[str, bytes]]) -> dict[str, dict[str, 
     }
 
 
+@contain_bad_output
 def read_raw_rows(read: ReadOutput, script: str, *arguments: str) -> dict[str, dict[str, bytes]]:
     output = read(Command(("sh", "-c", _ROW + script, "read-server", *arguments)))
     rows: dict[str, dict[str, bytes]] = {"fact": {}, "file": {}, "hash": {}, "unit": {}}

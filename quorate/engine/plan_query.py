@@ -1,4 +1,4 @@
-"""A command's query for a plan, and the daemon's answer. A query holds no lock and leaves no record."""
+"""A command's query for a plan or a rehearsal, and its answer. A query holds no lock and leaves no record."""
 
 from dataclasses import dataclass
 from datetime import timedelta
@@ -7,6 +7,7 @@ from quorate.engine.operation import OperationError, OperationRequest
 from quorate.engine.plan import Plan
 
 QUERY_WORKFLOW, ANSWER_ACTIVITY = "plan-query", "plan-query.answer"
+REHEARSAL_WORKFLOW, REHEARSAL_ACTIVITY = "rehearsal-query", "rehearsal-query.answer"
 QUERY_TIMEOUT = timedelta(hours=1)  # ends the query of a killed command; a survey has its own time limits
 
 
@@ -24,3 +25,12 @@ class PlanAnswer:
     plan: Plan | None = None
     error: OperationError | None = None
     messages: tuple[str, ...] = ()  # about slow nodes and damaged records; heartbeats carry them earlier
+
+
+@dataclass(frozen=True, slots=True)
+class RehearsalQuery:
+    """The query of `quorate doctor`. The daemon answers only if its own settings of the cluster have this digest."""
+
+    cluster: str
+    digest: str
+    timeout_s: float = 0.0

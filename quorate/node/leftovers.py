@@ -13,6 +13,7 @@ from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.tls.leaf_renewal import KEPT_PAIR_NAME
 from quorate.operation_ids import ULID_LETTERS, parse_operation_time
 from quorate.remote.command import Command
+from quorate.remote.node_output import contain_bad_output
 
 CERTIFICATE = "certificate"  # kind of a leftover
 LEFTOVER_NAME = re.compile(
@@ -57,6 +58,7 @@ def build_leftover_listing(lives: Iterable[str]) -> Command:
     return Command(("sh", "-c", "; ".join(finds)))
 
 
+@contain_bad_output
 def parse_leftovers(node: str, printed: str, lives: tuple[str, ...]) -> tuple[Leftover, ...]:
     rows = [line.partition("\t") for line in printed.splitlines()]
     return tuple(
@@ -80,6 +82,7 @@ def match_kept_file(path: str) -> re.Match[str] | None:
     return KEPT_PAIR_NAME.fullmatch(path) or KEPT_BOOTSTRAP_NAME.fullmatch(path)
 
 
+@contain_bad_output
 def parse_kept_pairs(node: str, printed: str) -> tuple[Leftover, ...]:
     rows = [line.partition("\t") for line in printed.splitlines()]
     return tuple(
@@ -105,7 +108,7 @@ class LeftoverRemoval:
         there = [path for path in self.paths if path in seen.paths]
         folders = dict.fromkeys(str(PurePosixPath(path).parent) for path in there)
         acts = tuple(Command(("rm", "-rf", path), given=(path,)) for path in there)
-        return (*acts, Command(("sync", *folders))) if acts else ()
+        return (*acts, Command(("sync", "-d", *folders))) if acts else ()
 
     def _is_ours(self, path: str) -> bool:
         return bool(match_kept_file(path)) or any(parse_leftover_name(path, live) for live in self.lives)

@@ -16,6 +16,7 @@ from quorate.node.facts.static_pod_state import get_parked_path
 from quorate.node.tar_archive import TAR_END, PackedFile, write_tar_member
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import build_file_sync, get_parent
+from quorate.remote.node_output import contain_bad_output
 
 UNIT_DIRECTORIES = ("/etc/systemd/system/", "/usr/lib/systemd/system/", "/lib/systemd/system/")
 
@@ -83,7 +84,7 @@ class MissingFiles:
         return (
             build_file_sync(*map(self.second, arrived)),
             *links,
-            Command(("sync", *dict.fromkeys(map(get_parent, arrived)))),
+            Command(("sync", "-d", *dict.fromkeys(map(get_parent, arrived)))),
             *self.reload(arrived),
         )
 
@@ -107,9 +108,10 @@ class MissingFiles:
     def settle(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Remove the second names; the files stay."""
         seconds = tuple(path for path in map(self.second, self.paths) if path in seen.paths)
-        return (Command(("rm", "-f", *seconds)), Command(("sync", *dict.fromkeys(map(get_parent, seconds))))) * bool(
-            seconds
-        )
+        return (
+            Command(("rm", "-f", *seconds)),
+            Command(("sync", "-d", *dict.fromkeys(map(get_parent, seconds)))),
+        ) * bool(seconds)
 
     def moved(self, seen: NodeState) -> tuple[str, ...]:
         """List the laid manifests that a start has moved into the kubelet's directory."""
@@ -174,6 +176,7 @@ def build_checksum_command(paths: Iterable[str]) -> Command:
     return Command(("sha256sum", "--", *paths))
 
 
+@contain_bad_output
 def parse_checksums(printed: str) -> dict[str, str]:
     """Parse the output of sha256sum(1) by path. Names with a backslash or a newline do not occur in bundles."""
     rows = (line.partition("  ") for line in printed.splitlines())

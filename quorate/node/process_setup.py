@@ -13,6 +13,7 @@ from quorate.node.facts.processes import ETCD_PROGRAM
 from quorate.node.programs.restore_tool import parse_image_version
 from quorate.node.supervision.supervised_processes import get_process
 from quorate.remote.command import Command
+from quorate.remote.node_output import contain_bad_output
 
 MISSING, NOT_MOUNTED = "is missing", "is not mounted into the pod"  # in place of a file's hash
 FILE_FLAGS = re.compile(r"(file|config)$")  # their values may be relative paths
@@ -58,6 +59,7 @@ def build_setup_query(units: Mapping[str, UnitState]) -> Command:
     return Command(("sh", "-c", _QUERY, "setup", *dict.fromkeys((*paths, *programs))))
 
 
+@contain_bad_output
 def parse_setup_answers(printed: str) -> dict[str, str]:
     return {key: value for key, _, value in (line.partition("\t") for line in printed.splitlines())}
 

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 from quorate.etcd.latencies import parse_latencies
 from quorate.node.data.free_space import RESERVE_BYTES, WAL_BYTES
 from quorate.remote.command import Command
+from quorate.remote.node_output import contain_bad_output
 
 SCRATCH_BYTES = 2 * WAL_BYTES + RESERVE_BYTES
 LOSSES_MAX = 3  # after so many connections without an answer no further one is tried
@@ -88,6 +89,7 @@ def build_disk_test(directory: str, duration_s: float, program: str) -> Command:
     )
 
 
+@contain_bad_output
 def parse_disk_test(printed: str) -> DiskSpeed:
     if (found := parse_latencies(printed)).fsyncs:
         return DiskSpeed("scratch etcd", int(found.fsyncs[-1][1]), found.fsync_p99_s, found.commit_p99_s)
@@ -104,6 +106,7 @@ def build_network_test(urls: Iterable[str], connections: int) -> Command:
     return Command(("sh", "-c", _DIALS, "network", str(connections), *dict.fromkeys(map(format_address, urls))))
 
 
+@contain_bad_output
 def parse_network_test(printed: str) -> dict[str, RoundTrips]:
     """Return the connections by `host:port`."""
     rows = [row for line in printed.splitlines() if len(row := line.split("\t")) == 4 and row[0] == "dial"]

@@ -4,6 +4,7 @@ import shlex
 
 from quorate.converge import ActRun
 from quorate.remote.command import Command
+from quorate.remote.node_output import contain_bad_output
 
 SECTION_END = "\x1e"  # ends the output of each command; no program on a node prints it alone on a line
 PROBE_MARK = "quorate-seen"
@@ -29,8 +30,11 @@ def build_batch_script(acts: tuple[Command, ...], look: str) -> str:
 
 def format_act(act: Command) -> str:
     """Give each command its own part of the standard input, so that the content of a file is never in an argv."""
-    size_bytes = len(act.stdin.encode())
-    return f"head -c {size_bytes} | {act}" if act.stdin else f"{act} </dev/null"
+    if not act.stdin:
+        return f"{act} </dev/null"
+    # GNU's `install` removes an existing target. That of uutils fails instead, if it reads from a pipe.
+    removal = f"rm -f -- {shlex.quote(act.argv[-1])}; " if act.argv[0] == "install" else ""
+    return f"{removal}head -c {len(act.stdin.encode())} | {act}"
 
 
 def format_preconditions(act: Command) -> str:
@@ -45,10 +49,11 @@ def _missing(path: str) -> str:
     return f"[ ! -e {quoted} ]"
 
 
+@contain_bad_output
 def parse_batch_output(acts: tuple[Command, ...], output: str, started: float) -> tuple[tuple[ActRun, ...], str]:
     """Return what ran and the probe's output.
 
-    The first command that did not run has no exit code. ValueError means that the output was cut off.
+    The first command that did not run has no exit code.
     """
     said, seen, looked = output.rpartition(f"{PROBE_MARK}\n")
     if not seen:

@@ -219,9 +219,9 @@ def build_write_commands(path: str, text: str, given: tuple[str, ...] = ()) -> t
     part = f"{path}.part"
     return (
         Command(("install", "-m", "0600", "/dev/stdin", part), stdin=text),
-        Command(("sync", part)),
+        Command(("sync", "-d", part)),
         Command(("mv", "-T", part, path), given=(part, *given)),
-        Command(("sync", str(PurePosixPath(path).parent))),
+        Command(("sync", "-d", str(PurePosixPath(path).parent))),
     )
 
 

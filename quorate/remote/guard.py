@@ -9,6 +9,7 @@ import shlex
 from quorate.advice import advise
 from quorate.errors import Busy, QuorateError, Superseded, Unreachable
 from quorate.remote.command import Command, Ticket
+from quorate.remote.node_output import contain_bad_output
 
 GUARD_PREFIX = "quorate-guard: "
 
@@ -53,6 +54,7 @@ def build_guarded_command(directory: str, ticket: Ticket, how: str, command: Com
     return shlex.join(words)
 
 
+@contain_bad_output
 def parse_guard_refusal(output: str, node: str) -> QuorateError | None:
     """Convert the guard's message into an error; None if only a precondition no longer held."""
     what, _, rest = output.strip().splitlines()[-1].removeprefix(GUARD_PREFIX).partition(" ")

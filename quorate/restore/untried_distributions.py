@@ -48,6 +48,12 @@ def check_tried(case: UntriedCase) -> str:
 UNTRIED_RULE = GateRule(UNTRIED_GATE, check_tried, Override.ALLOWED)
 
 
+def list_untried_gates(cluster: Cluster, list_tried: Callable[[], Collection[str]]) -> tuple[Gate, ...]:
+    own = cluster.own_distribution
+    is_untried = own is not None and own.id in UNTRIED_DISTRIBUTIONS
+    return tuple(UNTRIED_RULE.judge_case(UntriedCase(own, list_tried()))) if own and is_untried else ()
+
+
 def add_untried_gate(plan: Plan, request: OperationRequest, list_tried: Callable[[], Collection[str]]) -> Plan:
     """Add the warning to the plan of such a cluster, and the gate unless its distribution has been tried."""
     distribution = request.settings.own_distribution

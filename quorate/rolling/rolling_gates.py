@@ -75,7 +75,10 @@ class RollingContext:
         """The newest backup that counts, if it was taken within the hour."""
         own = [each for each in self.seen.counting if each.cluster_id == self.seen.cluster_id]
         newest = own[-1] if own and self.seen.asked_at else None
-        return newest if newest and self.seen.asked_at - newest.created_at.timestamp() <= RECENT_BACKUP_S else None
+        if newest is None:
+            return None
+        ages_s = (self.seen.asked_at - each.created_at.timestamp() for each in (newest, newest.date_by_nodes()))
+        return newest if all(abs(each) <= RECENT_BACKUP_S for each in ages_s) else None
 
 
 def check_quorum(case: RollingContext) -> str:

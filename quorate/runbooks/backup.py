@@ -102,6 +102,7 @@ class NodeInformation:
     tools: tuple[NodeTool, ...] = ()
     findings: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+    clock_error_s: float = 0.0  # by which this machine is ahead of all nodes
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +127,7 @@ class StreamedSnapshot:
     live: dict[str, LiveKeys] = field(default_factory=dict)  # by prefix
     nodes: NodeInformation | None = None  # None: no node was asked
     before: BackupBaseline | None = None  # the backup that it is compared with
-    unchecked: tuple[str, ...] = ()  # checks that the store did not make
+    unchecked: tuple[str, ...] = ()  # as in the manifest's `verification`
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,20 +219,23 @@ def collect_etcd_flags(
     return known, (*notes, MISSING_FLAGS_NOTE) if notes else ()
 
 
-def find_backup_clock_skew(nodes: Mapping[str, NodeState | NoAnswer], before: float, after: float) -> tuple[str, ...]:
-    """Report a wrong local clock: every node's time differs from it in the same direction.
+def measure_clock_error_s(nodes: Mapping[str, NodeState | NoAnswer], before: float, after: float) -> float:
+    """Return how far this machine is ahead of the nodes; 0 unless all differ from it in the same direction.
 
-    Retention uses the time in a backup's name, which comes from this machine. The nodes answered between `before` and
-    `after`.
+    The nodes answered between `before` and `after`.
     """
     told = [node.now for node in nodes.values() if isinstance(node, NodeState) and node.now]
-    ahead, behind = [before - now for now in told], [now - after for now in told]
-    for off_s, way in ((min(ahead, default=0.0), "ahead of"), (min(behind, default=0.0), "behind")):
-        if off_s > BACKUP_CLOCK_SKEW_S_MAX:
-            return (
-                f"the clock of this machine, which dates the backup, is {off_s:.0f} s {way} the clocks of all nodes",
-            )
-    return ()
+    error_s = max(before - max(told), 0.0) + min(after - min(told), 0.0) if told else 0.0
+    return error_s if abs(error_s) > BACKUP_CLOCK_SKEW_S_MAX else 0.0
+
+
+def find_backup_clock_skew(nodes: Mapping[str, NodeState | NoAnswer], before: float, after: float) -> tuple[str, ...]:
+    if not (error_s := measure_clock_error_s(nodes, before, after)):
+        return ()
+    way = "ahead of" if error_s > 0 else "behind"
+    return (
+        f"the clock of this machine, which dates the backup, is {abs(error_s):.0f} s {way} the clocks of all nodes",
+    )
 
 
 def get_snapshot_measurements(task: BackupStepInput) -> SnapshotMeasurements:

@@ -4,23 +4,15 @@ Two wiped members that start again form an empty cluster with the same ids. If i
 restore would use it and retention would delete the good ones.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from quorate.backup.catalogue import (
-    MANIFEST_FILE,
+    BackupIndex,
     Manifest,
-    find_snapshot_directory,
-    parse_manifest,
-    read_small_object,
 )
-from quorate.backup.cluster_listing import list_cluster_objects
-from quorate.backup.marks import UNMARKED, MarkState, read_mark_states
 from quorate.engine.operation_records import load_lineages
-from quorate.errors import Archived, Corrupt
 from quorate.ports import ObjectStore
-
-MANIFESTS_READ_MAX = 50  # manifests read in search of one that counts
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,36 +25,17 @@ class BackupBaseline:
     heartbeats: int | None = None  # among the keys; None if they were not counted
 
 
-def find_backup_baseline(store: ObjectStore, cluster: str, cluster_id: str) -> BackupBaseline | None:
+def find_backup_baseline(store: ObjectStore, index: BackupIndex, cluster_id: str) -> BackupBaseline | None:
     """Return the newest backup with this cluster id, else with this cluster name.
 
     None for the first backup, and for the first one after a restore.
     """
-    listed = [each.key for each in list_cluster_objects(store, cluster)]
-    marks = read_mark_states(listed)
-    keys = [key for key in listed if key.endswith(f"/{MANIFEST_FILE}") and not is_quarantined(marks, key)]
-    if same := find_newest_counting(store, (key for key in keys if key.startswith(f"{cluster}/{cluster_id}/"))):
+    counting = [each for each in reversed(index.sound()) if each.counts and not each.is_imported and "" in each.keys]
+    if same := next((each for each in counting if each.cluster_id == cluster_id), None):
         return BackupBaseline(same.id, get_key_total(same), same.revision, same.heartbeats)
-    if cluster_id in {link.after for link in load_lineages(store, cluster)}:
+    if not counting or cluster_id in {link.after for link in load_lineages(store, counting[0].cluster)}:
         return None
-    other = find_newest_counting(store, keys)
-    return BackupBaseline(other.id, get_key_total(other), 0, other.heartbeats) if other else None
-
-
-def is_quarantined(marks: Mapping[str, MarkState], key: str) -> bool:
-    return marks.get(find_snapshot_directory(key), UNMARKED).quarantined is not None
-
-
-def find_newest_counting(store: ObjectStore, keys: Iterable[str]) -> Manifest | None:
-    """Return the newest manifest that counts; directory names begin with their time."""
-    for key in sorted(keys, key=lambda each: each.split("/")[-2], reverse=True)[:MANIFESTS_READ_MAX]:
-        try:
-            found = parse_manifest(read_small_object(store, key), key)
-        except (Corrupt, Archived):
-            continue
-        if found.counts and not found.is_imported and "" in found.keys:
-            return found
-    return None
+    return BackupBaseline(counting[0].id, get_key_total(counting[0]), 0, counting[0].heartbeats)
 
 
 def get_key_total(manifest: Manifest) -> int:

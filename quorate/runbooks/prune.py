@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 
 from quorate.backup.catalogue import (
     MANIFEST_FILE,
+    SNAPSHOT_FILE,
     BackupIndex,
     find_snapshot_directory,
     get_snapshot_id,
@@ -257,7 +258,11 @@ def build_prune_result(
 
 def order_removal(keys: Iterable[str], mark: str) -> tuple[str, ...]:
     """Order deletions: the manifest first, since without it the backup no longer counts; the prune mark last."""
-    return tuple(sorted(keys, key=lambda key: (key == mark, not key.endswith(f"/{MANIFEST_FILE}"), key)))
+    return tuple(
+        sorted(
+            keys, key=lambda key: (key == mark, not key.endswith(f"/{MANIFEST_FILE}"), SNAPSHOT_FILE not in key, key)
+        )
+    )
 
 
 RUNBOOK = Runbook(

@@ -8,6 +8,7 @@ from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, find_backup
 from quorate.cluster import control_plane
 from quorate.cluster.data_source import (
+    AssumedBackup,
     MemberHoldings,
     MemberSource,
     RestoreOrigin,
@@ -376,7 +377,9 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState, 
     )
 
 
-def build_restore_context(request: OperationRequest[RestoreOptions], seen: ClusterState) -> RestoreContext:
+def build_restore_context(
+    request: OperationRequest[RestoreOptions], seen: ClusterState, assumed: AssumedBackup | None = None
+) -> RestoreContext:
     """Build the context, in which nodes vouched for as powered off, or left out, count as such.
 
     A member that an earlier operation left out and that is still unreachable stays out without being named again.
@@ -391,6 +394,9 @@ def build_restore_context(request: OperationRequest[RestoreOptions], seen: Clust
     powered_off = {**away, **parse_power_claims(request.options.powered_off)}
     seen = replace(seen, absences=Absences(powered_off, left_out=without))
     staying, gone = split_members(request, seen)
+    if assumed:
+        placeholder = build_member_snapshot_ref(request, MemberHoldings("", "", version=assumed.version))
+        return RestoreContext(request, seen, staying, gone, None, assumed, placeholder)
     source, origin, snapshot = find_restore_source(request, seen)
     return RestoreContext(request, seen, staying, gone, source, origin, snapshot)
 

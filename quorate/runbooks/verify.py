@@ -124,7 +124,10 @@ def select_due_pairs(
 
     A proof also counts for the longer part that is left when retention removes a backup between two others.
     """
-    proofs = {chain.id: sorted((each.first, each.last) for each in chain.proofs) for chain in index.chains}
+    proofs = {
+        chain.id: sorted((each.first, each.last) for each in chain.proofs if not each.backup)
+        for chain in index.chains
+    }
 
     def is_proved(chain: str, earlier: Manifest, later: Manifest) -> bool:
         reached = earlier.revision

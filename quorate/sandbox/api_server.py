@@ -20,6 +20,7 @@ from quorate.etcd.members import get_minor_version
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.tar_archive import PackedFile
 from quorate.remote.command import Command
+from quorate.remote.node_output import contain_bad_output
 from quorate.sandbox.etcd_server import POLL_S, PRIVATE_NETWORK_CHECK, SANDBOX_CLIENT_URL, SandboxTrial, opens_version
 
 API_SERVER_PORT = 6443
@@ -276,6 +277,7 @@ def _read_api_server_keys(node: str, flags: Mapping[str, str], by_path: Mapping[
     return ApiServerKeys(node, files, select_carried_flags(flags), note)
 
 
+@contain_bad_output
 def parse_api_answer(said: bytes) -> ApiAnswer:
     found = _ANSWER.match(said)
     if found is None:
@@ -319,6 +321,7 @@ def compare_object_count(kind: str, found: int, manifest: int | None) -> str:
     return f"it lists {found} {kind}, but the manifest counted {manifest}"
 
 
+@contain_bad_output
 def parse_kubernetes_version(said: str) -> str:
     """Read a version such as `v1.34.2`; "" if there is none."""
     found = re.search(r"Kubernetes (v[\d.]+\S*)", said)

@@ -36,7 +36,7 @@ read -r holder _ <"$claim" && [ "$holder" = "$operation" ] && mv -T "$claim" "$r
 """
 # A boot ends the watch. systemd then removes what this file names. If /etc is read-only, the sandbox runs without it.
 BOOT_RULES = "/etc/tmpfiles.d/quorate-sandbox.conf"
-_WRITE_BOOT_RULES = 'install -D -m 0644 /dev/stdin "$0" && sync "$0" || true'
+_WRITE_BOOT_RULES = 'rm -f "$0"; install -D -m 0644 /dev/stdin "$0" && sync -d "$0" || true'
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from quorate.node.data.free_space import compute_staging_bytes
 from quorate.node.data.incoming_file import IncomingFile
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.remote.command import Command, Node, build_rename_command, format_root_ssh, quote_script
+from quorate.remote.node_output import contain_bad_output
 from quorate.sandbox.member_limits import IN_SLICE, MemberLimits
 from quorate.sandbox.wording import name_sandbox
 
@@ -336,6 +337,7 @@ def opens_version(program: str, data: str) -> bool:
     return bool(program) and parse_vendor_version(program)[:2] >= parse_vendor_version(data)[:2]
 
 
+@contain_bad_output
 def parse_hash_answer(said: str, revision: int) -> HashKV:
     """Parse the hash from either kind of answer; CommandFailed if it has none.
 
@@ -348,6 +350,7 @@ def parse_hash_answer(said: str, revision: int) -> HashKV:
         raise CommandFailed(f"the etcd in the sandbox does not report its hash: {said[-300:]}") from error
 
 
+@contain_bad_output
 def parse_range_answer(answer: bytes) -> dict[bytes, bytes]:
     """Parse the keys and values; CommandFailed if the answer is none of etcd."""
     try:

@@ -10,6 +10,7 @@ from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, EtcdTarget, compute_quorum
 from quorate.node.data.free_space import MIB, compute_staging_bytes, format_mib
 from quorate.remote.command import Command, Node
+from quorate.remote.node_output import contain_bad_output
 from quorate.sandbox.member_limits import MemberLimits, WriteLimit, find_write_limit
 
 MEMORY_RESERVE_BYTES = 512 * MIB  # stays available to the node when the sandbox is at its limit
@@ -126,6 +127,7 @@ def build_room_query(
     return Command(("sh", "-c", _READ_ROOM, "room", directory, member_claim, sandbox_claim, kubelet_config))
 
 
+@contain_bad_output
 def parse_node_room(output: str) -> NodeRoom:
     """Parse the answer to `build_room_query`. What the node does not report counts as nothing free."""
     rows = {name: values for name, *values in filter(None, map(str.split, output.splitlines())) if values}

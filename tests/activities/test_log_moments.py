@@ -4,7 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from activities.continuous.chain_survey import survey_chain
 from activities.continuous.change_log import ChangeLog
+from activities.continuous.spool import Spool, StoreWithSpool
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.log_moments import ResolvedMoment
 from quorate.continuous.log_retention import find_backups_for_moments, list_expired_segments
@@ -14,7 +16,7 @@ from quorate.continuous.segment import LogPosition
 from quorate.errors import BadInput, Corrupt
 from tests.fakes.store import MemoryStore
 from tests.support.change_log import append_log, build_change_log, make_transactions, write_log
-from tests.support.manifests import BACKUP_TIME, prod_manifest
+from tests.support.manifests import BACKUP_TIME, prod_manifest, store_with
 
 START = BACKUP_TIME.timestamp()
 FIRST, SECOND = prod_manifest(), prod_manifest(minutes=1, revision=160)
@@ -295,3 +297,40 @@ def test_segment_of_a_chain_that_does_not_count_is_not_taken_for_a_late_listing(
     key = history.log.read_index().newest.key
     history.store.objects.update(dict.fromkeys(history.store.objects, b"?"))
     assert not history.log.is_unlisted(key, history.log.read_index())
+
+
+def test_latest_moment_has_the_writes_in_the_spool_also_after_they_have_left_it(tmp_path) -> None:
+    stored = prod_manifest()
+    writer, writes = (
+        build_change_log(store_with(stored), "prod"),
+        make_transactions(100, 9, start=stored.created_at.timestamp()),
+    )
+    segment = writer.encode_segment(write_log(writer, stored, writes[:4]), writes[4:])
+    file = Spool(tmp_path / "prod", 1 << 20).write_segment(
+        chain=segment.position.chain, revision=109, data=segment.data
+    )
+    file.with_name("damaged.seg").write_bytes(b"\xff")
+    reader = replace(writer, store=StoreWithSpool(writer.store, tmp_path))
+    found = reader.resolve_moment(MomentChoice())
+    read_writes = reader.build_reader(found.moment, 100, found.index)
+    assert list(read_writes()) == writes
+    writer.store_segment(segment)
+    file.unlink()
+    assert list(read_writes()) == writes
+
+
+def test_only_backup_stays_in_its_chain_when_the_clock_is_set_back() -> None:
+    stored = prod_manifest()
+    writer, at = build_change_log(store_with(stored), "prod"), stored.created_at.timestamp()
+    position = writer.begin_chain(cluster_id=stored.cluster_id, revision=100, now=at - 1)
+    survey_chain(writer, position.chain, 0)
+    append_log(writer, position, make_transactions(100, 3, start=at - 3600))
+    assert writer.resolve_moment(MomentChoice()).moment.revision == 103
+
+
+def test_backup_of_a_later_history_is_the_latest_moment_although_the_log_has_later_times() -> None:
+    first = prod_manifest(180)
+    later = prod_manifest(10, "b", 50, unchecked=(f"follows:{first.created_at.timestamp():.0f}+1",))
+    writer = build_change_log(store_with(first, later), "prod")
+    write_log(writer, first, make_transactions(100, 9, start=first.created_at.timestamp()))
+    assert writer.resolve_moment(MomentChoice()).moment.revision == 50

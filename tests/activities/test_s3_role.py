@@ -10,7 +10,7 @@ from typing import ClassVar
 import pytest
 from pydantic import ValidationError
 
-from activities.adapters.stores.s3_store import S3Stores
+from activities.adapters.stores.s3_store import S3Stores, choose_sts_endpoint
 from quorate.errors import Denied, QuorateError
 from quorate.inventory.stores import S3
 from tests.support.s3_stores import KnownSecrets
@@ -136,3 +136,11 @@ def test_s3_upload_requests_configured_server_side_encryption(
 def test_invalid_role_arn_is_refused() -> None:
     with pytest.raises(ValidationError):
         settings("http://127.0.0.1:1", role="quorate-backup")
+
+
+def test_role_is_asked_of_sts_if_the_store_is_at_aws_or_the_environment_names_one(server, monkeypatch) -> None:
+    endpoint, handler = server
+    assert choose_sts_endpoint(settings("https://bucket.vpce-1.s3.eu-west-1.vpce.amazonaws.com")) is None
+    monkeypatch.setenv("AWS_ENDPOINT_URL_STS", endpoint.replace("127.0.0.1", "localhost"))
+    S3Stores(KnownSecrets("MINE", "secret")).at(settings(endpoint, role=ROLE)).check()
+    assert [each["host"].partition(":")[0] for each in handler.headers_seen] == ["localhost", "127.0.0.1"]

@@ -30,15 +30,14 @@ from tests.support.azure_stand_ins import (
     serve_answers,
 )
 from tests.support.azurite import Azurite, confine_to_loopback
+from tests.support.store_checks import WORKS, rehearse
 from worker.runtime.azure_extra import load_azure_stores
 from worker.runtime.temporal_server import find_free_port
-from worker.service.doctor.store import check_store
 
 pytestmark = pytest.mark.server
 
 SIGNATURE = "TheSecretSignature"
 CLIENT_ID = "01234567-89ab-cdef-0123-456789abcdef"
-WORKS = "objects can be stored, read, listed and removed"
 
 
 @pytest.fixture(autouse=True)
@@ -102,9 +101,9 @@ class TestCredentials:
     ) -> None:
         with serve_answers(issue_token) as (url, requests):
             monkeypatch.setenv("AZURE_POD_IDENTITY_AUTHORITY_HOST", url)
-            assert check_store(azurite.open_store("key"), "prod") == WORKS
+            assert rehearse(azurite.open_store("key")).evidence == WORKS
             store = azurite.open_store("sas", sas="env:SECRET", secret=f"?{azurite.make_sas()}\n")
-            assert check_store(store, "prod") == WORKS
+            assert rehearse(store).evidence == WORKS
             with pytest.raises(Denied):
                 azurite.open_store("key", secret=base64.b64encode(b"another key").decode()).check()
         assert requests == []
@@ -115,7 +114,7 @@ class TestCredentials:
     ) -> None:
         with serve_answers(issue_token) as (url, requests):
             monkeypatch.setenv("AZURE_POD_IDENTITY_AUTHORITY_HOST", url)
-            assert check_store(azurite.open_store("identity", managed_identity=identity), "prod") == WORKS
+            assert rehearse(azurite.open_store("identity", managed_identity=identity)).evidence == WORKS
         assert [each.query.get("client_id") for each in requests] == [client_id]
 
     @pytest.mark.long
@@ -130,7 +129,7 @@ class TestCredentials:
 
     def test_sas_without_right_to_delete_stores_backups(self, azurite: Azurite) -> None:
         store = azurite.open_store("kept", sas="env:SECRET", secret=azurite.make_sas("rcwl"))
-        assert "but not removed" in check_store(store, "prod")
+        assert "retention cannot remove" in rehearse(store).evidence
 
     def test_ended_sas_is_denied_and_not_shown(self, azurite: Azurite) -> None:
         sas = azurite.make_sas(lasts=timedelta(days=-1))

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterator
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,7 @@ from activities.backup.upload_cleanup import abandon_upload, list_open_uploads
 from deploy.lab import s3 as lab_s3
 from deploy.lab.binaries import VERSITYGW, make_recipe
 from quorate.backup.marks import Mark, MarkKind, write_mark
-from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Unreachable
+from quorate.errors import AlreadyThere, Archived, Corrupt, Unreachable
 from quorate.inventory.stores import S3
 from tests.support.demo_cluster import SNAPSHOT_BYTES
 from tests.support.in_process_cli import Capture, InProcessCli
@@ -26,7 +27,7 @@ from tests.support.s3_dialects import (
 )
 from tests.support.s3_fault_proxy import Fault, S3Request, S3Traffic, run_fault_proxy
 from tests.support.signing import SIGNING_KEY
-from worker.service.doctor.store import check_store
+from tests.support.store_checks import WORKS, rehearse
 
 pytestmark = pytest.mark.server
 PART = 5 << 20
@@ -243,47 +244,43 @@ def test_unfinished_uploads_are_found_when_prefix_must_be_whole_key(
     assert there.list_unfinished_uploads("prod/") == ()
 
 
-ALL = "objects can be stored, read, listed and removed"
 TIDIER = "incomplete uploads are not cleaned up: set a lifecycle rule on the bucket"
 
 
 @pytest.mark.parametrize(
     ("missing", "message"),
     [
-        ("", ALL),
-        ("s3:ListBucketVersions", ALL),
-        ("s3:ListBucketMultipartUploads", f"{ALL}; {TIDIER}"),
-        ("s3:DeleteObject", "objects can be stored, read, listed, but not removed: retention cannot remove backups"),
+        ("", WORKS),
+        ("s3:ListBucketVersions", WORKS),
+        ("s3:ListBucketMultipartUploads", f"{WORKS}; {TIDIER}"),
     ],
 )
 def test_missing_optional_s3_right_is_no_error(store: tuple[S3Store, S3Traffic], missing: str, message: str) -> None:
     there, around = store
     around.faults = allow_only(without=missing)
-    assert check_store(there, "prod") == message
-    assert check_store(there, "prod") == message
+    assert rehearse(there).evidence == message
 
 
 @pytest.mark.parametrize(
     ("missing", "message"),
     [
-        ("s3:PutObject", "objects cannot be written"),
-        ("s3:GetObject", "objects cannot be read"),
+        ("s3:PutObject", "a backup fails: .*PutObject|CreateMultipartUpload"),
+        ("s3:GetObject", "a backup fails: .*GetObject"),
         ("s3:ListBucket", "Forbidden|AccessDenied"),
     ],
 )
 def test_missing_required_s3_right_is_named(store: tuple[S3Store, S3Traffic], missing: str, message: str) -> None:
     there, around = store
     around.faults = allow_only(without=missing)
-    with pytest.raises(Denied, match=message):
-        check_store(there, "prod")
+    assert re.search(message, rehearse(there).evidence)
 
 
 def test_velero_s3_policy_is_sufficient(store: tuple[S3Store, S3Traffic]) -> None:
     there, around = store
     around.faults = allow_only(VELERO)
-    assert check_store(there, "prod") == f"{ALL}; {TIDIER}"
+    assert rehearse(there).evidence == f"{WORKS}; {TIDIER}"
     around.faults = allow_only(LESS_THAN_VELERO)
-    assert check_store(there, "prod").startswith("objects can be stored, read, listed, but not removed")
+    assert rehearse(there).evidence.startswith("retention cannot remove backups")
 
 
 def test_s3_features_are_not_judged_while_store_is_unreachable(store: tuple[S3Store, S3Traffic]) -> None:
@@ -305,7 +302,7 @@ def test_store_that_lists_no_uploads_is_usable(store: tuple[S3Store, S3Traffic],
     there, around = store
     around.faults = lambda asked: refusal if asked.verb == "GET" and "uploads" in asked.query else None
     assert list_open_uploads(there, "prod/") == ()
-    assert check_store(there, "prod") == f"{ALL}; {TIDIER}"
+    assert rehearse(there).evidence == f"{WORKS}; {TIDIER}"
 
 
 @REFUSALS
@@ -331,3 +328,14 @@ def test_object_is_removed_from_store_without_versions_or_locks(
     assert there.describe_lock("a/object") == ""
     there.remove("a/object")
     assert there.ls("a/") == ()
+
+
+def test_store_without_crc32_locks_and_removes_many_objects(store: tuple[S3Store, S3Traffic]) -> None:
+    there, around = store
+    around.faults = refuse_checksums
+    for key in "abc":
+        put(there, f"x/{key}", b"x")
+    there.lock("x/c", datetime.now(UTC) + timedelta(hours=1), "governance")
+    there.remove_many(["x/a", "x/b"])
+    assert (there.describe_lock("x/c")[:6], [each.key for each in there.ls("")]) == ("locked", ["x/c"])
+    assert "DELETE" not in {each.verb for each in around.asked}

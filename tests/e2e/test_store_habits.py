@@ -53,7 +53,8 @@ def restore_after_wipe(user, source=""):
     return user.type(f"quorate restore prod {source} --confirm prod").said
 
 
-def restore_moment_and_backup(user):
+def restore_moment_and_backup(user, doctor_exit_code=0):
+    user.type("quorate doctor prod", doctor_exit_code)
     user.wait_for_change_log(last := user.journal.write_keys())
     wait_until(lambda: user.try_command("snapshots", "verify", "prod", "--revision", str(last.revision)) == 0)
     restore_after_wipe(user)
@@ -115,7 +116,7 @@ def test_store_without_deletes_keeps_every_backup_that_a_prune_wanted_to_remove(
     traffic.faults = lambda asked: DENIED if asked.verb == "DELETE" or asked.query.startswith("delete") else None
     user.protect()
     assert "retention cannot remove backups" in user.machine.cli.run("doctor", "prod").stdout
-    restore_moment_and_backup(user)
+    restore_moment_and_backup(user, doctor_exit_code=3)
     for _ in range(3):
         user.back_up()
     with keep_one_backup(user):

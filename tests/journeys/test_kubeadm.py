@@ -1,4 +1,4 @@
-"""The life of a cluster that kubeadm has made, from `init` to the loss of its site."""
+"""The life of a cluster that kubeadm has made on containerd 2, from `init` to the loss of its site."""
 
 from itertools import pairwise
 
@@ -17,7 +17,7 @@ SEED = 18
 
 @pytest.fixture(scope="module")
 def journey(tmp_path_factory):
-    for lab in run_lab("jk", control_plane="static-pods", spares=1, encrypts_secrets=True):
+    for lab in run_lab("jk", control_plane="static-pods", spares=1, encrypts_secrets=True, variant="containerd-2"):
         define_databases(lab, f"shop-{SEED}")
         with begin_journey(lab, tmp_path_factory.mktemp("kubeadm")) as journey:
             yield journey

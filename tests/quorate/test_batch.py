@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.converge import ActRun
+from quorate.errors import CommandFailed
 from quorate.remote import batch
 from quorate.remote.command import Command, build_rename_command
 
@@ -62,5 +63,5 @@ def test_batch_times_are_ordered_and_from_the_node() -> None:
 
 
 def test_truncated_batch_output_is_refused() -> None:
-    with pytest.raises(ValueError, match="before the state of the node"):
+    with pytest.raises(CommandFailed, match="before the state of the node"):
         batch.parse_batch_output((Command(("true",)),), "began\t1.0\n", 0.0)

@@ -232,7 +232,7 @@ def test_mounted_data_directory_is_never_renamed() -> None:
     machine = machine_with(ON_DISK, ON_DISK.live, ON_DISK.staged)
     run_attempt(machine, ON_DISK, ON_DISK.swap, 1)
     assert all(path.startswith(f"{DISK}/member") for path in machine.directories - {OPERATION_HOME, DISK})
-    assert machine.ran[-1] == f"sync {DISK}"
+    assert machine.ran[-1] == f"sync -d {DISK}"
 
 
 def test_kept_data_is_never_discarded() -> None:

@@ -26,15 +26,15 @@ STOP = '9.0 execve("/usr/bin/systemctl", ["systemctl", "stop", "etcd.service"], 
 
 
 def test_file_sync_includes_two_parent_directories() -> None:
-    assert build_file_sync("/a/b/c", "/a/b/d").argv == ("sync", "/a/b/c", "/a/b/d", "/a/b", "/a")
+    assert build_file_sync("/a/b/c", "/a/b/d").argv == ("sync", "-d", "/a/b/c", "/a/b/d", "/a/b", "/a")
 
 
 @pytest.mark.parametrize(
     ("ran", "left"),
     [
-        ((), ("sync", "/x", "/y")),
-        ((ActRun("mv -T /x/a /x/b", 0), ActRun("sync /x", 0)), ("sync", "/y")),
-        ((ActRun("sync /x /y", 0),), None),
+        ((), ("sync", "-d", "/x", "/y")),
+        ((ActRun("mv -T /x/a /x/b", 0), ActRun("sync -d /x", 0)), ("sync", "-d", "/y")),
+        ((ActRun("sync -d /x /y", 0),), None),
     ],
 )
 def test_missing_syncs_are_those_not_done_in_same_attempt(
@@ -52,11 +52,11 @@ def test_next_attempt_syncs_rename_that_was_not_synced(tmp_path: Path, verb: str
     if verb == step.undo:
         rehearsal.run(step, step.verb)
     machine = rehearsal.machine
-    machine.breaks = f"sync {LIVE.rpartition('/')[0]}"
+    machine.breaks = f"sync -d {LIVE.rpartition('/')[0]}"
     with pytest.raises(Exception, match="sync"):
         rehearsal.run(step, verb)
     machine.breaks = ""
-    assert rehearsal.run(step, verb) == [f"sync {LIVE.rpartition('/')[0]}"]
+    assert rehearsal.run(step, verb) == [f"sync -d {LIVE.rpartition('/')[0]}"]
 
 
 @pytest.mark.parametrize("verb", ["nodes.start", "nodes.resume"])
@@ -71,7 +71,7 @@ def test_next_attempt_syncs_manifest_that_was_put_back(tmp_path: Path, verb: str
     rehearsal.machine.files[pod.manifest] = "the pod"
     rehearsal.machine.units[pod.manifest] = Unit(ports=(2379,))
     step = next(each for each in RESTORE_STEPS if verb in (each.verb, each.undo) and each.roles == "etcd")
-    assert rehearsal.run(step, verb) == ["sync /etc/kubernetes/manifests /etc/kubernetes"]
+    assert rehearsal.run(step, verb) == ["sync -d /etc/kubernetes/manifests /etc/kubernetes"]
 
 
 class TestSyncTrace:
@@ -104,7 +104,7 @@ class TestSyncTrace:
 def run_with_early_sync(directory: Path, *, sync_exit: int, writer_exit: int) -> int:
     """Run a writer that ends only after its file was synced, with a `sync` that ends as it is told."""
     sync, file = directory / "sync", directory / "a file"
-    sync.write_text(f'#!/bin/sh\ncp "$1" "$1.synced"; exit {sync_exit}\n')
+    sync.write_text(f'#!/bin/sh\ncp "$2" "$2.synced"; exit {sync_exit}\n')
     sync.chmod(0o700)
     writer = f'echo data > "$0"; until [ -s "$0.synced" ]; do sleep 0.02; done; exit {writer_exit}'
     argv = add_early_sync(("timeout", "50", "sh", "-c", writer, str(file)), str(file))

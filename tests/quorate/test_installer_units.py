@@ -95,4 +95,4 @@ def test_init_names_the_container_once_and_a_next_step() -> None:
     process = NodeProcess("etcd", 7, "/", "2:cpu:/docker-1.scope 1:pids:/docker-1.scope 0::/", ("etcd",))
     with pytest.raises(Refusal, match=r"is run by docker-1\.scope, but") as refusal:
         find_supervisor(VisitedNode("a", NodeState(programs=NodePrograms((process,)))), "etcd")
-    assert refusal.value.next.startswith("quorate page needs")
+    assert "--etcd none" in refusal.value.next

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.backup.catalogue import LATEST, find_backup, find_newest_backup, load_manifests
+from quorate.backup.catalogue import LATEST, find_backup, find_newest_backup, load_backup_index, load_manifests
 from quorate.backup.request import build_backup_request
 from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import encode_result
@@ -102,15 +102,19 @@ def test_accepted_smaller_backup_becomes_new_baseline(backup_run: BackupRun) -> 
 
 def test_shrink_baseline_for_other_cluster_id_has_no_revision(backup_run: BackupRun) -> None:
     store = backup_run.store
-    assert find_backup_baseline(MemoryStore(), "prod", CLUSTER) is None
-    assert find_backup_baseline(store, "prod", CLUSTER) == BackupBaseline("prod/20270115T080000Z-502", 41, 502, 0)
-    assert find_backup_baseline(store, "prod", "abc") == BackupBaseline("prod/20270115T080000Z-502", 41, 0, 0)
+    assert find_backup_baseline(MemoryStore(), load_backup_index(MemoryStore(), "prod"), CLUSTER) is None
+    assert find_backup_baseline(store, load_backup_index(store, "prod"), CLUSTER) == BackupBaseline(
+        "prod/20270115T080000Z-502", 41, 502, 0
+    )
+    assert find_backup_baseline(store, load_backup_index(store, "prod"), "abc") == BackupBaseline(
+        "prod/20270115T080000Z-502", 41, 0, 0
+    )
 
 
 def test_shrink_baseline_starts_anew_after_restore(backup_run: BackupRun, restored: Callable[[str], None]) -> None:
     restored("abc")
-    assert find_backup_baseline(backup_run.store, "prod", "abc") is None
-    assert find_backup_baseline(backup_run.store, "prod", "def") is not None
+    assert find_backup_baseline(backup_run.store, load_backup_index(backup_run.store, "prod"), "abc") is None
+    assert find_backup_baseline(backup_run.store, load_backup_index(backup_run.store, "prod"), "def") is not None
 
 
 @pytest.fixture
@@ -131,7 +135,7 @@ def test_damaged_manifest_is_no_shrink_baseline(backup_run: BackupRun) -> None:
     (only,) = load_manifests(backup_run.store, "prod")
     assert isinstance(backup_run.store, MemoryStore)
     backup_run.store.objects[only.manifest_key] = b"{}"
-    assert find_backup_baseline(backup_run.store, "prod", CLUSTER) is None
+    assert find_backup_baseline(backup_run.store, load_backup_index(backup_run.store, "prod"), CLUSTER) is None
 
 
 def test_restore_of_suspect_backup_needs_override(tmp_path: Path) -> None:

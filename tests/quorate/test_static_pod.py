@@ -20,8 +20,8 @@ from quorate.node.supervision.systemd import SystemdUnit
 ETCD = StaticPod("etcd", "/etc/kubernetes/manifests/etcd.yaml", (2379,))
 FILE = PathState("regular file", "root:root", "600", "1", 2732)
 PARKED = "/etc/kubernetes/etcd.yaml.quorate-fenced"
-OUT = [f"mv -T {ETCD.manifest} {PARKED}", "sync /etc/kubernetes /etc/kubernetes/manifests"]
-BACK = [f"mv -T {PARKED} {ETCD.manifest}", "sync /etc/kubernetes/manifests /etc/kubernetes"]
+OUT = [f"mv -T {ETCD.manifest} {PARKED}", "sync -d /etc/kubernetes /etc/kubernetes/manifests"]
+BACK = [f"mv -T {PARKED} {ETCD.manifest}", "sync -d /etc/kubernetes/manifests /etc/kubernetes"]
 SELECTION = "--label io.kubernetes.pod.namespace=kube-system --label io.kubernetes.pod.name=etcd-kim --name '^etcd$'"
 STOP = "sh -c " + shlex.quote(
     f"crictl ps -q {SELECTION} | xargs -r crictl stop --timeout 2 || exit; "

@@ -11,6 +11,7 @@ PACKAGES = {
     "curl": "curl",
     "jq": "jq",
     "zstd": "zstd",
+    "shellcheck": "shellcheck",
 }
 
 if __name__ == "__main__" and (missing := apt.missing_packages(PACKAGES)):

@@ -109,9 +109,9 @@ def test_doctor_distinguishes_broken_shell_from_sudo_password(tmp_path: Path, wh
 
 def test_doctor_runs_restore_tool_of_image_once(tmp_path: Path) -> None:
     tool = checked(tmp_path, pods())["restore-tool"]
-    assert (tool.ok, tool.evidence) == (True, f"etcdutl 3.6.14 from {IMAGE} runs, and a restore copies it")
+    assert (tool.ok, tool.evidence) == (True, f"the tool 3.6.14 from {IMAGE} has restored a sample")
     other = checked(tmp_path, pods(), "exec format error")["restore-tool"]
-    assert (other.ok, "reports 'exec format error'" in other.evidence, bool(other.advice)) == (False, True, True)
+    assert (other.ok, "reports no version" in other.evidence, bool(other.advice)) == (False, True, True)
 
 
 @pytest.mark.parametrize(

@@ -1,18 +1,18 @@
 """What the store holds against us: locked when it is proved, and tried by `doctor`."""
 
 from dataclasses import replace
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 
-from quorate.errors import BadInput, Denied, Failed
+from quorate.errors import BadInput, Denied
 from quorate.inventory.backup_policy import Lock
 from quorate.inventory.parser import parse_inventory
 from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import BackupRun, filled_cluster
 from tests.support.demo_cluster import INVENTORY
-from worker.service.doctor.store import LOCK_CANARY, check_object_lock
+from tests.support.store_checks import rehearse
 
 LOCK = Lock(keep="35d")  # type: ignore[arg-type]
 
@@ -45,29 +45,17 @@ def test_backup_without_object_lock_is_degraded() -> None:
     assert backup_run.manifest().id == result.snapshot
 
 
-class TestDoctor:
-    def test_doctor_tests_object_lock_with_reused_canary(self) -> None:
-        store = MemoryStore()
-        assert "could not be removed" in check_object_lock(store, "prod", LOCK)
-        first = dict(store.under_lock)
-        assert "could not be removed" in check_object_lock(store, "prod", LOCK)
-        assert store.under_lock == first
+@pytest.mark.slow
+def test_doctor_locks_its_sample_only_for_seconds() -> None:
+    store = MemoryStore()
+    assert rehearse(store, "lock", lock={"keep": "35d"}).state == "OK"
+    assert max(store.under_lock.values()) < datetime.now(UTC)
 
-    def test_doctor_detects_store_with_ineffective_object_lock(self) -> None:
-        store = MemoryStore()
-        store.lock = lambda *_: None  # type: ignore[method-assign]
-        with pytest.raises(Failed, match="backups are not protected"):
-            check_object_lock(store, "prod", LOCK)
 
-    def test_doctor_locks_expired_canary_again(self) -> None:
-        store = MemoryStore()
-        check_object_lock(store, "prod", LOCK)
-        store.under_lock.clear()
-        assert "could not be removed" in check_object_lock(store, "prod", LOCK)
-        assert set(store.under_lock) == {f"prod/{LOCK_CANARY}"}
-
-    def test_doctor_explains_missing_object_lock(self) -> None:
-        assert "no lock" in check_object_lock(MemoryStore(), "prod", None)
+def test_doctor_detects_store_with_ineffective_object_lock() -> None:
+    store = MemoryStore()
+    store.lock = lambda *_: None  # type: ignore[method-assign]
+    assert "backups are not protected" in rehearse(store, "lock", lock={"keep": "35d"}).evidence
 
 
 def test_object_lock_on_directory_store_is_refused(tmp_path: Path) -> None:

@@ -72,6 +72,7 @@ def test_every_workflow_has_a_runbook_page_and_vice_versa() -> None:
         "linear",
         "plan-execution",
         "plan-query",
+        "rehearsal-query",
         "rolling-operation",
         "timeouts",
         "uncancellable",
@@ -126,7 +127,7 @@ class TestConsole:
 
     def test_make_runbooks_changes_only_console_blocks(self) -> None:
         page = read_page(RESTORE_STEPS_PAGE)
-        spoilt = page.replace(" --bump-revision 1000000000", "").replace("$ sync /var/lib/etcd\n", "")
+        spoilt = page.replace(" --bump-revision 1000000000", "").replace("$ sync -d /var/lib/etcd\n", "")
         assert spoilt != page
         assert rewrite_page(spoilt, make_console_blocks()[RESTORE_STEPS_PAGE]) == page
 

@@ -1,43 +1,70 @@
-"""What `quorate doctor` finds out about a store by an object of its own."""
+"""The rehearsal of `quorate doctor` in a store."""
 
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
-import pytest
-
-from quorate.errors import Denied
+from activities.adapters.stores.variables import describe_store_variables
+from activities.backup.store_rehearsal import remove_old_samples
+from quorate.backup.catalogue import BackupIndex, load_backup_index
+from quorate.errors import Denied, Missing, Unreachable
+from quorate.inventory.stores import Store
 from tests.fakes.store import MemoryStore
-from tests.support.manifests import BACKUP_TIME
-from worker.service.doctor.store import check_store
+from tests.support.manifests import prod_manifest, store_with
+from tests.support.store_checks import WORKS, rehearse
 
 
-def test_store_check_removes_its_object() -> None:
+def refuse(key, *_, **__):
+    raise Denied(f"{key}: AccessDenied")
+
+
+def test_rehearsal_needs_only_the_folders_of_its_cluster_and_leaves_them_as_they_were():
+    store = store_with(prod_manifest(), prod_manifest(1), prod_manifest(2))
+    before = dict(store.objects)
+    store.refuses = lambda key, _: None if key.startswith(("prod/", "_log/prod/")) else Denied(key)
+    assert (rehearse(store).evidence, store.objects) == (WORKS, before)
+
+
+def test_right_to_delete_is_needed_only_with_retention_and_what_stays_is_no_backup():
     store = MemoryStore()
-    assert check_store(store, "prod", BACKUP_TIME) == "objects can be stored, read, listed and removed"
+    store.remove = store.remove_many = refuse
+    assert [rehearse(store).state, rehearse(store, retention=None).state] == ["FAIL", "WARN"]
+    assert sum(len(each) > 1 << 20 for each in store.objects.values()) == 1
+    assert load_backup_index(store, "prod") == BackupIndex((), {})
+    del store.remove, store.remove_many
+    remove_old_samples(store, "prod", datetime.now(UTC) + timedelta(hours=2))
     assert store.objects == {}
 
 
-class TestKeysWithoutDeleteRight:
-    @pytest.fixture
-    def store(self) -> MemoryStore:
-        store = MemoryStore()
+def test_folder_of_the_log_is_needed_only_with_continuous_backup():
+    store = MemoryStore()
+    store.refuses = lambda key, _: Denied(key) if key.startswith("_log/") else None
+    assert [rehearse(store).state, rehearse(store, continuous=False).state] == ["FAIL", "OK"]
 
-        def refuse(key: str) -> None:
-            raise Denied(f"remove {key}: AccessDenied")
 
-        store.remove = refuse  # type: ignore[method-assign]
-        return store
+def test_prune_needs_no_room_for_its_mark():
+    store = MemoryStore()
+    store.refuses = lambda key, _: Unreachable("No space left on device") if "/marks/" in key else None
+    assert rehearse(store).evidence == WORKS
 
-    def test_store_check_leaves_one_object_per_day_without_delete_right(self, store: MemoryStore) -> None:
-        for hours in (0, 1, 2):
-            assert "not removed: retention cannot remove backups" in check_store(
-                store, "prod", BACKUP_TIME + timedelta(hours=hours)
-            )
-        assert len(store.objects) == 1
-        check_store(store, "prod", BACKUP_TIME + timedelta(days=1))
-        assert len(store.objects) == 2
 
-    def test_store_check_notices_full_store_next_day(self, store: MemoryStore) -> None:
-        check_store(store, "prod", BACKUP_TIME)
-        store.refuses = lambda key, _: Denied(f"put {key}: QuotaExceeded")
-        with pytest.raises(Denied, match="objects cannot be written: .*QuotaExceeded"):
-            check_store(store, "prod", BACKUP_TIME + timedelta(days=1))
+def test_error_of_a_step_that_only_tidies_up_fails_no_job():
+    def fail(*_, **__):
+        raise Missing("NoSuchUpload")
+
+    store = MemoryStore()
+    store.list_unfinished_uploads = store.list_hidden_keys = fail
+    assert rehearse(store).evidence.startswith(f"{WORKS}; incomplete uploads")
+
+
+def test_only_variables_that_the_inventory_does_not_overrule_are_named():
+    store = Store.model_validate({"s3": {"bucket": "backups", "region": "eu-west-1"}})
+    environment = {"AWS_PROFILE": "old", "AWS_REGION": "x", "AWS_CA_BUNDLE": "/ca", "HOME": "/"}
+    assert describe_store_variables(store, environment).endswith(": AWS_CA_BUNDLE, AWS_PROFILE")
+
+
+def test_snapshot_under_a_hold_that_cannot_be_read_keeps_its_manifest():
+    store = MemoryStore()
+    remove = store.remove
+    store.remove_many = refuse
+    store.remove = lambda key: refuse(key) if "snapshot.db" in key else remove(key)
+    assert rehearse(store).state == "FAIL"
+    assert sum("manifest.json" in key for key in store.objects) == 2

@@ -40,7 +40,7 @@ from worker.daemon.temporal.registry import WORKFLOWS
 from worker.daemon.temporal.replay_check import find_replay_difference
 from worker.daemon.temporal.task_queues import build_queue_workers
 from worker.inventory_file import load_settings
-from worker.service.operations import daemon_plan
+from worker.service.operations import daemon_query
 from worker.service.operations.plan_and_run import plan_operation, run_planned_operation
 from worker.service.operations.requests import approve_shown_plan
 from worker.service.operations.waiting import Waiting
@@ -155,7 +155,7 @@ async def test_adoption_from_a_copy_with_other_rules_continues_where_the_nodes_a
 async def planner(
     temporal: WorkflowEnvironment, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[PlanningDaemon]:
-    monkeypatch.setattr(daemon_plan, "SILENT_S", 60.0)  # the daemon shares this process
+    monkeypatch.setattr(daemon_query, "SILENT_S", 60.0)  # the daemon shares this process
     async with run_planning_daemon(temporal.client, tmp_path) as running:
         yield running
 

@@ -227,7 +227,8 @@ EtcdUnitOption = Annotated[
     typer.Option(
         "--etcd",
         metavar="UNIT",
-        help="If a node runs several etcd processes, choose one by its systemd unit or its manifest.",
+        help="If a node runs several etcd processes, choose one by its systemd unit or its manifest. "
+        "With `none`, an etcd without either gets an inventory for backups only.",
     ),
 ]
 

@@ -14,7 +14,7 @@ from typing import Any
 import uvicorn
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
-from activities.adapters.tls import open_memory_file
+from activities.adapters.tls import build_tls_context, open_memory_file
 from quorate.errors import Denied, QuorateError, Unreachable
 from quorate.inventory.console_settings import Console, ConsoleTls, is_loopback
 from quorate.ports import SecretResolver
@@ -95,7 +95,7 @@ class RenewedCertificate:
         pem = b"\n".join((self.secrets.resolve(self.tls.cert), self.secrets.resolve(self.tls.key), b""))
         if pem == self.pem:
             return
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context = build_tls_context(is_server=True)
         try:
             with open_memory_file(pem) as path:
                 context.load_cert_chain(path, password="")

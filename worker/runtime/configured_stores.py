@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from activities.adapters.stores.directory_store import DirectoryStore
+from activities.continuous.spool import SPOOL_FOLDER, StoreWithSpool
 from activities.engine.store_wrappers import ANSWER_S, CacheInvalidatingStore, TimeLimitedStore, TrackedStore
 from activities.engine.unsent_objects import StoreWithUnsent, get_unsent_directory, send_objects
 from activities.links import MeasuredLinks
@@ -26,6 +27,10 @@ class ConfiguredStores:
     links: MeasuredLinks = field(default_factory=MeasuredLinks)
 
     def at(self, settings: Store) -> ObjectStore:
+        return StoreWithSpool(self.open_without_spool(settings), self.state / SPOOL_FOLDER)
+
+    def open_without_spool(self, settings: Store) -> ObjectStore:
+        """Open the store for the writers of the change log, who have to know what it really has."""
         store = StoreWithUnsent(
             self._open_store(settings),
             DirectoryStore(get_unsent_directory(self.state, settings), reserve_bytes=UNSENT_RESERVE_BYTES),

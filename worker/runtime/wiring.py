@@ -192,7 +192,11 @@ class Wiring(StoreWiring):
     def change_logs(self) -> "ChangeLogs":
         from worker.runtime.change_logs import ChangeLogs
 
-        return ChangeLogs(get_settings=lambda: self.settings, open_log=self.open_change_log)
+        return ChangeLogs(
+            get_settings=lambda: self.settings,
+            open_log=self.open_change_log,
+            open_without_spool=self.stores.open_without_spool,
+        )
 
     @cached_property
     def uploads(self) -> FileUploads:

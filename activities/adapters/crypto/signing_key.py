@@ -34,6 +34,10 @@ class Ed25519SigningKey:
         return format_signature(replace(to_sign, raw=self.private.sign(to_sign.covers(message))))
 
 
+def generate_signing_key() -> Ed25519SigningKey:
+    return Ed25519SigningKey(Ed25519PrivateKey.generate())
+
+
 def find_public_key(path: Path, load_key: Callable[[], Ed25519SigningKey]) -> str:
     """Return the public key; "" if there is none. No key is created."""
     try:

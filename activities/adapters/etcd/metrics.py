@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import urllib3
 
 from activities.adapters.etcd.connection import find_member_link
-from activities.adapters.tls import build_etcd_context, open_memory_file
+from activities.adapters.tls import build_tls_context, open_memory_file
 from activities.links import MeasuredLinks
 from quorate.errors import Denied, Unreachable
 from quorate.etcd.disk_latency import DiskStats
@@ -69,7 +69,7 @@ class EtcdMetrics:
         if parts.scheme == "http":
             return {}
         ca = self.secrets.resolve(target.ca).decode() if target.ca else None
-        context = build_etcd_context(ca)
+        context = build_tls_context(ca)
         if target.cert and target.key:
             with open_memory_file(
                 self.secrets.resolve(target.cert) + b"\n" + self.secrets.resolve(target.key)

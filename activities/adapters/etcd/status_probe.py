@@ -13,7 +13,7 @@ from google.protobuf.message import DecodeError
 
 from activities.adapters.etcd import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd.unary_connection import UnaryConnection, UnexplainedError
-from activities.adapters.tls import build_etcd_context, open_memory_file
+from activities.adapters.tls import build_tls_context, open_memory_file
 from quorate.errors import QuorateError
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ class TlsContexts:
             raise UnexplainedError(f"{target.ca} is empty")
         digest = sha256(b"\0".join((ca, cert, key))).digest()
         if (context := self.contexts.get(digest)) is None:
-            context = build_etcd_context(ca.decode() if target.ca else None)
+            context = build_tls_context(ca.decode() if target.ca else None)
             context.set_alpn_protocols(["h2"])
             if cert and key:
                 with open_memory_file(cert + b"\n" + key) as path:

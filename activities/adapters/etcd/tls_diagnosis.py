@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from activities.adapters.crypto.x509 import X509Reader
-from activities.adapters.tls import build_etcd_context, open_memory_file
+from activities.adapters.tls import build_tls_context, open_memory_file
 from quorate.node.facts.certificates import CLIENT_EXPIRED
 
 TIMEOUT_S = 2.0
@@ -25,7 +25,7 @@ class ClientIdentity:
 def explain_tls_refusal(host: str, port: int, *, name: str, ca: bytes | None, identity: ClientIdentity | None) -> str:
     """Return which side rejects the other, and why; empty if TLS works, or if the server does not answer."""
     try:
-        context = build_etcd_context(ca.decode() if ca else None)
+        context = build_tls_context(ca.decode() if ca else None)
     except (ssl.SSLError, ValueError) as error:
         return f"the certificate of the authority cannot be used: {format_tls_error(error)}"
     context.set_alpn_protocols(["h2"])

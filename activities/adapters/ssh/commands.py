@@ -66,7 +66,7 @@ class SshHosts(SshConnections):
         exit_code, output = self.answered(node, "survey", line, (), ignore_tick, self.survey_s)
         if exit_code:
             raise CommandFailed(f"{node.name}: the inspection exited {exit_code}: {get_output_tail(output)}")
-        return parse_probe_output(output)
+        return parse_node_state(node, output)
 
     def at(self, node: Node, look: Probe, ticket: Ticket) -> RemoteNode:
         return SshHost(self, node, look, ticket)
@@ -92,8 +92,12 @@ class SshHosts(SshConnections):
                 channel.close()
 
     def tried(self, node: Node, words: tuple[str, ...], program: Iterable[bytes]) -> str:
-        line = f"sh -c {shlex.quote(TRY_PROGRAM)} {shlex.join(('try', get_parent(node.lock_dir), *words))}"
-        exit_code, output = self.answered(node, "bulk", line, track_transfer("try", program), ignore_tick, TRY_S)
+        return self.feed(node, Command(("sh", "-c", TRY_PROGRAM, "try", get_parent(node.lock_dir), *words)), program)
+
+    def feed(self, node: Node, command: Command, program: Iterable[bytes]) -> str:
+        """Run a command that gets a program on its standard input, and return its output."""
+        chunks = track_transfer("try", program)
+        exit_code, output = self.answered(node, "bulk", str(command), chunks, ignore_tick, TRY_S)
         if exit_code:
             raise CommandFailed(f"{node.name}: the uploaded program does not run: {get_output_tail(output)}")
         return output
@@ -223,7 +227,7 @@ class SshHost:
         output = self._answered("look", Command(("sh", "-c", self._probe)), (), ignore_tick)
         if output is None:
             raise CommandFailed(f"{self.node.name}: it could not be inspected under the claim of this operation")
-        return parse_probe_output(output)
+        return parse_node_state(self.node, output)
 
     def do(self, acts: tuple[Command, ...], tick: Heartbeat) -> ActsDone[NodeState]:
         tick(describe_acts(acts))
@@ -234,11 +238,9 @@ class SshHost:
             return ActsDone((ActRun(str(acts[0]), None),))
         try:
             ran, looked = batch.parse_batch_output(acts, output, started)
-        except ValueError as error:
-            raise CommandFailed(
-                f"{self.node.name}: unreadable answer ({error}): {get_output_tail(output)}"
-            ) from error
-        return ActsDone(ran, parse_probe_output(looked))
+        except CommandFailed as error:
+            raise CommandFailed(f"{self.node.name}: {error}. It ends with: {get_output_tail(output)}") from error
+        return ActsDone(ran, parse_node_state(self.node, looked))
 
     def send(self, command: Command, chunks: Iterable[bytes], tick: Heartbeat) -> ActRun:
         started, began = time.time(), time.monotonic()
@@ -272,6 +274,13 @@ class SshHost:
         line = guard.build_guarded_command(directory, self.ticket, how, command)
         purpose = "bulk" if how == "send" else "commands"
         return self.hosts.answered(self.node, purpose, line, chunks, tick, self.hosts.command_deadline_s)
+
+
+def parse_node_state(node: Node, output: str) -> NodeState:
+    try:
+        return parse_probe_output(output)
+    except CommandFailed as error:
+        raise CommandFailed(f"{node.name}: {error}") from error
 
 
 def feed_and_read(

@@ -18,6 +18,7 @@ from urllib3.connection import HTTPConnection, HTTPSConnection
 from activities.adapters.stores.azure_errors import AZURE_PAGE, map_azure_errors, restrict_library_logs
 from activities.adapters.stores.azure_store import AzureStore
 from activities.adapters.stores.slow_link import SlowSending
+from activities.adapters.tls import WithOwnContext
 from quorate.errors import Denied
 from quorate.inventory.stores import SYSTEM_IDENTITY, Azure
 from quorate.ports import SecretResolver
@@ -56,7 +57,7 @@ class SlowAzurePool(HTTPConnectionPool):
 
 
 class SlowAzureTlsPool(HTTPSConnectionPool):
-    ConnectionCls = type("HTTPSConnection", (HTTPSConnection, SlowSending), {})
+    ConnectionCls = type("HTTPSConnection", (WithOwnContext, HTTPSConnection, SlowSending), {})
 
 
 SLOW_POOLS = {"http": SlowAzurePool, "https": SlowAzureTlsPool}

@@ -62,7 +62,18 @@ class StoreFeatures:
         """Return the checksum header with which the store verifies the received bytes."""
         if self.crc32:
             return {"ChecksumCRC32": encode_base64(zlib.crc32(data).to_bytes(4, "big"))}
-        return {"ContentMD5": encode_base64(hashlib.md5(data, usedforsecurity=False).digest())}
+        return {"ContentMD5": compute_md5(data)}
+
+
+def use_md5_checksum(request: Any, **_: Any) -> None:
+    """Replace the CRC32 that botocore adds to a request that needs a checksum. Every store takes MD5."""
+    for name in ("x-amz-checksum-crc32", "x-amz-sdk-checksum-algorithm", "Content-MD5"):
+        del request.headers[name]
+    request.headers["Content-MD5"] = compute_md5(request.body)
+
+
+def compute_md5(data: bytes | bytearray) -> str:
+    return encode_base64(hashlib.md5(data, usedforsecurity=False).digest())
 
 
 def encode_base64(digest: bytes) -> str:

@@ -11,6 +11,7 @@ from email.utils import parsedate_to_datetime
 from functools import lru_cache, partial
 from http.client import responses
 from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
 
 import boto3
 import botocore.session
@@ -24,10 +25,11 @@ from botocore.credentials import (
     DeferredRefreshableCredentials,
 )
 from botocore.loaders import JSONFileLoader, Loader
+from botocore.parsers import ResponseParserError
 from botocore.utils import determine_content_length, parse_timestamp
 
 from activities.adapters.stores.part_reader import PartReader
-from activities.adapters.stores.s3_features import StoreFeatures
+from activities.adapters.stores.s3_features import StoreFeatures, use_md5_checksum
 from activities.adapters.stores.s3_listing import OBJECT_LISTING, VERSION_LISTING, ListingKind, list_rows
 from activities.adapters.stores.s3_upload import UPLOADERS, PartUpload, allow_slow_sending
 from activities.adapters.stores.slow_link import STALL_S, resume_download
@@ -49,6 +51,7 @@ PART_BYTES = 5 << 20
 DELETIONS_MAX = 1000  # in one request
 CANARY_KEY = "canary/create-only"
 MARK_METADATA = "quorate-put"  # object metadata with the id of a put
+AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws")
 NO_SUCH_UPLOAD = "NoSuchUpload"
 READ_BYTES = 1 << 20
 SMALL_OBJECT_BYTES = 128 << 10
@@ -95,9 +98,6 @@ TRANSIENT_ERRORS = (boto.HTTPClientError, boto.ConnectionError, boto.IncompleteR
 
 
 LOCK_MODES: "dict[LockMode, ObjectLockRetentionModeType]" = {"compliance": "COMPLIANCE", "governance": "GOVERNANCE"}
-NO_LOCK_CODES = frozenset(  # codes of AWS, Ceph and versitygw
-    {"NoSuchObjectLockConfiguration", "ObjectLockConfigurationNotFoundError", "InvalidRequest", "NotImplemented"}
-)
 
 
 def get_error_code(error: BaseException) -> str:
@@ -127,7 +127,7 @@ def get_error_kind(error: BaseException) -> type[QuorateError]:
 def map_s3_errors(what: str) -> Iterator[None]:
     try:
         yield
-    except (boto.BotoCoreError, boto.ClientError, urllib3.exceptions.HTTPError) as error:
+    except (boto.BotoCoreError, boto.ClientError, ResponseParserError, urllib3.exceptions.HTTPError) as error:
         if why := explain_clock_skew(error):
             raise Denied(
                 f"{what}: {why}", next=Advice("timedatectl", comment="correct the clock of this machine")
@@ -227,6 +227,8 @@ class S3Stores:
         client.meta.events.register("before-sign.s3.UploadPart", skip_payload_signature)
         client.meta.events.register("before-sign.s3.UploadPart", skip_continue_wait)
         client.meta.events.register("before-sign.s3.PutObject", skip_wait_for_small_object)
+        for operation in ("PutObjectRetention", "DeleteObjects"):
+            client.meta.events.register(f"before-sign.s3.{operation}", use_md5_checksum)
         allow_slow_sending(client)
         if not keys[0]:
             retry: Any = partial(retry_with_new_credentials, core)
@@ -308,6 +310,13 @@ class AssumedRole(CredentialProvider):
         return DeferredRefreshableCredentials(self._fetcher.fetch_credentials, self.METHOD)
 
 
+def choose_sts_endpoint(settings: S3) -> str | None:
+    """Return the S3 server itself, as MinIO and Ceph need it. With None, botocore finds the service."""
+    is_aws = (urlsplit(settings.endpoint or "").hostname or "").endswith(AWS_DOMAINS)
+    is_configured = os.environ.get("AWS_ENDPOINT_URL_STS")  # a variable of botocore
+    return None if is_aws or is_configured else settings.endpoint
+
+
 def assume_role(
     base: botocore.session.Session, role: str, settings: S3, keys: tuple[str | None, ...]
 ) -> CredentialResolver:
@@ -318,7 +327,7 @@ def assume_role(
         raise Denied(f"s3://{settings.bucket}: there are no credentials to assume {role} with")
 
     def client(service: str, **given: Any) -> Any:
-        own = {"endpoint_url": settings.endpoint, "verify": settings.ca, "region_name": settings.region}
+        own = {"endpoint_url": choose_sts_endpoint(settings), "verify": settings.ca, "region_name": settings.region}
         return base.create_client(service, **{**own, **given})
 
     asked = {"RoleSessionName": "quorate", **({"ExternalId": settings.external_id} if settings.external_id else {})}
@@ -376,7 +385,8 @@ class S3Store:
         """Return the put id of the existing object; None if there is none, or if it cannot be read."""
         try:
             with map_s3_errors(f"look at {self._url(key)}"):
-                return self.client.head_object(**self._object(key)).get("Metadata", {}).get(MARK_METADATA, "")
+                metadata = self.client.head_object(**self._object(key)).get("Metadata", {})
+                return next((value for name, value in metadata.items() if name.lower() == MARK_METADATA), "")
         except (Missing, Denied):
             return None
 
@@ -509,16 +519,17 @@ class S3Store:
         except Denied:
             present = {}
             with suppress(Denied):
-                present = self._lock(self.client.get_object_retention, key, "Retention")
-            if not (present_until := present.get("RetainUntilDate")):
+                present = self._read_head(key)
+            if not (present_until := present.get("ObjectLockRetainUntilDate")):
                 raise
-            mode = "compliance" if present["Mode"] == LOCK_MODES["compliance"] else mode
-            if present_until < until or present["Mode"] != LOCK_MODES[mode]:
+            present_mode = present["ObjectLockMode"]
+            mode = "compliance" if present_mode == LOCK_MODES["compliance"] else mode
+            if present_until < until or present_mode != LOCK_MODES[mode]:
                 try:
                     self._put_retention(key, max(until, present_until), mode)
                 except Denied as error:
                     raise Denied(
-                        f"{error}; it has a lock of mode {present['Mode']} already, as from a default of the bucket"
+                        f"{error}; it has a lock of mode {present_mode} already, as from a default of the bucket"
                     ) from error
 
     def _put_retention(self, key: str, until: datetime, mode: LockMode) -> None:
@@ -528,24 +539,15 @@ class S3Store:
 
     def describe_lock(self, key: str) -> str:
         """Describe the lock: retention or a legal hold."""
-        with map_s3_errors(f"lock of {self._url(key)}"):
-            self.client.head_object(**self._object(key))
-        until = self._lock(self.client.get_object_retention, key, "Retention").get("RetainUntilDate")
-        if until and until > datetime.now(UTC):
+        head = self._read_head(key)
+        if (until := head.get("ObjectLockRetainUntilDate")) and until > datetime.now(UTC):
             return f"locked until {until:%Y-%m-%d %H:%M}Z"
-        held = self._lock(self.client.get_object_legal_hold, key, "LegalHold").get("Status") == "ON"
-        return "under a legal hold" if held else ""
+        return "under a legal hold" if head.get("ObjectLockLegalHoldStatus") == "ON" else ""
 
-    def _lock(self, ask: Any, key: str, what: str) -> dict[str, Any]:
-        """Read a lock setting; empty if neither the object nor its bucket has locks."""
-        try:
-            with map_s3_errors(f"lock of {self._url(key)}"):
-                answer: dict[str, Any] = ask(**self._object(key))[what]
-        except (Denied, Missing) as error:
-            if get_error_code(error) in NO_LOCK_CODES:
-                return {}
-            raise
-        return answer
+    def _read_head(self, key: str) -> dict[str, Any]:
+        """Read the headers, which have the locks if we may read those. rclone misreads the requests for locks."""
+        with map_s3_errors(f"lock of {self._url(key)}"):
+            return dict(self.client.head_object(**self._object(key)))
 
     def list_hidden_keys(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
         with map_s3_errors(f"ls {self._url(prefix)}"):
@@ -563,10 +565,9 @@ class S3Store:
                 self.client.head_bucket(**self._bucket())
         except Missing as error:
             raise Denied(f"there is no bucket {self.settings.bucket}") from error
-        except Denied:
-            with map_s3_errors(f"bucket {self.settings.bucket}"):  # the answer to HEAD has no body, and so no reason
+        except Denied:  # a policy for one prefix refuses that, and the answer to HEAD names no reason
+            with map_s3_errors(f"bucket {self.settings.bucket}"):
                 self.client.list_objects_v2(**self._bucket(), Prefix=self._key(""), MaxKeys=1)
-            raise
 
     def _list_rows(self, kind: ListingKind, prefix: str, skip: str = "") -> Iterator[Any]:
         where = {**self._bucket(), "Prefix": self._key(prefix)}

@@ -13,6 +13,7 @@ from botocore.awsrequest import AWSHTTPConnection, AWSHTTPConnectionPool, AWSHTT
 from activities.adapters.stores.part_reader import PartReader
 from activities.adapters.stores.s3_features import StoreFeatures
 from activities.adapters.stores.slow_link import SlowSending
+from activities.adapters.tls import WithOwnContext
 from quorate.converge import Heartbeat
 
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ class SlowSendingPool(AWSHTTPConnectionPool):
 
 
 class SlowSendingTlsPool(AWSHTTPSConnectionPool):
-    ConnectionCls = type("AWSHTTPSConnection", (AWSHTTPSConnection, SlowSending), {})
+    ConnectionCls = type("AWSHTTPSConnection", (WithOwnContext, AWSHTTPSConnection, SlowSending), {})
 
 
 def allow_slow_sending(client: Any) -> None:

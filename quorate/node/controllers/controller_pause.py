@@ -28,7 +28,7 @@ printf '%s\n' "$2" >{SCRIPT}.part; mv -T {SCRIPT}.part {SCRIPT}
 printf '[Service]\nType=oneshot\nExecStart=/bin/sh {SCRIPT}\n' >{UNIT}.service
 printf '[Timer]\nOnActiveSec=%s\nAccuracySec=1\n' "$1" >{UNIT}.timer
 ln -sf ../{UNIT}.timer timers.target.wants/
-sync {SCRIPT} {FENCE_DIRECTORY} {UNIT_FILES} . timers.target.wants
+sync -d {SCRIPT} {FENCE_DIRECTORY} {UNIT_FILES} . timers.target.wants
 if systemctl show -p NeedDaemonReload {UNIT}.timer | grep -q =yes; then systemctl daemon-reload; fi
 systemctl restart {UNIT}.timer
 """
@@ -66,7 +66,7 @@ class ControllerPause:
         if self.config_file:
             (restart,) = self.process.build_restart_commands()
             directory = shlex.quote(f"{self.config_file}.d")
-            revival = f"rm -f {RESTART_MARKER} {shlex.quote(self.setting_file)}; sync {directory}; {restart}"
+            revival = f"rm -f {RESTART_MARKER} {shlex.quote(self.setting_file)}; sync -d {directory}; {restart}"
         return Command(("sh", "-c", _ARM, "arm", str(after_s), f"{{ {revival}; }} || exit\n{_DISARM}"))
 
     def pause(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:

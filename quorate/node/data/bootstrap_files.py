@@ -13,6 +13,7 @@ from quorate.converge import RemainingActs
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.operation_ids import ULID_LETTERS
 from quorate.remote.command import Command, build_rename_command, build_write_commands
+from quorate.remote.node_output import contain_bad_output
 
 # By their names in the data. The paths are below the directory `server`.
 BOOTSTRAP_FILES = {
@@ -53,6 +54,7 @@ class DifferingFiles:
         return build_write_commands(f"{home}/{LIST_FILE}", json.dumps([self.server_dir, *self.names]))
 
 
+@contain_bad_output
 def parse_differing_files(text: str) -> DifferingFiles:
     server_dir, *names = json.loads(text)
     return DifferingFiles(server_dir, tuple(names))

@@ -55,7 +55,7 @@ class NodeClaim:
         (home,) = seen.has(self.home)
         folders = (self.home, get_parent(self.home), self.lock_dir, get_parent(self.lock_dir))
         begin = Command(("install", "-d", "-m", "0700", self.home))
-        return () if home else (begin, Command(("sync", self.file, *folders)))
+        return () if home else (begin, Command(("sync", "-d", self.file, *folders)))
 
     def release(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Rename the claim. The renamed file refuses every attempt that is older than this one."""
@@ -298,7 +298,7 @@ class DataDir:
             *told,
             build_tree_sync(self.part, self.home),
             *self.db.named(),
-            Command(("sync", *self.folders), given=(self.staged,)),
+            Command(("sync", "-d", *self.folders), given=(self.staged,)),
         )
 
     def _finish_wal(self, wal: DirectorySwap, looks: DirectoryOwnership, seen: NodeState) -> tuple[Command, ...]:

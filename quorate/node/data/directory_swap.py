@@ -57,7 +57,7 @@ class DirectorySwap:
 
     @property
     def durable(self) -> Command:
-        return Command(("sync", get_parent(self.live)))
+        return Command(("sync", "-d", get_parent(self.live)))
 
     def dressed(self, looks: DirectoryOwnership, seen: NodeState) -> tuple[Command, ...]:
         """Give the built data the owner, mode and SELinux label of the data that it replaces."""
@@ -90,7 +90,7 @@ class DirectorySwap:
             case (False, True, True):
                 return place, self.durable
             case (False, True, False):  # wiped: nothing to keep, so a marker file takes its place
-                return self._mark(), place, Command(("sync", self.kept, get_parent(self.live)))
+                return self._mark(), place, Command(("sync", "-d", self.kept, get_parent(self.live)))
             case (True, False, True):
                 return ()
         raise Refusal(f"cannot swap {self.live}: {self._there(seen)}")

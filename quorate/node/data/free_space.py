@@ -38,7 +38,8 @@ def build_receive_command(
     It writes a new file, because the receiver of a broken connection may still have the former one open. It then
     releases the lock of the node (descriptor 9, `quorate.remote.guard`). On a full disk, it leaves nothing.
     """
-    keep, copy = ('exec 3<"$0"; ', f"head -c {kept_bytes} <&3 && exec 3<&- && ") if kept_bytes else ("", "")
+    keep = 'exec 3<"$0"; ' if kept_bytes else ""
+    copy = f"head -c {kept_bytes} <&3 && exec 3<&- && " if kept_bytes else ""
     is_full = f'[ "$(($(stat -f -c "%a*%S" -- "${{0%/*}}")))" -lt {RESERVE_BYTES} ]'
     write = 'shift 2; umask 077; mkdir -p "${0%/*}"; exec > "$0" 9>&-'
     script = f'{keep}rm -f "$0"; {_TEST}; {write}; {copy}"$@" || {{ {is_full} && rm -f "$0"; exit 1; }}'

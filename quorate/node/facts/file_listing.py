@@ -5,6 +5,7 @@ import shlex
 from typing import NamedTuple
 
 from quorate.remote.command import Command
+from quorate.remote.node_output import contain_bad_output
 
 PRINT_FILES_SCRIPT = r"""for f; do
   [ ! -f "$f" ] || printf '%s\t%s\n' "$(readlink -f -- "$f")" "$(base64 -w0 "$f")"
@@ -15,6 +16,7 @@ def build_file_listing(*paths: str) -> Command:
     return Command(("sh", "-c", PRINT_FILES_SCRIPT, "files", *paths))
 
 
+@contain_bad_output
 def parse_file_listing(printed: str) -> dict[str, str]:
     """Return the files by their real paths. Each byte is one character, so that any encoding is written back."""
     rows = (line.partition("\t") for line in printed.splitlines())

@@ -12,6 +12,7 @@ from pathlib import PurePosixPath
 
 from quorate.node.facts.processes import parse_service_name
 from quorate.remote.command import Command
+from quorate.remote.node_output import contain_bad_output
 
 RUNS = "(program)"  # in place of a setting: the process runs the file
 _MARK = "quorate-file-users"
@@ -104,6 +105,7 @@ def build_user_listing(paths: Iterable[str]) -> Command:
     return Command(("sh", "-c", f"{_SCRIPT.strip()}\ntrue", _MARK, *dict.fromkeys(paths)))
 
 
+@contain_bad_output
 def parse_file_users(printed: str) -> tuple[FileUser, ...]:
     """Parse the listing. A process that has ended meanwhile is left out."""
     rows = [line.split("\t") for line in printed.splitlines()]

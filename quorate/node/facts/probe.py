@@ -13,6 +13,7 @@ from quorate.node.facts.flag_values import normalize_path
 from quorate.node.facts.processes import NodePrograms, PodManifest
 from quorate.node.facts.stored_tool import StoredTool
 from quorate.node.facts.unit_command import is_program, resolve_unit_command
+from quorate.remote.node_output import contain_bad_output
 
 UNIT_PROPERTIES = (
     "Id,LoadState,ActiveState,SubState,MainPID,User,Group,DropInPaths,NeedDaemonReload,"
@@ -193,6 +194,7 @@ class NodeState:
     api_ports: tuple[int, ...] = ()  # in the configuration of k0s; only the survey of a plan reads them
     runtimes: dict[str, str] = field(default_factory=dict)  # of units that start a container; read with spaces
     unsupervised: frozenset[str] = frozenset()  # names of members whose etcd runs in no system unit and no pod
+    unsupervised_processes: dict[str, UnitState] = field(default_factory=dict)  # the same, by process id
 
     @property
     def holder(self) -> str:
@@ -211,12 +213,14 @@ class NodeState:
         return tuple(path in self.paths for path in paths)
 
 
+@contain_bad_output
 def parse_probe_output(output: str) -> NodeState:
     """Parse the output of the script; unknown lines are ignored."""
     lines = output.splitlines()
     rows = [line.split("\t") for line in lines]
     only = {row[0]: row[1] for row in rows if len(row) == 2}
     running = ProcessFlags.of(rows)
+    unsupervised = running.find_unsupervised()
     return NodeState(
         now=float(only.get("now", 0)),
         machine=only.get("machine", ""),
@@ -244,7 +248,8 @@ def parse_probe_output(output: str) -> NodeState:
         keepalived_units={r[1]: processes.parse_service_name(r[2]) for r in rows if r[0] == "keepalived"},
         noexec_tools=frozenset(r[1] for r in rows if r[0] == "noexec" and len(r) == 2),
         runtimes=containers.parse_runtimes(rows),
-        unsupervised=running.list_unsupervised(),
+        unsupervised=frozenset(each.flags.get("name", "default") for each in unsupervised.values()),
+        unsupervised_processes=unsupervised,
     )
 
 
@@ -322,14 +327,14 @@ class ProcessFlags:
         inside = (each for each, cgroup in self.cgroups.items() if processes.parse_service_name(cgroup) == unit)
         return pid if pid in self.argv else next(inside, "")
 
-    def list_unsupervised(self) -> frozenset[str]:
-        """List the member names of the etcd processes that belong to no system unit and no pod."""
-        return frozenset(
-            self.flags(pid).get("name", "default")
+    def find_unsupervised(self) -> dict[str, UnitState]:
+        """Describe the etcd processes that belong to no system unit and no pod."""
+        return {
+            pid: UnitState("", argv=self.argv[pid], told=self.flags(pid), folder=self.folders[pid])
             for pid, cgroup in self.cgroups.items()
             if pid in self.argv and is_program(self.argv[pid][0], (processes.ETCD_PROGRAM,))
             if not processes.parse_service_name(cgroup) and "kubepods" not in cgroup
-        )
+        }
 
     def of_container(self, container_id: str) -> str:
         """Return the pid of a container's etcd. If cgroups do not show it, take the only etcd that runs."""

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from quorate.node.facts.static_pod_state import SOURCE_ANNOTATION
 from quorate.remote.command import Command
+from quorate.remote.node_output import contain_bad_output
 
 CRASH_LOOP_S = 10.0  # a service that systemd has restarted counts as running after this time
 PROPERTIES = "Id,Type,SubState,UnitFileState,TriggeredBy,NRestarts,ActiveEnterTimestampMonotonic"
@@ -88,6 +89,7 @@ def build_service_listing(uses: Iterable[tuple[int, str]] = ()) -> Command:
     return Command(("sh", "-c", "\n".join([_SERVICES.strip(), _USE.strip(), *calls, "true"])), silence_s=SILENCE_S)
 
 
+@contain_bad_output
 def parse_service_listing(printed: str) -> RunningServices:
     rows = [line.split("\t") for line in printed.splitlines()]
     single = {row[0]: row[1] for row in rows if len(row) == 2}
@@ -130,6 +132,7 @@ def _parse_pods(sandboxes_json: str, containers_json: str) -> tuple[Pod, ...] | 
     return tuple({each.name: each for each in sorted(pods, key=lambda each: each.running)}.values())
 
 
+@contain_bad_output
 def parse_dependent_pods(printed: str, own_hosts: Collection[str]) -> tuple[str, ...] | None:
     """List the pods that a drain would move, if the kubelet asks one of these hosts; None if they are unknown.
 

@@ -16,6 +16,7 @@ from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.firewall.block_removed import get_address_family
 from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.remote.command import Command
+from quorate.remote.node_output import contain_bad_output
 
 DRAIN_TABLE = "inet quorate-drain"
 REMOVE_TABLE = f"table {DRAIN_TABLE}\ndelete table {DRAIN_TABLE}\n"  # no error if there is none
@@ -52,6 +53,7 @@ def build_connection_listing(urls: Iterable[str]) -> Command:
     return Command(("ss", "-Htnp", "state", "established", endpoints))
 
 
+@contain_bad_output
 def parse_api_connections(listing: str) -> frozenset[ApiConnection]:
     """Parse the connections of API servers. Other programs may know no second member, and keep theirs."""
     return frozenset(

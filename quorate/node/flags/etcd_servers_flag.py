@@ -89,7 +89,7 @@ class EtcdServersEdit:
 
     def _keep(self, file: str) -> Command:
         original = self.original(file)
-        script = 'cp -a -- "$0" "$1.part" && sync "$1.part" && mv -T "$1.part" "$1"'
+        script = 'cp -a -- "$0" "$1.part" && sync -d "$1.part" && mv -T "$1.part" "$1"'
         return Command(("sh", "-c", script, file, original), given=(file, f"!{original}"))
 
     def _edit(self, file: str, texts: list[str]) -> Command:
@@ -99,16 +99,16 @@ class EtcdServersEdit:
     def _back(self, file: str) -> tuple[Command, ...]:
         original = self.original(file)
         folder = str(PurePosixPath(file).parent)
-        script = 'cp -a -- "$1" "$0.quorate.part" && sync "$0.quorate.part" && mv -T "$0.quorate.part" "$0"'
+        script = 'cp -a -- "$1" "$0.quorate.part" && sync -d "$0.quorate.part" && mv -T "$0.quorate.part" "$0"'
         return (
             Command(("sh", "-c", script, file, original), given=(original,)),
-            Command(("sync", folder)),
+            Command(("sync", "-d", folder)),
             Command(("rm", "-f", original), given=(original,)),
         )
 
     def _reread(self) -> tuple[Command, ...]:
         folders = dict.fromkeys(str(PurePosixPath(file).parent) for file in self.files)
-        return Command(("sync", *self.files, *folders)), Command(("systemctl", "daemon-reload"))
+        return Command(("sync", "-d", *self.files, *folders)), Command(("systemctl", "daemon-reload"))
 
 
 def build_sed_edits(text: str) -> Iterator[str]:

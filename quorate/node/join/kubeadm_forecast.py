@@ -17,6 +17,7 @@ from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.facts.processes import parse_pod_manifest
 from quorate.node.join.kubeadm_settings import JoinSettings
 from quorate.remote.command import Command
+from quorate.remote.node_output import contain_bad_output
 
 MANIFESTS_DIR = "/etc/kubernetes/manifests"
 # A join copies the authorities and the keys of service accounts, and signs the other pairs.
@@ -69,6 +70,7 @@ def build_forecast_command(cluster_config: str, settings: JoinSettings, *, name:
     return Command(("sh", "-c", _DRY_RUN, "forecast", base64.b64encode(documents.encode()).decode()))
 
 
+@contain_bad_output
 def parse_forecast(printed: str, settings: JoinSettings) -> JoinForecast:
     found = {key: value for key, _, value in (line.partition("\t") for line in printed.splitlines())}
     if not found or "error" in found:

@@ -37,11 +37,11 @@ _REVOKE = r"""ours=$("$@" get secrets --field-selector=type=bootstrap.kubernetes
 owner=$("$@" get secret kubeadm-certs --ignore-not-found --output='jsonpath={.metadata.ownerReferences[*].name}') &&
   "$@" delete secret --ignore-not-found kubeadm-certs $owner $ours"""
 # `kubeadm reset` empties directories in which people lay files before a join: a key, or the manifest of kube-vip.
-_LIST_FILES = 'find /etc/kubernetes /var/lib/kubelet -xdev -mindepth 1 -print0 >"$1" 2>/dev/null; sync "$1"'
+_LIST_FILES = 'find /etc/kubernetes /var/lib/kubelet -xdev -mindepth 1 -print0 >"$1" 2>/dev/null; sync -d "$1"'
 _PACK_FILES = (
     '[ ! -s "$1" ] || [ -e "$2" ] || { umask 077; '
     'tar -cPf "$2.part" --ignore-failed-read --no-recursion --null -T "$1"; '
-    '[ $? -le 1 ] && sync "$2.part" && mv "$2.part" "$2"; }'
+    '[ $? -le 1 ] && sync -d "$2.part" && mv "$2.part" "$2"; }'
 )
 _PUT_ASIDE = 'for f; do [ ! -e "$f" ] || mv -f "$f" "$f.old" || exit; done'
 _UNPACK_FILES = '[ ! -e "$1" ] || tar -xpPf "$1"'

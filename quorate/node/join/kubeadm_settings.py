@@ -8,6 +8,7 @@ from quorate.kubernetes.taints import parse_taint
 from quorate.node.facts.certificates import normalize_address
 from quorate.node.facts.effective_flags import parse_arguments
 from quorate.remote.command import Command
+from quorate.remote.node_output import contain_bad_output
 
 API_PORT = 6443
 PATCHES_DIR = "/etc/kubernetes/patches"  # kubeadm does not record the directory; this is the usual one
@@ -75,6 +76,7 @@ def build_kubeadm_query(cri_socket: str = "") -> Command:
     return Command(("sh", "-c", _QUERY, "kubeadm-node", cri_socket))
 
 
+@contain_bad_output
 def parse_kubeadm_node(printed: str) -> KubeadmNode:
     found = {key: value.strip().strip('"') for key, _, value in (row.partition("\t") for row in printed.splitlines())}
     flags = parse_arguments(("kubelet", *found.get("flags", "").split()))

@@ -59,7 +59,7 @@ class MemberRejoin:
         user, _, group = self.ownership.owner.partition(":")
         return (
             Command(("install", "-d", "-m", "0700", "-o", user, "-g", group, data.staged), given=(f"!{data.kept}",)),
-            Command(("sync", *data.folders)),
+            Command(("sync", "-d", *data.folders)),
         )
 
     def undo(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:

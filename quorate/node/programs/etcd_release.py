@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from quorate.node.facts.stored_tool import StoredTool
 from quorate.node.programs.restore_tool import IMAGE_ETCD, ImagePrograms, UploadedTool, parse_image_version
 from quorate.remote.command import Command
+from quorate.remote.node_output import contain_bad_output
 
 RELEASE_PROGRAMS = ("etcd", "etcdctl", "etcdutl")
 # Flags that name a machine, its files or its cluster; the sandbox has its own.
@@ -70,6 +71,7 @@ def build_flag_trial(program: str, argv: tuple[str, ...]) -> Command:
     return Command(("sh", "-c", '"$@" 2>&1 | head -n 5', "flags", program, "--version", *argv[1:]))
 
 
+@contain_bad_output
 def parse_program_version(printed: str) -> str:
     found = re.search(r"etcd Version: (\S+)", printed)
     return found[1] if found else ""

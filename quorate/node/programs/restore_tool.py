@@ -217,9 +217,9 @@ class ImagePrograms:
             ),
             Command(("mkdir", "-p", "-m", "0700", self.part), given=(f"!{self.folder}",)),
             Command(copy, given=(self.part,)),
-            Command(("sh", "-c", 'sync "$0"/*', self.part), given=(self.part,)),
+            Command(("sh", "-c", 'sync -d "$0"/*', self.part), given=(self.part,)),
             Command(("mv", "-T", self.part, self.folder), given=(self.part, f"!{self.folder}")),
-            Command(("sync", self.home)),
+            Command(("sync", "-d", self.home)),
         )
 
 
@@ -252,10 +252,10 @@ class UploadedTool:
         return (
             self.incoming.check_sha256(self.tool.sha256),
             Command(("chmod", "0700", arriving), given=(arriving,)),
-            Command(("sync", arriving), given=(arriving,)),
+            Command(("sync", "-d", arriving), given=(arriving,)),
             Command(("mv", "-T", arriving, self.path), given=(arriving, f"!{self.path}")),
             Command(("rm", "-rf", self.arrivals)),
-            Command(("sync", self.home)),
+            Command(("sync", "-d", self.home)),
         )
 
     def proved(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:

@@ -8,6 +8,7 @@ from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.remote.command import Command, build_write_commands
+from quorate.remote.node_output import contain_bad_output
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +49,7 @@ def format_freeze_note(operation: str, processes: Iterable[SupervisedProcess], e
     return " ".join([operation, *(f"{unit}={state}" for unit, state in states.items())])
 
 
+@contain_bad_output
 def parse_freeze_note(text: str) -> tuple[str, dict[str, str]]:
     """Return the operation, and the state of each process by name."""
     operation, _, rest = text.strip().partition(" ")

@@ -265,7 +265,7 @@ class StaticPod(ProcessKind):
 
     def _move(self, source: str, target: str) -> tuple[Command, ...]:
         return build_rename_command(source, target), Command(
-            ("sync", *dict.fromkeys((get_parent(target), get_parent(source))))
+            ("sync", "-d", *dict.fromkeys((get_parent(target), get_parent(source))))
         )
 
 

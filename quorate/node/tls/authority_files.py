@@ -8,7 +8,7 @@ from quorate.node.tls.leaf_renewal import AuthorityKey
 from quorate.remote.command import Command
 
 PEM_BLOCK = re.compile(r"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----\s*", re.DOTALL)
-_SWAP_KEY = '[ ! -e "$2" ] || { { [ -e "$3" ] || ln -T "$1" "$3"; } && mv -T "$2" "$1" && sync "${1%/*}/"; }'
+_SWAP_KEY = '[ ! -e "$2" ] || { { [ -e "$3" ] || ln -T "$1" "$3"; } && mv -T "$2" "$1" && sync -d "${1%/*}/"; }'
 # With TLS 1.3 a client learns only from its first read that its certificate was refused.
 # A port that speaks gRPC alone closes the connection unless HTTP/2 was agreed on; then it sends its settings first.
 _HANDSHAKE = r"""to=$1; shift

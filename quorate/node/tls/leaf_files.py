@@ -16,6 +16,7 @@ from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.node.tls.leaf_renewal import AuthorityKey
 from quorate.node.tls.other_etcd import OtherEtcd
 from quorate.remote.command import Command
+from quorate.remote.node_output import contain_bad_output
 
 SERVER, PEER, CLIENT = "server", "peer", "client"
 PEER_CLIENT = "peer-client"  # with which a member connects to its peers, if that is not its peer pair
@@ -85,6 +86,7 @@ def build_etcdctl_query(pid: int) -> Command:
     return Command(("sh", "-c", script, "etcdctl", str(pid)))
 
 
+@contain_bad_output
 def parse_etcdctl_pair(unit: UnitState, printed: str) -> tuple[LeafPlace, ...]:
     named = {
         name.removesuffix("_FILE"): path for name, _, path in (each.partition("=") for each in printed.split("\n"))
@@ -194,6 +196,7 @@ done 2>/dev/null; }
     return Command(("sh", "-c", "\n".join([script.strip(), *calls, "true"])))
 
 
+@contain_bad_output
 def parse_leaf_listing(printed: str) -> LeafFiles:
     rows = [line.split("\t") for line in printed.splitlines()]
     named = {kind: {r[1]: r[2] for r in rows if r[0] == kind and len(r) == 3} for kind in ("real", "cert", "key")}

@@ -17,6 +17,7 @@ from quorate.node.data.directory_swap import SELINUX_FILE
 from quorate.node.facts.probe import NodeState, Probe, merge_probes
 from quorate.operation_ids import ULID_LETTERS
 from quorate.remote.command import Command
+from quorate.remote.node_output import contain_bad_output
 
 KEPT_PAIR_NAME = re.compile(
     rf"/.+\.before-((?:rotate-certificates|rotate-authority|update-member)-[0-7][{ULID_LETTERS}]{{25}})"
@@ -101,7 +102,7 @@ class RenewedPair:
         programs = ("chown", "chmod", *(("chcon",) if SELINUX_FILE in seen.paths else ()))
         return (
             *(Command((program, f"--reference={live}", part), given=(live, part)) for program in programs),
-            Command(("sync", part)),
+            Command(("sync", "-d", part)),
             Command(("mv", "-T", part, self.staged(live)), given=(part,)),
         )
 
@@ -134,7 +135,7 @@ class RenewedPair:
         words = tuple(word for pair in names.items() for word in pair)
         script = 'mv -T "$1" "$2"' + (' && mv -T "$3" "$4"' if len(names) > 1 else "")
         folders = dict.fromkeys(str(PurePosixPath(live).parent) for live in names.values())
-        return Command(("sh", "-c", script, "rename", *words), given=tuple(names)), Command(("sync", *folders))
+        return Command(("sh", "-c", script, "rename", *words), given=tuple(names)), Command(("sync", "-d", *folders))
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,6 +207,7 @@ served() {
     return Command(("sh", "-c", "\n".join([script.strip(), *calls, "true"])))
 
 
+@contain_bad_output
 def describe_unserved(printed: str) -> str:
     """Describe the ports that do not show their new certificate; "" if all do."""
     rows = (line.split("\t") for line in printed.splitlines())

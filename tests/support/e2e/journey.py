@@ -83,12 +83,13 @@ class Journey:
         self.machine.wait_for_first_backup("prod")
 
     def check_protection(self) -> None:
-        """The bucket has an encrypted backup, and gets a later write without any command."""
+        """The bucket has an encrypted backup, and gets a later write without any command. `doctor` passes."""
         self.wait_for_change_log(self.journal.write_keys())
         snapshots = find_stored_objects(self.lab, "prod/*/*/snapshot.db*")
         assert snapshots
         assert all(path.read_bytes().startswith(AGE_HEADER) for path in snapshots)
         assert all(AGE_HEADER in path.read_bytes() for path in find_stored_objects(self.lab, "_log/prod/*/*.seg"))
+        self.type("quorate doctor prod")
         assert self.journal.take_lost_writes() == []
 
     def back_up(self) -> None:

@@ -6,6 +6,7 @@ FIRST_ETCD, NEXT_ETCD = "3.5", "3.6"
 LABS = {
     "kubeadm": ("plain", "static-pods"),
     "systemd": ("plain", "systemd"),
+    "uutils": ("uutils", "systemd"),
     "kubespray": ("kubespray", "external"),
     "cfssl": ("cfssl", "none"),
     "k3s": ("k3s", "distribution"),

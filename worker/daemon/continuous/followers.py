@@ -14,7 +14,7 @@ import structlog
 from activities.continuous.follower import Follower
 from activities.continuous.outbox import Outbox
 from activities.continuous.paced_loop import PacedLoop
-from activities.continuous.spool import Spool
+from activities.continuous.spool import SPOOL_FOLDER, Spool
 from activities.continuous.tasks import run_until_first_ends
 from quorate.backup.request import list_etcd_targets
 from quorate.continuous.follower_state import FollowerState
@@ -24,7 +24,6 @@ from worker.daemon.process.task_threads import ThreadPerTask, poll_in_thread
 from worker.runtime.wiring import Wiring
 from worker.state.follower_states import forget_follower_states, read_follower_states, write_follower_states
 
-SPOOL_FOLDER = "spool"
 TICK_S = 0.25  # how soon a stop is noticed
 PUBLISH_S = 1.0
 CLOSING_S = 1.0
@@ -114,7 +113,7 @@ class Followers:
             policy.spool_mib << 20 if cluster.backup.recipients else 0
         )  # no value reaches a disk unencrypted
         outbox = Outbox(
-            lambda: replace(open_first_log(), store=wiring.stores.at(store)),  # credentials may have changed
+            lambda: replace(open_first_log(), store=wiring.stores.open_without_spool(store)),  # keys may be new
             Spool(wiring.settings.state / SPOOL_FOLDER / name, spool_bytes),
             lambda warning: log.warning("change log", cluster=name, warning=warning),
             wiring.links,

@@ -47,7 +47,7 @@ from quorate.runbooks import list_runbooks
 from worker.runtime.temporal_connection import order_search_attributes
 from worker.runtime.wiring import Wiring
 from worker.service.kit.archive import read_kit_settings
-from workflows.plan_query import PlanQueryWorkflow
+from workflows.plan_query import PlanQueryWorkflow, RehearsalQueryWorkflow
 from workflows.scheduled_backup import ScheduledBackup
 from workflows.scheduled_drill import ScheduledDrill
 from workflows.scheduled_maintenance import ScheduledMaintenance
@@ -69,6 +69,7 @@ WORKFLOWS = (
     ScheduledDrill,
     ScheduledMaintenance,
     PlanQueryWorkflow,
+    RehearsalQueryWorkflow,
 )
 BACKUP_WORKFLOWS = tuple(load_workflow(runbook) for runbook in list_runbooks() if runbook.moves_backups)
 

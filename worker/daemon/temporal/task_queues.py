@@ -34,6 +34,7 @@ from worker.daemon.temporal.registry import (
     list_step_activities,
     list_stream_activities,
 )
+from worker.daemon.temporal.rehearsal_answers import RehearsalActivity
 from worker.daemon.temporal.worker_group import OwnLoopWorker, WorkerGroup
 from worker.runtime.namespace_ownership import NamespaceOwnership
 from worker.runtime.temporal_connection import order_search_attributes
@@ -77,7 +78,8 @@ def build_workers(
     heads = ChainHeads(wiring.journals.head)
     admission = AdmissionActivity(inventory, node_wiring.claim_scan.found)
     answer_query = PlanAnswerActivity(admission, node_wiring).answer_query
-    step_activities: Activities = [*list_step_activities(node_wiring), admission.admit, answer_query]
+    rehearse = RehearsalActivity(inventory, wiring).answer_query
+    step_activities: Activities = [*list_step_activities(node_wiring), admission.admit, answer_query, rehearse]
     stream_activities: Activities = [*list_stream_activities(wiring), admission.admit]
     return [
         build_queue_workers(

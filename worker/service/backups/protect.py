@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
-from quorate.backup.marks import Mark, MarkKind, write_mark
+from quorate.backup.marks import Mark, MarkKind, date_after_overruled, write_mark
 from quorate.errors import BadInput
 from quorate.remote.command import Ticket
 from worker.runtime.wiring import Wiring
@@ -39,5 +39,6 @@ def change_protection(
     fields.update(operation=ticket.operation, cluster=manifest.cluster, snapshot=manifest.id, reason=reason)
     with record_outcome(wiring, ticket.operation, kind.value, fields):
         mark = Mark(manifest.directory, kind, datetime.now(UTC), change.actor, ticket.operation, reason)
-        write_mark(wiring.open_audited_store(manifest.cluster, change.store, ticket), mark, wiring.signing_key)
+        store = wiring.open_audited_store(manifest.cluster, change.store, ticket)
+        write_mark(store, date_after_overruled(store, mark), wiring.signing_key)
         fields.update(protected=read_marks(wiring, manifest, change.store).protected)

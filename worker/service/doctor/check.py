@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.errors import QuorateError
+from quorate.remote.command import Node, format_ssh_command
 from worker.service.exit_codes import UNREACHABLE
 
 
@@ -76,3 +77,8 @@ def run_check(
 def advise_editing_inventory(what_to_do: str) -> Advice:
     """Advise a remedy that a person has to carry out, after the command that shows the settings in question."""
     return advise("config show", comment=what_to_do)
+
+
+def advise_login(node: Node, command: str = "", comment: str = "") -> Advice:
+    """Advise to log in to the node, or to run `command` there."""
+    return Advice(f"{format_ssh_command(node)} {command}" if command else format_ssh_command(node), comment=comment)

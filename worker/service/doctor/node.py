@@ -4,43 +4,25 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from activities.streams.checksums import verify_sha256
-from activities.streams.compression import decompress_zstd
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.cluster.late_answers import advise_longer_look, has_waited_long, list_late_members
 from quorate.cluster.state import ClusterState
 from quorate.cluster.supervision import explain_unsupervised
-from quorate.distributions.server_state import read_server_state
-from quorate.distributions.start_checks import list_restore_obstacles
-from quorate.errors import NoAnswer, QuorateError, Refusal
-from quorate.etcd.members import get_minor_version
+from quorate.errors import NoAnswer, QuorateError
 from quorate.inventory.models import Cluster
 from quorate.node.facts.containers import NEEDS_PAGE
 from quorate.node.facts.probe import NodeState
-from quorate.node.facts.stored_tool import StoredTool
-from quorate.node.programs.restore_tool import (
-    NOEXEC_REASON,
-    RestoreTool,
-    advise_fetch,
-    check_release_tool,
-    describe_missing_tool,
-    find_restore_tool,
-)
 from quorate.ports import RemoteNodes
-from quorate.remote.command import Command, Node, format_root_shell, format_ssh_address, format_ssh_command
+from quorate.remote.command import Command, Node, format_root_shell, format_ssh_address
 from quorate.restore.disk_space import compute_space_needs, list_tool_space, sum_space
 from quorate.restore.environment_gates import is_crictl_missing, list_static_pods
 from quorate.text.quantities import format_size
 from worker.runtime.wiring import Wiring
-from worker.service.doctor.check import DoctorCheck, advise_editing_inventory, build_warning, run_check
+from worker.service.doctor.check import DoctorCheck, advise_editing_inventory, advise_login, build_warning, run_check
+from worker.service.doctor.restore import check_restore_tool
 
 SSH_KINDS = {"unreachable", "denied", "host-key-changed", "host-key-unknown"}
 SKEW_S_MAX = 30.0
-
-
-def advise_login(node: Node, command: str = "", comment: str = "") -> Advice:
-    """Advise to log in to the node, or to run `command` there."""
-    return Advice(f"{format_ssh_command(node)} {command}" if command else format_ssh_command(node), comment=comment)
 
 
 def check_jump_host(wiring: Wiring, name: str, jump: Node) -> DoctorCheck:
@@ -68,7 +50,9 @@ def check_node(
     yield check_forwarding(node, survey)
     yield from check_distribution_unit(cluster, name, node_state)
     if cluster.is_managed("restore"):  # else the distribution restores with its own program
-        yield from check_restore_needs(wiring, node, cluster, survey)
+        yield from check_supervision(cluster, name, node_state)
+        yield from check_crictl_installed(node, cluster, survey)
+        yield from check_node_disk_space(cluster, name, survey)
         yield check_restore_tool(wiring, node, cluster, survey)
     now = datetime.now(UTC).timestamp()  # the node has read its clock at some moment since it was asked
     skew_s = max(node_state.now - now, 0.0) + min(node_state.now - (survey.asked_at or now), 0.0)
@@ -80,14 +64,6 @@ def check_node(
         evidence=f"the clock is {abs(skew_s):.0f} s {'ahead of' if skew_s > 0 else 'behind'} this machine",
         advice=NO_ADVICE if ok else advise_login(node, "timedatectl"),
     )
-
-
-def check_restore_needs(wiring: Wiring, node: Node, cluster: Cluster, survey: ClusterState) -> Iterator[DoctorCheck]:
-    """Check what a restore needs of a node that answers, apart from the restore tool."""
-    yield from check_supervision(cluster, node.name, survey.reachable[node.name])
-    yield from check_server(wiring.hosts, node, cluster)
-    yield from check_crictl_installed(node, cluster, survey)
-    yield from check_node_disk_space(cluster, node.name, survey)
 
 
 def check_sudo(hosts: RemoteNodes, node: Node) -> DoctorCheck:
@@ -150,85 +126,6 @@ def check_forwarding(node: Node, survey: ClusterState) -> DoctorCheck:
     directly = "sshd does not forward ports: etcd is reached directly"
     message = directly if node.name in survey.refused_forwarding else "sshd forwards ports"
     return DoctorCheck("forwarding", node.name, ok=True, evidence=message)
-
-
-def check_restore_tool(wiring: Wiring, node: Node, cluster: Cluster, survey: ClusterState) -> DoctorCheck:
-    """Check for a restore tool of the same minor version as the running etcd, else as the newest backup."""
-    name = node.name
-    node_state, etcd = survey.nodes[name], survey.etcd[name]
-    assert isinstance(node_state, NodeState)
-    path, tool = cluster.etcd.restore_tool, find_restore_tool(cluster.etcd, node_state)
-    version = tool.version
-    etcd_version = "" if isinstance(etcd, NoAnswer) else etcd.version
-    if not etcd_version and survey.manifests:
-        etcd_version = survey.manifests[-1].source.version
-    install = f"install the etcdutl of etcd {get_minor_version(etcd_version) or '(its version)'} there as {path}"
-    remedy = advise_login(node, "uname -m", install)
-    if not version:
-        evidence = describe_missing_tool(cluster.etcd, node_state)
-        return DoctorCheck("restore-tool", name, ok=False, evidence=evidence, advice=advise_fetch(node.cluster))
-    if tool.stored and tool.stored.is_local:
-        return check_release(wiring, node, tool.stored.key, etcd_version)
-    if tool.stored:
-        return check_stored_tool(wiring, node, tool.stored)
-    if tool.image:
-        return check_image_tool(wiring, node, tool, remedy)
-    if not etcd_version:
-        return build_warning("restore-tool", name, f"the tool has version {version}, but etcd's version is unknown")
-    ok = get_minor_version(version) == get_minor_version(etcd_version)
-    message = f"the tool has version {version}, and etcd has version {etcd_version}"
-    return DoctorCheck("restore-tool", name, ok=ok, evidence=message, advice=NO_ADVICE if ok else remedy)
-
-
-def check_release(wiring: Wiring, node: Node, source: str, etcd_version: str) -> DoctorCheck:
-    """Run the tool of `etcd.programs` on the node, as a backup does before it stores the tool."""
-    try:
-        program = wiring.releases.find_program(source, RestoreTool("", etcd_version).program)
-        output = wiring.hosts.tried(node, ("version",), wiring.releases.read_program(source, program))
-        version = check_release_tool(source, output, etcd_version)
-    except QuorateError as error:
-        advice = advise("page", "needs") if NOEXEC_REASON in str(error) else advise_fetch(node.cluster)
-        return DoctorCheck("restore-tool", node.name, ok=False, evidence=str(error), advice=advice)
-    evidence = f"{program.name} {version} from {source} runs here, but the store has it only after the next backup"
-    return build_warning("restore-tool", node.name, evidence)
-
-
-def check_image_tool(wiring: Wiring, node: Node, tool: RestoreTool, remedy: Advice) -> DoctorCheck:
-    """Run the restore tool in its image, as a restore runs a copy of it."""
-    try:
-        output = b"".join(wiring.hosts.read(node, tool.trial())).decode(errors="replace")
-    except QuorateError as error:
-        return DoctorCheck("restore-tool", node.name, ok=False, evidence=str(error), advice=remedy)
-    ok = tool.version in output
-    result = "runs, and a restore copies it" if ok else f"reports {output.strip()[:80]!r}"
-    message = f"{tool.program} {tool.version} from {tool.image} {result}"
-    return DoctorCheck("restore-tool", node.name, ok=ok, evidence=message, advice=NO_ADVICE if ok else remedy)
-
-
-def check_stored_tool(wiring: Wiring, node: Node, tool: StoredTool) -> DoctorCheck:
-    """Send the stored tool to the node as a restore does, run it for its version, and remove it."""
-    if tool.unsigned:
-        remedy = advise("page", "tool-unsigned", comment="says what to do")
-        return DoctorCheck(
-            "restore-tool",
-            node.name,
-            ok=False,
-            evidence=f"the node has no restore tool, and {tool.unsigned}",
-            advice=remedy,
-        )
-    store = wiring.stores.at(wiring.settings.get_store(node.cluster))
-    try:
-        program = decompress_zstd(verify_sha256(store.get(tool.key), tool.stored_sha256, tool.key), tool.key)
-        output = wiring.hosts.tried(node, ("version",), program)
-    except QuorateError as error:
-        install = f"install the etcdutl of etcd {tool.version} there, since the one in the store cannot be used"
-        remedy = advise_login(node, "uname -m", install)
-        return DoctorCheck("restore-tool", node.name, ok=False, evidence=str(error), advice=remedy)
-    ok = tool.version in output
-    result = "runs here, and a restore uploads it" if ok else f"reports {output.strip()[:80]!r}"
-    return DoctorCheck(
-        "restore-tool", node.name, ok=ok, evidence=f"{tool.program} {tool.version} from the store {result}"
-    )
 
 
 def check_node_disk_space(cluster: Cluster, name: str, survey: ClusterState) -> Iterator[DoctorCheck]:
@@ -303,18 +200,3 @@ def check_distribution_unit(cluster: Cluster, name: str, node: NodeState) -> Ite
     if own and own.unit and unit and unit.load != "loaded":
         message = f"{name} has no {unit.unit}, so Quorate can neither bundle nor stop the unit of {own.title}"
         yield build_warning("server-unit", name, message, advise_editing_inventory("correct `etcd.unit`"))
-
-
-def check_server(hosts: RemoteNodes, node: Node, cluster: Cluster) -> Iterator[DoctorCheck]:
-    """Report a server of K3s or RKE2 on which every restore would be refused."""
-    own = cluster.own_distribution
-    if not own or not own.has_token:
-        return
-
-    def examine_server() -> str:
-        server = read_server_state(lambda command: b"".join(hosts.read(node, command)), cluster.etcd.process, own.id)
-        if obstacles := list(list_restore_obstacles(server)):
-            raise Refusal("; ".join(f"{node.name} {each}" for each in obstacles))
-        return "it runs etcd and the API server, and Rancher does not manage it"
-
-    yield run_check("restorable", node.name, examine_server, advise("page", "restorable"))

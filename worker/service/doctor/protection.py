@@ -136,7 +136,7 @@ def check_retention(settings: Settings, name: str) -> DoctorCheck:
     if schedule_lines:
         message = "old backups are not removed automatically, because backups are not scheduled"
         return build_warning("retention", name, message, additions=schedule_lines)
-    return DoctorCheck("retention", name, ok=True, evidence="old backups are removed after each scheduled backup")
+    return DoctorCheck("retention", name, ok=True, evidence="a prune follows each scheduled backup")
 
 
 def check_proofs(settings: Settings, name: str) -> DoctorCheck:

@@ -22,6 +22,7 @@ from worker.runtime.wiring import Wiring
 from worker.service.doctor.change_log import check_change_log
 from worker.service.doctor.check import DoctorCheck, InventoryLine, advise_editing_inventory, build_warning, run_check
 from worker.service.doctor.credentials import check_certificates
+from worker.service.doctor.daemon_rehearsal import ClusterChecks, DaemonRehearsals
 from worker.service.doctor.kubernetes import check_api_machine
 from worker.service.doctor.link import check_link
 from worker.service.doctor.machine import check_own_machine
@@ -32,11 +33,22 @@ from worker.service.doctor.protection import (
     check_protection,
     warn_of_no_encryption,
 )
+from worker.service.doctor.restore import SILENCE_GATES, check_restore_gates
 from worker.service.doctor.sandbox import check_sandbox
 from worker.service.doctor.site_loss import check_server_bundle, check_site_endpoint, check_site_loss
-from worker.service.doctor.store import check_object_lock, check_sas_end, check_store
+from worker.service.doctor.store import NO_LOCK, check_sas_end, check_store
 from worker.service.exit_codes import FINDINGS, UNREACHABLE
 from worker.service.threads import start_thread
+
+# A failed check of a node has said what these gates would say again.
+GATES_BY_CHECK = {
+    **dict.fromkeys(("ssh", "sudo", "shell"), tuple(SILENCE_GATES)),
+    "restore-tool": ("no-tool", "tool-unsigned", "version"),
+    "space": ("no-space",),
+    "crictl": ("no-crictl",),
+    "forwarding": ("not-forwarded",),
+    "clock": ("clock-skew",),
+}
 
 
 async def run_doctor(wiring: Wiring, cluster: str = "") -> list[DoctorCheck]:
@@ -46,9 +58,14 @@ async def run_doctor(wiring: Wiring, cluster: str = "") -> list[DoctorCheck]:
     for name in names:
         settings.get_cluster(name)
     cluster_ids: dict[str, str] = {}
-    checks = await collect_checks(
-        check_own_machine(settings), *(check_cluster(wiring, name, cluster_ids) for name in names)
-    )
+    daemon = DaemonRehearsals(settings, wiring.timeout_s)
+
+    async def rehearse_cluster(name: str) -> list[DoctorCheck]:
+        result = await daemon.fetch_checks(name) or await check_cluster(wiring, name)
+        cluster_ids[name] = result.cluster_id
+        return [*daemon.describe_rehearsal(name), *result.checks]
+
+    checks = await collect_checks(check_own_machine(settings), *map(rehearse_cluster, names))
     return [
         DoctorCheck("config", str(settings.path), ok=True, evidence=f"clusters: {', '.join(names)}"),
         *checks,
@@ -88,16 +105,17 @@ def check_inventory(settings: Settings, cluster_ids: Mapping[str, str]) -> Itera
         yield build_warning("reload", subject, finding.evidence, finding.advice)
 
 
-async def check_cluster(wiring: Wiring, name: str, cluster_ids: dict[str, str]) -> list[DoctorCheck]:
-    """Run all checks of one cluster at the same time, and return them in a fixed order. Add its id to the others."""
-    cluster = wiring.settings.get_cluster(name)
+async def check_cluster(wiring: Wiring, name: str) -> ClusterChecks:
+    """Run all checks of one cluster at the same time, and return them in a fixed order."""
+    cluster, cluster_ids = wiring.settings.get_cluster(name), dict[str, str]()
     checks = await collect_checks(
         start_thread(lambda: list(check_backups(wiring, name, cluster))),
         check_protection(wiring.settings, name),
         start_thread(lambda: list(check_certificates(wiring, name, cluster))),
         start_thread(lambda: list(check_machines(wiring, name, cluster, cluster_ids))),
     )
-    return [replace(each, advice=replace_refused_advice(cluster, each.advice)) for each in checks]
+    advised = tuple(replace(each, advice=replace_refused_advice(cluster, each.advice)) for each in checks)
+    return ClusterChecks(advised, cluster_ids[name])
 
 
 def check_sas_ends(wiring: Wiring, name: str, cluster: Cluster) -> Iterator[DoctorCheck]:
@@ -113,22 +131,12 @@ def check_sas_ends(wiring: Wiring, name: str, cluster: Cluster) -> Iterator[Doct
 
 
 def check_backups(wiring: Wiring, name: str, cluster: Cluster) -> Iterator[DoctorCheck]:
-    """Check the store, and the keys with which backups are encrypted and signed."""
-    store = wiring.settings.get_store(name)
-    yield run_check(
-        "store",
-        f"{name} {store.url}",
-        lambda: check_store(wiring.stores.at(store), name),
-        advise_editing_inventory("correct the settings of the store, or the store itself"),
-    )
+    """Check the stores, and the keys with which backups are encrypted and signed."""
+    for store in cluster.backup.stores:
+        yield from check_store(wiring.stores, wiring.settings.get_store(name, store), name, cluster.backup)
     yield from check_sas_ends(wiring, name, cluster)
-    yield run_check(
-        "lock",
-        name,
-        lambda: check_object_lock(wiring.stores.at(store), name, cluster.backup.lock),
-        advise_editing_inventory("correct backup.lock, or the settings of the bucket"),
-        is_note=cluster.backup.lock is None,
-    )
+    if cluster.backup.lock is None:
+        yield DoctorCheck("lock", name, ok=True, evidence=NO_LOCK, is_note=True)
     if cluster.backup.recipients:
         remedy = advise_editing_inventory("correct the keys in `backup`")
         yield run_check("encryption", name, lambda: check_encryption(wiring.cipher, cluster.backup), remedy)
@@ -176,8 +184,10 @@ def check_machines(wiring: Wiring, name: str, cluster: Cluster, cluster_ids: dic
         ]
 
     with ThreadPoolExecutor(len(cluster.members)) as pool:
-        for checks in pool.map(check_member, cluster.members):
-            yield from checks
+        checks = [check for each in pool.map(check_member, cluster.members) for check in each]
+    yield from checks
+    reported = {gate for each in checks if not each.ok for gate in GATES_BY_CHECK.get(each.id, ())}
+    yield from check_restore_gates(wiring, name, cluster, survey, reported)
     yield from check_link(wiring, name, cluster, survey)
     for server in cluster.api_servers:
         remedy = advise_editing_inventory(f"correct `kubernetes.api_servers` of {name}")

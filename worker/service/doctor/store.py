@@ -1,119 +1,117 @@
-"""Checks of a store: a test object, the object lock, and the end of a SAS."""
+"""Checks of a store: the rehearsal of its jobs, and the end of a SAS."""
 
-import time
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from urllib.parse import parse_qs
 
+from activities.adapters.stores.variables import describe_store_variables
+from activities.backup.store_rehearsal import open_rehearsal
 from quorate.advice import advise
-from quorate.errors import AlreadyThere, Corrupt, Denied, Failed
-from quorate.inventory.backup_policy import Lock
-from quorate.ports import ObjectStore
-from worker.service.doctor.check import WarningText
+from quorate.errors import QuorateError
+from quorate.inventory.backup_policy import Backup
+from quorate.inventory.fields import LockMode
+from quorate.inventory.stores import Store
+from quorate.ports import ObjectStore, ObjectStores
+from worker.runtime.rehearsal_wiring import build_rehearsal_services
+from worker.service.doctor.check import (
+    DoctorCheck,
+    WarningText,
+    build_failure,
+    build_warning,
+)
 
-STORE_CANARY = "canary/store"  # followed by the date
-CANARY_LINE = b"this shows that backups can be stored here\n"
-CANARY_BYTES = 5 << 20  # one part of an upload to S3, which is the largest body that Quorate sends there
-LISTING_S, LISTING_POLL_S = 15.0, 0.5
-RIGHTS_PAGE = advise("page", "stores", comment="the permissions that Quorate needs in a store")
-LOCK_CANARY = "canary/lock"
-LOCK_DURATION = timedelta(days=1)  # leaves at most one version a day, however often the check runs
+RIGHTS_PAGE = advise("page", "stores", comment="the settings and permissions that Quorate needs in a store")
+NO_LOCK = "backups have no lock (backup.lock): anyone with the daemon's credentials can remove them"
 SAS_WARNING_PERIOD = timedelta(days=14)
 
 
-def check_store(store: ObjectStore, cluster: str, now: datetime | None = None) -> str:
-    """Describe the store. Denied names a missing right without which nothing works.
+@dataclass(slots=True)
+class StoreResult:
+    """What a rehearsal has shown, apart from the jobs without which there is no backup."""
 
-    Locked buckets, and keys that may remove nothing, are good practice: there one object a day stays, however often
-    the check runs.
-    """
-    store.check()
-    key = f"{cluster}/{STORE_CANARY}-{now or datetime.now(UTC):%Y-%m-%d}"
-    put_canary(store, key)
-    if (content := read_canary(store, key)) not in {build_canary(), CANARY_LINE}:  # 0.3.0 leaves one line
-        raise Corrupt(f"the store returned {len(content)} bytes that differ from what was written to {key}")
-    if not wait_for_listing(store, key):
-        raise Denied(
-            f"{key} was written, but the store does not list it within {LISTING_S:.0f} s, so no backup is found",
-            next=RIGHTS_PAGE,
-        )
-    is_removed, upload_problems = remove_canary(store, key), check_upload_listing(store, cluster)
-    ending = " and removed" if is_removed else ", but not removed: retention cannot remove backups"
-    description = "; ".join((f"objects can be stored, read, listed{ending}", *upload_problems))
-    return description if is_removed and not upload_problems else WarningText(description)
+    has_pruned: bool = False
+    prune_error: QuorateError | None = None
+    lock_error: QuorateError | None = None
+    remarks: tuple[str, ...] = ()
 
 
-def build_canary() -> bytes:
-    return CANARY_LINE.ljust(CANARY_BYTES)
-
-
-def put_canary(store: ObjectStore, key: str) -> None:
-    try:
-        store.put(key, (build_canary(),), lambda _: None)
-    except AlreadyThere:
-        return  # a store says that only to clients that may write
-    except Denied as error:
-        raise Denied(
-            f"objects cannot be written: {error}; the test object has {CANARY_BYTES >> 20} MiB",
-            next=error.advice or RIGHTS_PAGE,
-        ) from error
-
-
-def wait_for_listing(store: ObjectStore, key: str) -> bool:
-    """Tell whether the store lists the object. Some stores do so only after a while."""
-    deadline = time.monotonic() + LISTING_S
-    while not any(each.key == key for each in store.ls(key)):
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(LISTING_POLL_S)
-    return True
-
-
-def read_canary(store: ObjectStore, key: str) -> bytes:
-    try:
-        return b"".join(store.get(key))
-    except Denied as error:
-        raise Denied(f"objects cannot be read, which every backup needs: {error}", next=RIGHTS_PAGE) from error
-
-
-def remove_canary(store: ObjectStore, key: str) -> bool:
-    try:
-        store.remove(key)
-    except Denied:
-        return False
-    return True
-
-
-def check_upload_listing(store: ObjectStore, cluster: str) -> tuple[str, ...]:
-    """Return what cannot be cleaned up without the right to list uploads."""
+def rehearse_store(
+    store: ObjectStore, settings: Store, cluster: str, *, has_log: bool, lock: LockMode | None = None
+) -> StoreResult:
+    """Do every job on a sample. The error of a backup, the change log, a listing or a fetch is raised."""
+    result = StoreResult()
+    with open_rehearsal(build_rehearsal_services, settings, store, cluster) as rehearsal:
+        with name_job("a backup fails"):
+            backup = rehearsal.back_up()
+        if has_log:
+            with name_job("the change log cannot be stored"):
+                rehearsal.write_log()
+        with name_job("a restore cannot find or read its data"):
+            rehearsal.wait_for_listing()
+            rehearsal.fetch(backup)
+        try:
+            with name_job("retention cannot remove backups"):
+                result.has_pruned = rehearsal.prune()
+        except QuorateError as error:
+            result.prune_error = error
+        if not (result.has_pruned or result.prune_error):
+            result.remarks += ("it is unknown whether a prune works, because the bucket locks every new object",)
+        elif has_log and not rehearsal.shorten_log():
+            result.remarks += ("old segments cannot be removed, so the change log grows",)
+        try:
+            if lock:
+                rehearsal.try_lock(backup, lock)
+        except QuorateError as error:
+            result.lock_error = error
     try:
         store.list_unfinished_uploads(f"{cluster}/")
-    except Denied:
-        return ("incomplete uploads are not cleaned up: set a lifecycle rule on the bucket",)
-    return ()
+    except QuorateError:
+        result.remarks += ("incomplete uploads are not cleaned up: set a lifecycle rule on the bucket",)
+    return result
 
 
-def check_object_lock(store: ObjectStore, cluster: str, lock: Lock | None) -> str:
-    """Describe the lock. Failed if the store deletes an object that it should hold."""
-    if lock is None:
-        return "backups have no lock (backup.lock): anyone with the daemon's credentials can remove them"
-    key = f"{cluster}/{LOCK_CANARY}"
-    if not (canaries := store.ls(key)) or not store.describe_lock(key):
-        if canaries:
-            store.remove(key)
-        store.put(key, (b"it must not be possible to remove this\n",), lambda _: None)
-        store.lock(key, datetime.now(UTC) + LOCK_DURATION, lock.mode)
-    until = store.describe_lock(key)
+@contextmanager
+def name_job(consequence: str) -> Iterator[None]:
     try:
-        store.remove(key)
-    except Denied:
-        return f"the lock works: a test object could not be removed ({until}, {lock.mode} mode)"
-    raise Failed(
-        f"the store has removed {key}, which was {until or 'not locked although that was requested'}: backups "
-        "are not protected",
-        next=advise(
-            "doctor", comment="after you enabled Object Lock on the bucket, without the right to bypass governance"
-        ),
-    )
+        yield
+    except QuorateError as error:
+        raise type(error)(f"{consequence}: {error}", next=error.advice) from error
+
+
+def check_store(stores: ObjectStores, settings: Store, cluster: str, policy: Backup) -> Iterator[DoctorCheck]:
+    """Check a store for the work that the inventory gives it."""
+    subject, lock = f"{cluster} {settings.url}", policy.lock.mode if policy.lock and settings.can_lock else None
+
+    def fail(check_id: str, about: str, error: QuorateError) -> DoctorCheck:
+        check = build_failure(check_id, about, error, RIGHTS_PAGE)
+        return replace(check, evidence=check.evidence + describe_store_variables(settings, os.environ))
+
+    try:
+        result = rehearse_store(stores.at(settings), settings, cluster, has_log=bool(policy.continuous), lock=lock)
+    except QuorateError as error:
+        yield fail("store", subject, error)
+        yield from [build_warning("lock", cluster, "it is unknown whether the lock works")] if lock else ()
+        return
+    jobs = f"a backup, {'the change log, ' if policy.continuous else ''}a listing"
+    if result.prune_error and policy.retention:
+        yield replace(fail("store", subject, result.prune_error), is_unreachable=False)
+    else:
+        ending = ", a fetch and a prune work" if result.has_pruned else " and a fetch work"
+        ending += ", but no backup can be removed" if result.prune_error else ""
+        evidence = "; ".join((jobs + ending, *result.remarks))
+        yield (
+            build_warning("store", subject, evidence)
+            if result.remarks
+            else DoctorCheck("store", subject, ok=True, evidence=evidence, is_note=bool(result.prune_error))
+        )
+    if result.lock_error:
+        yield fail("lock", cluster, result.lock_error)
+    elif lock:
+        evidence = f"the lock works: a sample could not be removed from {settings.url} ({lock} mode)"
+        yield DoctorCheck("lock", cluster, ok=True, evidence=evidence)
 
 
 def read_sas_end(sas: str) -> datetime | None:

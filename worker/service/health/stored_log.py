@@ -25,7 +25,10 @@ def read_stored_log(wiring: Wiring, name: str, survey: ClusterState, newest_key:
     kept_since = time.time() - cluster.backup.continuous.keep
 
     def list_log() -> StoredLog:
-        log = wiring.surveyor.open_change_log(name, cluster, wiring.settings.get_store(name))
+        store = wiring.settings.get_store(name)
+        log = replace(
+            wiring.surveyor.open_change_log(name, cluster, store), store=wiring.stores.open_without_spool(store)
+        )
         index = log.read_index()
         latest = find_latest_moment(log, index, survey.backups.foldable, survey.related())
         summary = summarize_stored_log(index, latest, kept_since=kept_since)

@@ -18,6 +18,7 @@ from quorate.backup.recovery_kit import (
     KIT_INVENTORY_FILE,
     KIT_README_FILE,
     KIT_RUNBOOKS_FOLDER,
+    KIT_SERVER_FILE,
     KIT_TOOLS_FOLDER,
     KIT_WHEELS_FOLDER,
     CurrentKitState,
@@ -37,11 +38,12 @@ from quorate.backup.restore_tools import (
     list_object_sizes,
     read_signed_tools,
 )
-from quorate.errors import BadInput, Corrupt, Denied, QuorateError
+from quorate.errors import BadInput, Corrupt, Denied, NoDaemon, QuorateError
 from quorate.inventory.writer import dump_inventory
 from worker.inventory_file import Settings
 from worker.runtime.azure_extra import AZURE_EXTRA, AZURE_PACKAGES, require_azure_extra
 from worker.runtime.operations_client import get_version
+from worker.runtime.temporal_server import find_binary
 from worker.service.kit.wheels import build_wheels, describe_python, list_pages, zip_files
 
 if TYPE_CHECKING:
@@ -108,6 +110,10 @@ def collect_local_files(wiring: "Wiring") -> tuple[dict[str, bytes], list[str]]:
             require_azure_extra()
     except Denied as error:
         findings.append(f"the kit cannot read a store in Azure: {error}")
+    try:
+        contents[KIT_SERVER_FILE] = find_binary(wiring.settings).read_bytes()
+    except (NoDaemon, OSError) as error:
+        findings.append(f"the kit has no Temporal server: {error}")
     wheels = build_wheels(AZURE_PACKAGES if uses_azure else ())
     contents |= {f"{KIT_WHEELS_FOLDER}/{name}": data for name, data in wheels.items()}
     contents |= {f"{KIT_RUNBOOKS_FOLDER}/{name}": path.read_bytes() for name, path in list_pages().items()}

@@ -95,6 +95,8 @@ def read_own_files() -> dict[str, bytes]:
     """Read Quorate's own files, also if it runs from its sources."""
     root = Path(worker.__file__).parent.parent
     paths = {path.relative_to(root).as_posix(): path for name in PACKAGES for path in (root / name).rglob("*.py")}
+    for folder in ("static", "templates"):
+        paths |= {path.relative_to(root).as_posix(): path for path in (root / "worker/console" / folder).iterdir()}
     paths |= {f"worker/pages/{name}": path for name, path in list_pages().items()}
     paths |= {f"worker/pages/drills/{path.name}": path for path in list_shipped_scenarios().values()}
     return {name: path.read_bytes() for name, path in paths.items()}

@@ -84,7 +84,7 @@ async def ask_daemon_for_plan(planner: Planner, query: PlanQuery) -> Plan | None
     if not (planner.settings.inventory.temporal.address or daemon_status.is_daemon_ready(planner.settings)):
         return None
     with gc_disabled():
-        from worker.service.operations.daemon_plan import fetch_daemon_plan  # it loads Temporal's library
+        from worker.service.operations.daemon_query import fetch_daemon_plan  # it loads Temporal's library
     return await fetch_daemon_plan(planner.settings, query, planner.report_progress)
 
 

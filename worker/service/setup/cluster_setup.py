@@ -1,9 +1,16 @@
 """Set up the protection of a cluster: settle the options, read the nodes, and write the inventory."""
 
+from dataclasses import replace
+
 from quorate.advice import Advice
+from quorate.discovery.etcd_settings import find_own_restore_tool
 from quorate.errors import HostKeyChanged, QuorateError, Unreachable
 from quorate.remote.known_hosts import format_known_host_name
 from quorate.remote.ssh_destination import SshDestination
+from worker.inventory_file import Settings
+from worker.runtime.wiring import Wiring
+from worker.service.doctor.restore import SILENCE_GATES, check_restore_gates
+from worker.service.health.cluster_health import survey_cluster
 from worker.service.setup.destinations import Destinations, SshFlags
 from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.discovery import InitOptions, InitResult, create_inventory
@@ -25,7 +32,30 @@ def set_up_cluster(
     except QuorateError as error:
         error.advice = advise_on_node_error(error, destinations.first, options)
         raise
-    return options, provide_restore_tool(options, result, flags.release, dialog, actor)
+    return options, add_refusing_gates(options, provide_restore_tool(options, result, flags.release, dialog, actor))
+
+
+def add_refusing_gates(options: InitOptions, result: InitResult) -> InitResult:
+    """Say why a restore would be refused. A draft is not complete yet, and a lost site has gates of its own."""
+    if options.plan is None or options.is_lost_site:
+        return result
+    name, wiring = options.cluster.value, Wiring(Settings(options.inventory_path, result.content.inventory), "cli")
+    cluster = wiring.settings.get_cluster(name)
+    reported = {*SILENCE_GATES, "rancher-agent", "etcd-only-server"}
+    reported |= {"no-kubeconfig"} if result.lacks_kubeconfig else set()
+    reported |= set() if find_own_restore_tool(tuple(each for each in result.nodes if each.there)) else {"no-tool"}
+    try:
+        survey = survey_cluster(wiring, name, cluster)
+        survey = wiring.surveyor.try_image_tools(name, cluster, wiring.settings.get_store(name), survey)
+        checks = check_restore_gates(wiring, name, cluster, survey, reported)
+    finally:
+        wiring.hosts.close()
+    texts = {each: f"{each.evidence}. Run `{each.advice.format_command()}`." for each in checks}
+    return replace(
+        result,
+        findings=(*result.findings, *(text for each, text in texts.items() if not each.ok)),
+        notes=(*result.notes, *(text for each, text in texts.items() if each.is_warning)),
+    )
 
 
 def advise_on_node_error(error: QuorateError, first: SshDestination, options: InitOptions) -> Advice:

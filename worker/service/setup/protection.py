@@ -100,7 +100,9 @@ class ProtectionQuestions:
     def _try_writing(self, cluster: str, *, has_backups: bool) -> None:
         """Refuse a store that takes no writes, unless it has backups: their restore only needs to read."""
         try:
-            self.store.check_writable(cluster)
+            if (prune_error := self.store.rehearse(cluster)) and not has_backups:
+                note = f"Allow these keys to delete, or take `retention` out of the inventory. Now, {prune_error}"
+                self.store = replace(self.store, note=f"{self.store.note} {note}".lstrip())
         except QuorateError as error:
             if not has_backups:
                 raise

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.stores.kinds import StoreAdapters, check_bucket, open_for_trial
+from activities.adapters.stores.variables import describe_store_variables
 from activities.cluster.cached_backup_index import read_manifests
 from quorate.backup.catalogue import BackupIndex, Manifest, build_backup_index, select_manifests
 from quorate.continuous.segment import LOG_FOLDER, format_log_prefix, parse_segment_key
@@ -27,7 +28,7 @@ from quorate.errors import BadInput, QuorateError
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, StoredObject
 from worker.runtime.azure_extra import load_azure_stores
-from worker.service.doctor.store import check_store
+from worker.service.doctor.store import rehearse_store
 from worker.service.setup.azure_store import SECRET_VARIABLES, build_azure_values, describe_sas_end, read_azure_secret
 from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.files import expand_path
@@ -114,10 +115,10 @@ class ChosenStore:
         """List the cluster ids that restores have made."""
         return frozenset(link.after for link in load_lineages(self.objects, cluster))
 
-    def check_writable(self, cluster: str) -> None:
-        """Store, read and remove a test object. A directory that does not exist is not created yet."""
+    def rehearse(self, cluster: str) -> QuorateError | None:
+        """Do the store's jobs on a sample, and return the error of the prune. No directory is created yet."""
         with open_for_trial(self.settings, self.objects) as objects:
-            check_store(objects, cluster)
+            return rehearse_store(objects, self.settings, cluster, has_log=True).prune_error
 
     def refer_to_key_files(self, folder: Path) -> tuple[Store, Mapping[Path, str]]:
         """Return settings that read the keys from files, and those files. A daemon then needs no variables."""
@@ -130,6 +131,7 @@ class ChosenStore:
     def explain_error(self, error: QuorateError) -> QuorateError:
         """Name the store in an error of its first use, and say what to change."""
         message = f"the store {self.settings.place} cannot be used, so nothing was written: {error}"
+        message += describe_store_variables(self.settings, os.environ)
         return type(error)(message, next=error.advice or advise_repeat(comment=self.retry_condition))
 
 

@@ -1,26 +1,36 @@
-"""Ask the daemon for a plan. This module loads Temporal's library."""
+"""Ask the daemon for a plan or a rehearsal. This module loads Temporal's library."""
 
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeVar
 
 from temporalio.client import WorkflowFailureError, WorkflowHandle
 from temporalio.service import RPCError
 
 from quorate.advice import decode_advice
 from quorate.engine.plan import Plan
-from quorate.engine.plan_query import QUERY_TIMEOUT, QUERY_WORKFLOW, PlanAnswer, PlanQuery
+from quorate.engine.plan_query import (
+    QUERY_TIMEOUT,
+    QUERY_WORKFLOW,
+    REHEARSAL_WORKFLOW,
+    PlanAnswer,
+    PlanQuery,
+    RehearsalQuery,
+)
 from quorate.errors import QuorateError, list_error_kinds
 from worker.inventory_file import Settings
 from worker.runtime.operations_client import POLL_S, OperationsClient, connect_client
 from worker.runtime.temporal_connection import DATA_CONVERTER
-from worker.service.server_query import check_daemon_polls
+from worker.service.inputs import make_operation_id
+from worker.service.server_query import check_daemon_polls, ignore
 
 SILENT_S = 5.0  # without a sign that the daemon works on the query
+REHEARSAL_SILENT_S = 20.0  # the command's own rehearsal says less, and no outage waits for it
 WITHDRAW_S = 1.0
-QueryHandle = WorkflowHandle[Any, PlanAnswer]
+QUERY_ERRORS = (QuorateError, RPCError, TimeoutError, WorkflowFailureError)
+T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -42,8 +52,9 @@ async def fetch_daemon_plan(
     """Return the daemon's plan, or raise the error of its planner. None if the daemon makes no plan."""
     relay = MessageRelay(report_progress)
     try:
-        answer = await wait_for_answer(await start_query(settings, query), relay)
-    except (QuorateError, RPCError, TimeoutError, WorkflowFailureError):
+        handle = await start_query(settings, QUERY_WORKFLOW, query, query.request.operation, PlanAnswer)
+        answer = await wait_for_answer(handle, relay, SILENT_S)
+    except QUERY_ERRORS:
         return None
     relay.report_new(answer.messages)
     if error := answer.error:
@@ -52,35 +63,46 @@ async def fetch_daemon_plan(
     return answer.plan
 
 
-async def start_query(settings: Settings, query: PlanQuery) -> QueryHandle:
+async def fetch_daemon_rehearsal(settings: Settings, query: RehearsalQuery) -> str | None:
+    """Return the daemon's checks as JSON; "" if it has other settings, and None if it does not answer."""
+    try:
+        handle = await start_query(settings, REHEARSAL_WORKFLOW, query, make_operation_id("doctor"), str)
+        return await wait_for_answer(handle, MessageRelay(ignore), REHEARSAL_SILENT_S)
+    except QUERY_ERRORS:
+        return None
+
+
+async def start_query(
+    settings: Settings, workflow: str, query: object, query_id: str, result_type: type[T]
+) -> WorkflowHandle[Any, T]:
     async with asyncio.timeout(SILENT_S):
         operations = OperationsClient(settings, await connect_client(settings))
         await check_daemon_polls(operations)
         return await operations.client.start_workflow(
-            QUERY_WORKFLOW,
+            workflow,
             query,
-            id=operations.names.get_plan_query_id(query.request.operation),
+            id=operations.names.get_plan_query_id(query_id),
             task_queue=operations.names.steps_queue,
-            result_type=PlanAnswer,
+            result_type=result_type,
             execution_timeout=QUERY_TIMEOUT,
         )
 
 
-async def wait_for_answer(handle: QueryHandle, relay: MessageRelay) -> PlanAnswer:
+async def wait_for_answer(handle: WorkflowHandle[Any, T], relay: MessageRelay, silent_s: float) -> T:
     """Wait as long as the daemon works on the query, else TimeoutError. A query that is given up is terminated."""
     answer = asyncio.ensure_future(handle.result())
     try:
-        async with asyncio.timeout(SILENT_S) as limit:
+        async with asyncio.timeout(silent_s) as limit:
             while True:
                 await asyncio.wait([answer], timeout=POLL_S)
                 if answer.done():
                     return answer.result()
                 status = (await handle.describe()).raw_description
                 if status.pending_workflow_task.attempt > 1:  # a daemon of 0.4.0 does not know the workflow
-                    return PlanAnswer()
+                    raise TimeoutError
                 for pending in status.pending_activities:  # the server removes one whose heartbeats have ended
                     if details := await DATA_CONVERTER.decode(pending.heartbeat_details.payloads):
-                        limit.reschedule(asyncio.get_running_loop().time() + SILENT_S)
+                        limit.reschedule(asyncio.get_running_loop().time() + silent_s)
                         relay.report_new(details[0])
     finally:
         if answer.cancel():

@@ -1,0 +1,52 @@
+"""Let a node's restore tool restore a tiny snapshot, in a directory that is removed again."""
+
+import base64
+import gzip
+import shlex
+
+from quorate.database.sample_snapshot import build_sample_snapshot
+from quorate.etcd.members import BUMP_MIN, can_bump_revision
+from quorate.node.data.data_directory import RestoreCommand
+from quorate.node.data.directory_swap import DirectoryOwnership
+from quorate.node.programs.restore_tool import IMAGE_PROGRAMS_DIRECTORY, NOEXEC_REASON, RestoreTool, build_image_argv
+from quorate.remote.command import Command
+
+PEER_URL = "http://127.0.0.1:2380"
+SILENCE_S = 120.0  # the tool syncs several times
+SAMPLE_RESTORE_BYTES = 288 << 20  # two files of the log, a copy of the tool, and the reserve for the running etcd
+INSTALLED, COPIED = "installed", "copied"
+
+# $0 parent directory, $1 how, $2 snapshot, $3 tool, then its arguments. A restore runs a copy from this file system.
+_RESTORE = rf"""p=$0; while [ ! -d "$p" ]; do p=$(dirname "$p"); done
+w=$(mktemp -d "$p/quorate-try.XXXXXXXX") || exit; trap 'rm -rf "$w"' EXIT; trap 'exit 1' HUP PIPE TERM
+cd "$w" && printf %s "$2" | base64 -d | gzip -d >snapshot || exit; tool=$3
+if [ "$1" = {COPIED} ]; then
+  cat -- "$3" >tool && chmod 0700 tool || exit; tool=./tool
+  [ -x tool ] || {{ echo {shlex.quote(NOEXEC_REASON)} >&2; exit 1; }}
+fi
+shift 3
+"$tool" "$@" >log 2>&1 && "$tool" snapshot status data/member/snap/db >>log 2>&1 && sync -d data/member/snap/db ||
+  {{ tail -n 3 log >&2; exit 1; }}
+"$tool" version"""
+
+
+def build_sample_restore(tool: RestoreTool, parent: str) -> Command:
+    """Build the command, which prints the tool's version. A stored tool has to come on its standard input."""
+    snapshot = base64.b64encode(gzip.compress(build_sample_snapshot(), mtime=0)).decode()
+    restore = RestoreCommand(
+        tool="",
+        name="sample",
+        peer_urls=(PEER_URL,),
+        initial_cluster=f"sample={PEER_URL}",
+        token="sample",  # noqa: S106 - no secret
+        bump=BUMP_MIN if can_bump_revision(tool.version) else 0,
+        size_bytes=0,
+        db_sha256="",
+        db=DirectoryOwnership("", ""),
+    )
+    script = ("sh", "-c", _RESTORE, parent, COPIED if tool.image or tool.stored else INSTALLED, snapshot)
+    arguments = restore.argv("snapshot", "data", "")[1:]
+    if tool.image:
+        action = f'"$@" "$d{IMAGE_PROGRAMS_DIRECTORY}/{tool.program}" {shlex.join(arguments)}'
+        return Command(build_image_argv(tool.image, action, *script), silence_s=SILENCE_S)
+    return Command((*script, "-" if tool.stored else tool.path, *arguments), silence_s=SILENCE_S)
