@@ -18,6 +18,7 @@ from tests.support.e2e.backups import (
     read_manifests,
     start_backup,
 )
+from tests.support.e2e.inventory_edits import write_fields
 from tests.support.e2e.quorate_cli import QuorateCli, install_for_one_member
 from tests.support.etcd_processes import EtcdCluster, prepare_etcd
 from tests.support.waiting import wait_until
@@ -154,3 +155,24 @@ def test_full_state_disk_pauses_backup_with_external_temporal(
         (operation,) = list_backup_operations(quorate) - known
         assert [each["event"] for each in quorate.trail(operation)] == ["begin", "seal"]
         is_good(quorate, 1)
+
+
+@pytest.mark.long
+def test_full_directory_store_is_pruned_and_takes_backups_again(tmp_path, disk, etcd, temporal_address):
+    quorate = install_for_one_member(tmp_path / "demo", etcd.first.target.url, {"address": temporal_address})
+    (store,) = yaml.safe_load(quorate.config.read_text())["stores"]
+    write_fields(quorate, {"stores": {store: {"url": disk.where.as_uri()}}})
+    quorate.up()
+    try:
+        backups = []
+        for number in range(3):
+            with etcd.first.at() as member:
+                member.put("/number", b"%d" % number)
+            backups.append(quorate.backup()["snapshot"])
+        write_fields(quorate, {"clusters": {"demo": {"backup": {"retention": {"last": 1, "min_verified": 1}}}}})
+        disk.fill()
+        quorate.json("snapshots", "prune", "demo", "--confirm", "demo")
+        assert [each["snapshot"] for each in quorate.json("snapshots", "ls", "demo")["snapshots"]] == backups[-1:]
+        assert quorate.backup()["outcome"] == "verified"
+    finally:
+        quorate.down()

@@ -86,9 +86,12 @@ def back_up_in_many_parts(user):
     assert sizes[0] < 5 << 20 < 10 << 20 < sizes[-1]
 
 
+def wait_for_moment(user, revision):
+    wait_until(lambda: user.try_command("snapshots", "verify", "prod", "--revision", str(revision)) == 0)
+
+
 def restore_latest_moment(user):
-    revision = str(user.journal.write_keys().revision)
-    wait_until(lambda: user.try_command("snapshots", "verify", "prod", "--revision", revision) == 0)
+    wait_for_moment(user, user.journal.write_keys().revision)
     wreck(user.lab, "wipe")
     user.type("quorate restore prod --at latest --confirm prod")
     assert user.journal.take_lost_writes() == []
@@ -157,11 +160,20 @@ def test_bucket_at_its_quota_loses_no_write_and_can_be_pruned(lab, minio, tmp_pa
         etcd, key = connect_etcd(lab, lab.nodes[0].client_url), {"key": encode_base64(b"/only/in/spool")}
         etcd.call("POST", "/v3/kv/put", {**key, "value": encode_base64(b"a")})
         deleted = etcd.call("POST", "/v3/kv/deleterange", key)["header"]["revision"]
-        wait_until(lambda: user.try_command("snapshots", "verify", "prod", "--revision", deleted) == 0)
+        wait_for_moment(user, deleted)
         etcd.call("POST", "/v3/kv/compaction", {"revision": deleted})
         assert "/only/in" in user.type("quorate changes prod").said
         user.type(f"quorate undelete prod --prefix /only/ --revision {int(deleted) - 1} --confirm prod")
-        assert etcd.call("POST", "/v3/kv/range", key)["count"] == "1"
-        restore_latest_moment(user)
+        changed = etcd.call("POST", "/v3/kv/put", {**key, "value": encode_base64(b"b")})["header"]["revision"]
+        wait_for_moment(user, changed)
+        etcd.call("POST", "/v3/kv/compaction", {"revision": changed})
+        user.type("quorate revert prod --prefix /only/ --confirm prod")
+        assert etcd.call("POST", "/v3/kv/range", key)["kvs"][0]["value"] == encode_base64(b"a")
+        wait_for_moment(user, last := user.journal.write_keys().revision)
+        wreck(lab, "wipe")
+        plan = user.type(f"quorate restore prod --revision {changed} --dry-run").said
+        assert f"{last - int(changed)} revisions" in plan
+        user.type("quorate restore prod --at latest --confirm prod")
+        assert user.journal.take_lost_writes() == []
         assert list(user.machine.home.glob("state/spool/prod/*.seg"))
         assert (prune_all_but_one(user), len(list_snapshot_sizes(user))) == (0, 1)

@@ -4,7 +4,12 @@ from typing import Any
 
 import pytest
 
+from deploy.lab.lab import wreck
+from tests.support.e2e.inventory_edits import write_fields
+from tests.support.e2e.journey import begin_journey, move_console
+from tests.support.e2e.labs import run_lab
 from tests.support.e2e.s3_backups import ClusterWithBucket, back_up_in_next_second, s3_cluster
+from tests.support.waiting import wait_until
 from tests.support.wrong_clock import wrong_clock
 
 __all__ = ["s3_cluster"]
@@ -72,3 +77,36 @@ def test_newest_backup_in_directory_is_last_taken_despite_wrong_clock(
 def plan(s3_cluster: ClusterWithBucket, exit_code: int) -> dict[str, Any]:
     shown = s3_cluster.json("snapshots", "prune", "demo", exit_code=exit_code)
     return {row["snapshot"]: row for row in shown["backups"]}
+
+
+@pytest.fixture
+def lab():
+    yield from run_lab("wc", members=1, control_plane="none")
+
+
+@pytest.mark.lab
+@pytest.mark.long
+def test_clock_that_jumps_ahead_and_back_prunes_no_recent_backup_and_loses_no_write(lab, tmp_path):
+    with begin_journey(lab, tmp_path) as user:
+        cli = user.machine.cli
+        user.journal.write_keys()
+        user.type(f"quorate init {user.machine.node} --cluster prod --store {tmp_path}/store")
+        move_console(user.machine)
+        write_fields(cli, {"clusters": {"prod": {"backup": {"retention": None}}}})
+        write_fields(cli, {"clusters": {"prod": {"backup": {"retention": {"keep_within": "1d", "min_verified": 1}}}}})
+        backups = []
+        for off_s in (0, 3 * 86400, 0):
+            cli.down()
+            with wrong_clock(off_s, tmp_path):
+                cli.up()
+            user.machine.wait_for_first_backup("prod")
+            user.journal.write_keys()
+            backups.append(cli.json("backup", "prod", exit_code=3 if off_s else 0)["snapshot"])
+            assert cli.json("snapshots", "show", "prod/latest")["id"] == backups[-1]
+            assert user.try_command("snapshots", "prune", "prod", "--confirm", "prod") in {0, 3}
+        assert {each["snapshot"] for each in cli.json("snapshots", "ls", "prod")["snapshots"]} >= set(backups)
+        revision = str(user.journal.write_keys().revision)
+        wait_until(lambda: user.try_command("snapshots", "verify", "prod", "--revision", revision) == 0)
+        wreck(lab, "wipe")
+        user.type("quorate restore prod --at latest --confirm prod")
+        assert user.journal.take_lost_writes() == []

@@ -1,5 +1,6 @@
 """The change log of a released version is read and folded by the code of today, and gives what was written."""
 
+import shutil
 import time
 from pathlib import Path
 
@@ -50,11 +51,18 @@ def journal(version: str) -> Journal:
 
 
 @pytest.fixture
-def cli(version: str, tmp_path: Path, capsys: Capture) -> ReleasedCli:
+def cli_with_spool(version: str, tmp_path: Path, capsys: Capture) -> ReleasedCli:
     return ReleasedCli(unpack_home(version, "logged", tmp_path / "home"), capsys)
 
 
-def assert_log_has_every_write(cli: ReleasedCli, journal: Journal) -> None:
+@pytest.fixture
+def cli(cli_with_spool: ReleasedCli) -> ReleasedCli:
+    """The commands of these versions read only the store, so their recorded answers lack the spool's writes."""
+    shutil.rmtree(cli_with_spool.home / "state/spool")
+    return cli_with_spool
+
+
+def assert_log_has_every_write(cli: ReleasedCli, journal: Journal, end: str = "stored") -> None:
     """Apply each chain to the state at its beginning, and compare all keys after every revision."""
     log, reached = cli.build_wiring().open_change_log("logged"), []
     for chain in log.read_index().chains:
@@ -71,7 +79,7 @@ def assert_log_has_every_write(cli: ReleasedCli, journal: Journal) -> None:
         assert granted_s
         assert granted_s.items() <= journal.granted_s.items()
         reached.append(each.revision)
-    assert reached == [journal.revisions["before_gap"], journal.revisions["stored"]]
+    assert reached == [journal.revisions["before_gap"], journal.revisions[end]]
 
 
 def test_log_has_two_chains_with_a_gap_a_proof_and_merged_segments(cli: ReleasedCli, journal: Journal) -> None:
@@ -91,6 +99,10 @@ def test_log_has_two_chains_with_a_gap_a_proof_and_merged_segments(cli: Released
 
 def test_log_has_every_write_of_the_client(cli: ReleasedCli, journal: Journal) -> None:
     assert_log_has_every_write(cli, journal)
+
+
+def test_writes_that_wait_in_the_spool_are_read(cli_with_spool: ReleasedCli, journal: Journal) -> None:
+    assert_log_has_every_write(cli_with_spool, journal, "spooled")
 
 
 def test_small_segments_are_merged_without_a_loss(cli: ReleasedCli, journal: Journal) -> None:
