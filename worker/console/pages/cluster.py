@@ -80,9 +80,10 @@ def is_proof_recent(cluster: ClusterSummary) -> bool | None:
 
 def list_newest_backups(cluster: ClusterSummary, health: ClusterHealth | None) -> list[Manifest | NewestBackup]:
     """List those of the last survey, and the one that the daemon may have found since."""
-    known: list[Manifest | NewestBackup | None] = [*(health.survey.manifests if health else ()), cluster.store.newest]
-    backups = {each.id: each for each in known if each}.values()
-    return sorted(backups, key=lambda each: each.created_at, reverse=True)[: health_text.BACKUPS_SHOWN]
+    backups: list[Manifest | NewestBackup] = [*reversed(health.survey.manifests)] if health else []
+    if (newest := cluster.store.newest) and all(each.id != newest.id for each in backups):
+        backups.insert(0, newest)
+    return backups[: health_text.BACKUPS_SHOWN]
 
 
 def choose_shown_runs(newest_first: Sequence[RunOutcome]) -> list[RunOutcome]:
