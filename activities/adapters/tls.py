@@ -5,6 +5,7 @@ import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from tempfile import TemporaryFile
 
 
 def build_tls_context(authorities: str | Path | None = None, *, is_server: bool = False) -> ssl.SSLContext:
@@ -33,10 +34,10 @@ class WithOwnContext:
 
 @contextmanager
 def open_memory_file(data: bytes) -> Iterator[str]:
-    """Return the path of a file in memory: `ssl` reads certificate chains only from paths."""
-    descriptor = os.memfd_create("quorate")
-    try:
-        os.write(descriptor, data)
-        yield f"/proc/self/fd/{descriptor}"
-    finally:
-        os.close(descriptor)
+    """Return the path of a file in memory that has no name: `ssl` reads certificate chains only from paths."""
+    # A Python that was built for an old glibc, as that of conda-forge is, lacks `memfd_create`.
+    has_memfd = hasattr(os, "memfd_create")
+    with os.fdopen(os.memfd_create("quorate"), "wb") if has_memfd else TemporaryFile(dir="/dev/shm") as file:
+        file.write(data)
+        file.flush()
+        yield f"/proc/self/fd/{file.fileno()}"

@@ -4,11 +4,12 @@ import re
 import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
 import pytest
 
 from activities.adapters.downloads import download_file
-from activities.adapters.tls import build_tls_context
+from activities.adapters.tls import build_tls_context, open_memory_file
 from activities.adapters.webhooks import HttpWebhooks
 from deploy.lab.spec import S3
 from quorate.errors import Denied, Unreachable
@@ -62,3 +63,9 @@ def test_one_module_makes_tls_contexts():
     sources = (path for each in ("quorate", "activities", "worker") for path in (ROOT / each).rglob("*.py"))
     making = [path.name for path in sources if re.search(r"create_default_context|SSLContext\(", path.read_text())]
     assert making == ["tls.py"]
+
+
+def test_key_is_read_from_a_file_without_a_name_if_python_lacks_memfd(monkeypatch):
+    monkeypatch.delattr("os.memfd_create", raising=False)
+    with open_memory_file(b"key") as path:
+        assert (Path(path).read_bytes(), Path(path).stat().st_nlink) == (b"key", 0)
