@@ -26,6 +26,7 @@ from tests.support.signing import SIGNING_KEY
 pytestmark = pytest.mark.slow
 
 MANY = 501  # each is two objects: more than one page
+NOW = BACKUP_TIME.timestamp() + 86400  # after all backups
 
 
 @dataclass
@@ -46,7 +47,7 @@ class Counted(MemoryStore):
 
 @dataclass
 class ManualTime:
-    now: float = 1000.0
+    now: float = NOW
 
     def __call__(self) -> float:
         return self.now
@@ -187,7 +188,7 @@ def test_large_catalogue_is_shown_from_cache_while_fresh() -> None:
     asked = here.store.listed
     here.clock.now += FRESH_S
     assert here.catalogued().read_cached_index() == ComparedIndex(
-        load_backup_index(MemoryStore(here.store.objects), "prod"), 1000.0
+        load_backup_index(MemoryStore(here.store.objects), "prod"), NOW
     )
     assert here.store.listed == asked
     here.clock.now += 1
@@ -210,6 +211,13 @@ def test_large_catalogue_shows_newest_backups_and_counts_older_ones() -> None:
     assert here.catalogued().find_distrust_reasons(found.index, ("k",), lambda _: "nobody's") == dict.fromkeys(
         [each.id for each in found.index.manifests], "nobody's"
     )
+
+
+def test_newest_backups_are_not_selected_by_name_if_one_is_from_the_future() -> None:
+    here = many()
+    here.clock.now = BACKUP_TIME.timestamp()
+    here.catalogued().compare_with_store(here.store)
+    assert here.catalogued().read_cached_index(last=2) is None
 
 
 def test_new_restore_record_invalidates_cached_index() -> None:

@@ -425,8 +425,10 @@ class TestThousandsOfBackups:
 
     def looked(self, surveyed: SurveyedCluster, *, within_s: float) -> ClusterState:
         whole = inventory(surveyed.root)
+        clock = ManualClock(2e9).time  # after all backups
         surveyor = replace(
-            surveyed.surveyor(), open_backup_index=lambda at, name: CachedBackupIndex(self.memory, at.place, name)
+            surveyed.surveyor(),
+            open_backup_index=lambda at, name: CachedBackupIndex(self.memory, at.place, name, clock),
         )
         return replace(surveyor, within_s=within_s).survey("demo", whole.clusters["demo"], whole.stores["here"])
 

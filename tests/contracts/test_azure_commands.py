@@ -72,7 +72,7 @@ def test_init_tries_the_store_and_moves_its_secret_into_a_file(
     monkeypatch.setenv("AZURE_STORAGE_SAS_TOKEN", sas := azurite.make_sas())
     monkeypatch.setenv("REQUESTS_CA_BUNDLE", azurite.ca)
     store = build_store(StoreFlags(f"{ADDRESS}/init/", azure_endpoint=azurite.endpoint), {})
-    store.check_writable("prod")
+    assert store.rehearse("prod") is None
     settings, files = store.refer_to_key_files(tmp_path)
     assert (store.list_cluster_names(), files) == ((), {tmp_path / "azure-sas": sas})
     assert settings.model_dump(exclude_none=True, exclude_unset=True)["azure"] == {

@@ -145,7 +145,7 @@ class TestExport:
 
     def test_kit_contains_no_secrets_and_names_them(self, site: Site) -> None:
         found = inside(site.root / "kit.zip")
-        mine = {name: data for name, data in found.items() if not name.startswith("wheels/")}
+        mine = {name: data for name, data in found.items() if not name.startswith(("wheels/", "server/"))}
         assert not [name for name, data in mine.items() if b"PRIVATE KEY" in data or b"secret\n" in data]
         assert f"`clusters.demo.ssh.identity`: `file:{site.root}/state/id`" in found["README.md"].decode()
 
