@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Iterator
 
 from quorate.node.facts import containers, diagnostics, effective_flags, file_listing, processes, static_pod_state
-from quorate.node.facts.probe import UNIT_PROPERTIES, Probe
+from quorate.node.facts.probe import CONTROL_PATH, STAT_MARK, UNIT_PROPERTIES, Probe
 from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.node.supervision.supervised_processes import get_process
 
@@ -28,7 +28,7 @@ read -r x </proc/sys/kernel/random/boot_id; printf 'boot\t%s\n' "$x" """
 
 def _build_file_lines(probe: Probe) -> Iterator[str]:
     if paths := dict.fromkeys((*probe.paths, *probe.texts)):
-        yield f"{_STAT} -- {shlex.join(paths)} 2>/dev/null"
+        yield f"echo {STAT_MARK}; {_STAT} -- {CONTROL_PATH} {shlex.join(paths)} 2>/dev/null"
     yield from (_build_directory_line(path) for path in probe.directories)
     for path in map(shlex.quote, probe.texts):
         yield rf"[ -f {path} ] && {{ printf 'text\t%s\t' {path}; head -c 2048 {path} | tr '\n\t' '  '; echo; }}"

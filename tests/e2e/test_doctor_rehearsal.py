@@ -11,7 +11,7 @@ from worker.runtime.temporal_server import find_free_port
 
 pytestmark = pytest.mark.lab
 RESTORE = "quorate restore prod --snapshot latest --override-gate quorum-healthy --reason test --confirm prod"
-NODE_FILES = "find /var/lib /tmp -maxdepth 1 | sort; pidof etcd"
+NODE_FILES = "find /var/lib /tmp -maxdepth 1 | sort; find /var /srv -name '*quorate-try*'; pidof etcd"
 # Runs etcd in a scope, which is no service, with the command line and the account of its unit.
 LEAVE_UNIT = """cp /proc/$(pidof etcd)/cmdline /run/argv; systemctl disable --now etcd
 rm $(systemctl show -p FragmentPath --value etcd); systemctl daemon-reload
@@ -87,3 +87,19 @@ def test_answer_that_cannot_be_parsed_is_a_finding_about_its_node(user):
     assert f"{name}: the answer of the node cannot be parsed" in list_failures(user)["shell"]
     assert "cannot be parsed" in user.type("quorate inspect prod", exit_code=3).said
     assert user.machine.cli.json("backup", "prod", exit_code=3)["outcome"] == "degraded"  # it has no bundle
+
+
+@pytest.mark.long
+def test_node_on_which_a_restore_cannot_write_or_look_fails_doctor(user):
+    user.protect()
+    for directory in ("/var/lib/etcd", "/var/lib/quorate"):
+        run_on_node(user.lab, f"mkdir -p {directory}; mount --bind -o ro {directory} {directory}")
+        assert "Read-only" in list_failures(user)["restorable"]
+        run_on_node(user.lab, f"umount -l {directory}")
+    for program, check in (("dd", "restorable"), ("stat", "shell")):
+        run_on_node(user.lab, f"ln -s /bin/false /usr/local/bin/{program}")
+        assert check in list_failures(user)
+        assert user.try_command(*RESTORE.split()[1:]) == {"dd": 9, "stat": 4}[program]
+        run_on_node(user.lab, f"rm /usr/local/bin/{program}")
+    assert list_failures(user) == {}
+    user.type(RESTORE)

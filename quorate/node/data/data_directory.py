@@ -47,7 +47,7 @@ class NodeClaim:
     def look(self) -> Probe:
         return Probe(paths=(self.file, self.home, self.released))
 
-    def hold(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+    def hold(self, seen: NodeState, _waited_s: float) -> tuple[Command, ...]:
         """Sync the first claim, which says that the node is taken.
 
         A higher turn is not worth a sync at every probe.

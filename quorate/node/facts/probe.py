@@ -22,6 +22,9 @@ UNIT_PROPERTIES = (
 KNOWN_UNIT_PROPERTIES = frozenset(UNIT_PROPERTIES.split(","))
 PATH_FLAG_ENDINGS = ("-file", "-certfile", "-keyfile", "-cafile", "-dir")
 
+# `stat` is also asked for a path that always exists. Else a `stat` that fails would make all data look lost.
+STAT_MARK, CONTROL_PATH = "stat", "/."
+
 
 @dataclass(frozen=True, slots=True)
 class Probe:
@@ -219,6 +222,9 @@ def parse_probe_output(output: str) -> NodeState:
     lines = output.splitlines()
     rows = [line.split("\t") for line in lines]
     only = {row[0]: row[1] for row in rows if len(row) == 2}
+    paths = {r[1]: _parse_path(*r[2:]) for r in rows if r[0] == "path" and len(r) == 9}
+    if not paths.pop(CONTROL_PATH, None) and STAT_MARK in lines:
+        raise ValueError("`stat --printf` does not work")
     running = ProcessFlags.of(rows)
     unsupervised = running.find_unsupervised()
     return NodeState(
@@ -230,7 +236,7 @@ def parse_probe_output(output: str) -> NodeState:
         cpus=int(only.get("cpus", "0") or 0),
         memory_bytes=1024 * int(only.get("memory", "0") or 0),
         habits=diagnostics.parse_cron_backups(rows),
-        paths={r[1]: _parse_path(*r[2:]) for r in rows if r[0] == "path" and len(r) == 9},
+        paths=paths,
         units=_apply_etcd_configs({**_parse_units(lines, running), **_parse_pods(rows)}, rows),
         texts={r[1]: r[2].strip() for r in rows if r[0] == "text" and len(r) == 3},
         spaces={r[1]: int(r[3]) for r in rows if r[0] == "space" and len(r) == 4 and r[3].isdigit()},

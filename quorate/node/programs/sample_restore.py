@@ -1,4 +1,4 @@
-"""Let a node's restore tool restore a tiny snapshot, in a directory that is removed again."""
+"""Rehearse a restore on a node, in directories that are removed again: its writes, and its tool."""
 
 import base64
 import gzip
@@ -6,19 +6,27 @@ import shlex
 
 from quorate.database.sample_snapshot import build_sample_snapshot
 from quorate.etcd.members import BUMP_MIN, can_bump_revision
-from quorate.node.data.data_directory import RestoreCommand
+from quorate.node.data.data_directory import NodeClaim, RestoreCommand
 from quorate.node.data.directory_swap import DirectoryOwnership
+from quorate.node.facts.probe import NodeState
 from quorate.node.programs.restore_tool import IMAGE_PROGRAMS_DIRECTORY, NOEXEC_REASON, RestoreTool, build_image_argv
-from quorate.remote.command import Command
+from quorate.remote.batch import format_act
+from quorate.remote.command import Command, Ticket, build_rename_command, build_write_commands
+from quorate.remote.disk_sync import build_tree_sync
+from quorate.remote.guard import build_guarded_command
 
 PEER_URL = "http://127.0.0.1:2380"
 SILENCE_S = 120.0  # the tool syncs several times
 SAMPLE_RESTORE_BYTES = 288 << 20  # two files of the log, a copy of the tool, and the reserve for the running etcd
 INSTALLED, COPIED = "installed", "copied"
 
+# Makes the directory $w in $0, or in the nearest directory above it that exists.
+_SCRATCH = r"""p=$0; while [ ! -d "$p" ]; do p=$(dirname "$p"); done
+w=$(mktemp -d "$p/quorate-try.XXXXXXXX") || exit; trap 'rm -rf "$w"' EXIT; trap 'exit 1' HUP PIPE TERM"""
+_WRITE = f'''{_SCRATCH}
+cd "$w" && printf sample | sh -c "$1"'''
 # $0 parent directory, $1 how, $2 snapshot, $3 tool, then its arguments. A restore runs a copy from this file system.
-_RESTORE = rf"""p=$0; while [ ! -d "$p" ]; do p=$(dirname "$p"); done
-w=$(mktemp -d "$p/quorate-try.XXXXXXXX") || exit; trap 'rm -rf "$w"' EXIT; trap 'exit 1' HUP PIPE TERM
+_RESTORE = rf"""{_SCRATCH}
 cd "$w" && printf %s "$2" | base64 -d | gzip -d >snapshot || exit; tool=$3
 if [ "$1" = {COPIED} ]; then
   cat -- "$3" >tool && chmod 0700 tool || exit; tool=./tool
@@ -50,3 +58,17 @@ def build_sample_restore(tool: RestoreTool, parent: str) -> Command:
         action = f'"$@" "$d{IMAGE_PROGRAMS_DIRECTORY}/{tool.program}" {shlex.join(arguments)}'
         return Command(build_image_argv(tool.image, action, *script), silence_s=SILENCE_S)
     return Command((*script, "-" if tool.stored else tool.path, *arguments), silence_s=SILENCE_S)
+
+
+def build_sample_writes(directory: str) -> Command:
+    """Claim, write, sync and rename in this directory, with the commands of a restore."""
+    claim, ticket = NodeClaim(".", "sample", "rehearsal"), Ticket("rehearsal", 1, 1, "claim", "doctor")
+    acts = (
+        *claim.hold(NodeState(), 0.0),
+        *build_write_commands(f"{claim.home}/file", "sample"),
+        build_tree_sync(claim.home),
+        build_rename_command(claim.file, claim.released),
+    )
+    script = Command(("sh", "-ec", "\n".join(map(format_act, acts))))
+    guarded = build_guarded_command(claim.cluster, ticket, "look", script)
+    return Command(("sh", "-c", _WRITE, directory, guarded), silence_s=SILENCE_S)

@@ -30,7 +30,7 @@ def render_changes(changes: ChangeList, style: ViewStyle) -> str:
     if changes.log_since > query.since:
         lines.append(f"The change log begins at {format_local_time(changes.log_since)}. Earlier writes are unknown.")
     if changes.log_until < query.until:
-        lines.append(f"The newest write in the store is from {format_local_time(changes.log_until)}.")
+        lines.append(f"The newest write in the change log is from {format_local_time(changes.log_until)}.")
     for at, text in heapq.merge(bursts, versions, gaps, key=lambda each: each[0]):
         if (day := format_local_time(at, "%Y-%m-%d %Z")) != last_day:
             lines += ["", style.paint(last_day := day, "dim")]

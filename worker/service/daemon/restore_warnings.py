@@ -38,6 +38,6 @@ def warn_of_cluster(wiring: Wiring, name: str) -> Iterator[tuple[str, Advice]]:
             yield f"{name}: {check.evidence}", check.advice
     if silent := sorted(survey.unreachable):
         yield (
-            f"it is unknown whether {name} can be restored: no answer from {', '.join(silent)}",
+            f"it is unknown whether {name} can be restored: no usable answer from {', '.join(silent)}",
             advise("inspect", name),
         )

@@ -19,7 +19,7 @@ from quorate.restore.environment_gates import is_crictl_missing, list_static_pod
 from quorate.text.quantities import format_size
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, advise_editing_inventory, advise_login, build_warning, run_check
-from worker.service.doctor.restore import check_restore_tool
+from worker.service.doctor.restore import check_restore_tool, check_restore_writes
 
 SSH_KINDS = {"unreachable", "denied", "host-key-changed", "host-key-unknown"}
 SKEW_S_MAX = 30.0
@@ -53,6 +53,7 @@ def check_node(
         yield from check_supervision(cluster, name, node_state)
         yield from check_crictl_installed(node, cluster, survey)
         yield from check_node_disk_space(cluster, name, survey)
+        yield from check_restore_writes(wiring, node, cluster, node_state)
         yield check_restore_tool(wiring, node, cluster, survey)
     now = datetime.now(UTC).timestamp()  # the node has read its clock at some moment since it was asked
     skew_s = max(node_state.now - now, 0.0) + min(node_state.now - (survey.asked_at or now), 0.0)
@@ -84,7 +85,7 @@ def check_sudo(hosts: RemoteNodes, node: Node) -> DoctorCheck:
 
 
 def build_no_root_check(node: Node, reason: str) -> DoctorCheck:
-    """Report a node that accepts the login but runs nothing as root: sudo fails, or its shell is `nologin`."""
+    """Report a node that accepts the login but runs nothing as root: sudo, its shell or a program fails."""
     if "sudo" in reason:
         return DoctorCheck(
             "sudo",
@@ -94,7 +95,7 @@ def build_no_root_check(node: Node, reason: str) -> DoctorCheck:
             advice=advise_login(node, "sudo -n sh -c true", "must not ask for a password"),
         )
     return DoctorCheck(
-        "shell", node.name, ok=False, evidence=reason, advice=advise_login(node, "true", "must print nothing")
+        "shell", node.name, ok=False, evidence=reason, advice=advise("page", "shell", comment="says what to try")
     )
 
 

@@ -1,4 +1,4 @@
-"""Rehearse a restore: its gates for the cluster, and its tool on each node."""
+"""Rehearse a restore: its gates for the cluster, and its writes and its tool on each node."""
 
 from collections.abc import Collection, Iterator
 from dataclasses import replace
@@ -12,6 +12,8 @@ from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate
 from quorate.errors import QuorateError, Refusal
 from quorate.inventory.models import Cluster
+from quorate.node.data.data_directory import is_inside
+from quorate.node.facts.probe import NodeState
 from quorate.node.facts.stored_tool import StoredTool
 from quorate.node.programs.restore_tool import (
     RestoreTool,
@@ -20,7 +22,7 @@ from quorate.node.programs.restore_tool import (
     describe_missing_tool,
     find_restore_tool,
 )
-from quorate.node.programs.sample_restore import SAMPLE_RESTORE_BYTES, build_sample_restore
+from quorate.node.programs.sample_restore import SAMPLE_RESTORE_BYTES, build_sample_restore, build_sample_writes
 from quorate.remote.command import Node
 from quorate.remote.disk_sync import get_parent
 from quorate.restore.gates import get_newest_version
@@ -59,6 +61,20 @@ def describe_gate(name: str, gate: Gate) -> DoctorCheck:
     if gate.id in WARNING_GATES:
         return build_warning("restorable", name, evidence, advice)
     return DoctorCheck("restorable", name, ok=False, evidence=evidence, advice=advice)
+
+
+def check_restore_writes(wiring: Wiring, node: Node, cluster: Cluster, state: NodeState) -> Iterator[DoctorCheck]:
+    """Report the first directory in which a restore could not write. It builds beside the data, or inside a mount."""
+    data, *logs = map(state.lies, cluster.etcd.directories)
+    beside_data = data.real if data.mounted else get_parent(data.real)
+    beside_logs = (get_parent(each.real) for each in logs if not is_inside(each.real, data.real))
+    for directory in dict.fromkeys((cluster.lock_dir, beside_data, *beside_logs)):
+        try:
+            list(wiring.hosts.read(node, build_sample_writes(directory)))
+        except QuorateError as error:
+            failure = build_failure("restorable", node.name, error, advise("page", "restorable"))
+            yield replace(failure, evidence=f"a restore could not write in {directory}: {failure.evidence}")
+            return
 
 
 def check_restore_tool(wiring: Wiring, node: Node, cluster: Cluster, survey: ClusterState) -> DoctorCheck:

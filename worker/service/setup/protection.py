@@ -101,7 +101,10 @@ class ProtectionQuestions:
         """Refuse a store that takes no writes, unless it has backups: their restore only needs to read."""
         try:
             if (prune_error := self.store.rehearse(cluster)) and not has_backups:
-                note = f"Allow these keys to delete, or take `retention` out of the inventory. Now, {prune_error}"
+                note = (
+                    "Allow these keys to delete, and to read locks if the bucket sets any (`quorate page stores`), "
+                    f"or take `retention` out of the inventory. Now, {prune_error}"
+                )
                 self.store = replace(self.store, note=f"{self.store.note} {note}".lstrip())
         except QuorateError as error:
             if not has_backups:

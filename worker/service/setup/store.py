@@ -43,8 +43,8 @@ CREDENTIAL_VARIABLES = (
     "AWS_WEB_IDENTITY_TOKEN_FILE",
 )
 S3_RETRY_CONDITION = (
-    "after you checked the bucket, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or AWS_PROFILE, --s3-region and "
-    "--s3-endpoint"
+    "after you checked the bucket, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or AWS_PROFILE, --s3-region, "
+    "--s3-endpoint, and AWS_CA_BUNDLE for an authority of your own"
 )
 AZURE_RETRY_CONDITION = f"after you checked the container, {' or '.join(SECRET_VARIABLES.values())}, and the flags"
 
