@@ -160,8 +160,7 @@ def test_full_state_disk_pauses_backup_with_external_temporal(
 @pytest.mark.long
 def test_full_directory_store_is_pruned_and_takes_backups_again(tmp_path, disk, etcd, temporal_address):
     quorate = install_for_one_member(tmp_path / "demo", etcd.first.target.url, {"address": temporal_address})
-    (store,) = yaml.safe_load(quorate.config.read_text())["stores"]
-    write_fields(quorate, {"stores": {store: {"url": disk.where.as_uri()}}})
+    write_fields(quorate, {"stores": {"here": {"directory": str(disk.where)}}})
     quorate.up()
     try:
         backups = []
