@@ -23,6 +23,7 @@ PLAIN_TAG = "?"  # of a value that has neither quotes nor a tag
 TEXT_TAG, MERGE_TAG = f"{TAG_PREFIX}str", f"{TAG_PREFIX}merge"
 LEADING_ZEROS = re.compile(r"[-+]?0[0-9]+")
 NO_BREAK_SPACE = "the line has a no-break space (U+00A0), as in text from a web page; use ordinary spaces"
+TOO_DEEP = f"lists and mappings are nested more than {DEPTH_MAX} levels deep"
 UNREADABLE_VALUE = "YAML cannot read this value: put it in quotes"
 UNKNOWN_ALIAS = "this alias refers to no complete value above it; put text that begins with * in quotes"
 SYNTAX_CAUSES = {  # by the beginning of a line
@@ -295,7 +296,7 @@ def read_events(text: str | bytes) -> Iterator[Any]:
             values, characters = values + more_values, characters + more_characters
             deepest[-1] = max(deepest[-1], len(opened) + levels)
         if deepest[-1] > DEPTH_MAX:
-            raise YamlError(get_line(event), f"lists and mappings are nested more than {DEPTH_MAX} levels deep")
+            raise YamlError(get_line(event), TOO_DEEP)
         if values > VALUES_MAX or characters > CHARACTERS_MAX:
             limit = f"{VALUES_MAX:,} values" if values > VALUES_MAX else f"{CHARACTERS_MAX >> 20} MiB"
             raise YamlError(get_line(event), f"with its aliases written out, the file has more than {limit}")
@@ -318,6 +319,8 @@ def explain_syntax_error(error: yaml.YAMLError, text: str) -> YamlError:
         line, character = (text.count("\n", 0, found.start()) + 1, f" U+{ord(found[0]):04X}") if found else (1, "")
         return YamlError(line, f"not YAML: remove the control character{character}")
     lines, mark = text.splitlines(), error.problem_mark
+    if error.problem == "exceeded maximum nesting depth":  # a newer libyaml meets its own limit while it reads ahead
+        return YamlError(mark.line + 1, TOO_DEEP)
     for number in range(max(mark.line - 1, 0), min(mark.line + 1, len(lines))):  # it may show a line later
         for pattern, cause in SYNTAX_CAUSES.items():
             if re.match(pattern, lines[number]):

@@ -129,7 +129,7 @@ async def test_idle_embedded_server_lists_the_same_runs_without_the_sdk(settings
 
 
 def test_states_of_runs_have_the_numbers_and_names_of_the_sdk():
-    assert {each.value: each.name.lower() for each in WorkflowExecutionStatus} == RUN_STATES
+    assert {each.value: each.name.lower() for each in WorkflowExecutionStatus} | {8: "paused"} == RUN_STATES
 
 
 @pytest.mark.parametrize(

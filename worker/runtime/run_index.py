@@ -25,7 +25,10 @@ CHANNEL_OPTIONS = (("grpc.enable_http_proxy", 0), ("grpc.default_authority", "lo
 NAMESPACE_FIELD, PAGE_SIZE_FIELD, QUERY_FIELD = 1, 2, 4  # ListWorkflowExecutionsRequest
 EXECUTION_FIELD, TYPE_FIELD, START_TIME_FIELD, STATUS_FIELD, MEMO_FIELD = 1, 2, 3, 5, 10  # WorkflowExecutionInfo
 RUN_STATES = dict(
-    enumerate(("running", "completed", "failed", "canceled", "terminated", "continued_as_new", "timed_out"), start=1)
+    enumerate(
+        ("running", "completed", "failed", "canceled", "terminated", "continued_as_new", "timed_out", "paused"),
+        start=1,
+    )
 )
 
 
