@@ -4,9 +4,11 @@ import json
 
 import pytest
 
+from deploy.lab.etcd_release import OF_KUBEADM
 from tests.support.e2e.journey import begin_journey, move_console
 from tests.support.e2e.labs import run_lab
 from tests.support.e2e.quorate_cli import run_on_node
+from tests.support.etcd_mirror import serve_etcd_release
 from worker.runtime.temporal_server import find_free_port
 
 pytestmark = pytest.mark.lab
@@ -23,6 +25,7 @@ until ss -ltn | grep -q 2379; do sleep 0.1; done"""
 def user(request, tmp_path):
     for lab in run_lab("dr", **{"members": 1, "control_plane": "none", **getattr(request, "param", {})}):
         with begin_journey(lab, tmp_path, ca_keys=False) as journey:
+            journey.init_options = "--etcd etcd.service" * (lab.spec.shape == "kubespray")  # it has two
             yield journey
 
 
@@ -36,7 +39,7 @@ def list_failures(user):
     "user",
     [
         *({"shape": each} for each in ("hardened", "debian", "centos", "kubespray", "cfssl")),
-        *({"shape": each, "control_plane": "static-pods"} for each in ("kubeadm", "moved")),
+        pytest.param({"shape": "moved", "control_plane": "static-pods"}, marks=pytest.mark.kubeadm),
         *({"etcd": each} for each in ("3.4", "3.5")),
     ],
     indirect=True,
@@ -46,6 +49,19 @@ def test_doctor_passes_and_leaves_nothing_on_a_shape_that_can_be_restored(user):
     user.protect()
     before = run_on_node(user.lab, NODE_FILES)
     assert (list_failures(user), run_on_node(user.lab, NODE_FILES)) == ({}, before)
+    user.type(RESTORE)
+
+
+@pytest.mark.long
+@pytest.mark.kubeadm
+@pytest.mark.parametrize("user", [{"shape": "kubeadm", "control_plane": "static-pods"}], indirect=True)
+def test_published_image_fails_doctor_and_the_restore_until_the_tool_is_fetched(user, tmp_path):
+    user.protect()
+    assert set(list_failures(user)) == {"restore-tool"}
+    user.type(RESTORE, exit_code=4)
+    with serve_etcd_release(tmp_path, OF_KUBEADM["3.6"].version) as mirror:
+        user.type(f"quorate fetch-etcd prod {mirror.options}")
+    assert list_failures(user) == {}
     user.type(RESTORE)
 
 

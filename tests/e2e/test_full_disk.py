@@ -169,6 +169,7 @@ def test_full_directory_store_is_pruned_and_takes_backups_again(tmp_path, disk, 
                 member.put("/number", b"%d" % number)
             backups.append(quorate.backup()["snapshot"])
         write_fields(quorate, {"clusters": {"demo": {"backup": {"retention": {"last": 1, "min_verified": 1}}}}})
+        quorate.reload()
         disk.fill()
         quorate.json("snapshots", "prune", "demo", "--confirm", "demo")
         assert [each["snapshot"] for each in quorate.json("snapshots", "ls", "demo")["snapshots"]] == backups[-1:]

@@ -34,9 +34,8 @@ def test_doctor_skips_tool_and_space_checks_for_distributions(
 ) -> None:
     cluster = inventory(tmp_path).clusters["demo"].model_copy(update={"distribution": distribution})
     seen = ClusterState(nodes={"a": NodeState(spaces={LIVE: 10**12})}, etcd={"a": etcd_status("1")})
-    asked = {
-        each.id for each in checks(cast(Wiring, SimpleNamespace(hosts=None)), ROOT_LOGIN, cluster, seen, NO_ADVICE)
-    }
+    wiring = cast(Wiring, SimpleNamespace(hosts=SimpleNamespace(read=lambda *_: ())))
+    asked = {each.id for each in checks(wiring, ROOT_LOGIN, cluster, seen, NO_ADVICE)}
     assert {"ssh", "sudo", "clock"} <= asked
     assert ({"restore-tool", "space"} <= asked, "restore-tool" in asked) == (restores, restores)
 

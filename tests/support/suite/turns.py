@@ -31,7 +31,11 @@ BUILDS = (
             "upgraded_despite_kills",
         ),
     ),
-    Build("etcd 3.6.4", 90, ("test_lab_shapes.py", "test_sandbox_with_stored_tool.py", "during_a_soak")),
+    Build(
+        "etcd 3.6.4",
+        90,
+        ("test_lab_shapes.py", "test_sandbox_with_stored_tool.py", "during_a_soak", "published_image_fails"),
+    ),
     Build("uutils and sudo-rs", 430, ("uutils",)),
     Build("the image of Ceph", 90, ("radosgw",)),
     Build("the Temporal server", 200, ("test_company_temporal.py", "test_compose.py")),
