@@ -172,7 +172,8 @@ def test_bucket_at_its_quota_loses_no_write_and_can_be_pruned(lab, minio, tmp_pa
         wait_for_moment(user, last := user.journal.write_keys().revision)
         wreck(lab, "wipe")
         plan = user.type(f"quorate restore prod --revision {changed} --dry-run").said
-        assert f"{last - int(changed)} revisions" in plan
+        assert f"continues to revision {last}," in plan
+        assert f"revision {int(changed) + 1}  update /only/in/spool" in plan  # the first lost write
         user.type("quorate restore prod --at latest --confirm prod")
         assert user.journal.take_lost_writes() == []
         assert list(user.machine.home.glob("state/spool/prod/*.seg"))
