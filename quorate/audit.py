@@ -42,11 +42,6 @@ def build_intent_record(act: AuditedAct) -> dict[str, Any]:
     return {"event": "intent", **fields, "argv": mask_secrets(act.argv)}
 
 
-def format_actor(actor: str, login: str) -> str:
-    """Name the actor of a record, with their login if they used the console."""
-    return f"{actor} (console, {login})" if login else actor
-
-
 def find_requester(acts: Iterable[tuple[str, str]]) -> str:
     """Find who asked for an operation, from the step and the actor of each act, oldest first; "" if unknown.
 

@@ -30,7 +30,7 @@ with workflow.unsafe.imports_passed_through():
         select_steady_checks,
     )
     from quorate.drill.verdict import build_drill_result
-    from quorate.engine.decisions import CANCEL_EFFECT_BY_KIND, build_reason_option, format_cancellation
+    from quorate.engine.decisions import CANCEL_EFFECT_BY_KIND, build_reason_option
     from quorate.engine.recovery_times import Check, CreatedResource, ProbeResult
     from quorate.errors import Refusal
     from quorate.runbooks import lay
@@ -61,6 +61,7 @@ with workflow.unsafe.imports_passed_through():
     )
     from quorate.scenario.fault import HiddenFiles, format_manual_removal
     from quorate.scenario.fields import Stage
+    from quorate.text.released_strings import CANCELLED, encode_decision
     from workflows import timeouts
     from workflows.child_operations import format_error
     from workflows.drill_stages import CHILD_ATTEMPTS, DrillStages
@@ -121,7 +122,7 @@ class Drill(DrillStages):
             self.work.cancel()
             await asyncio.gather(self.work, return_exceptions=True)
         except asyncio.CancelledError:
-            self.add_observations(stopped=self.cancellation or "cancelled by Temporal")
+            self.add_observations(stopped=self.cancellation or encode_decision(CANCELLED, "Temporal"))
             self.work.cancel()
             await asyncio.gather(self.work, return_exceptions=True)
         if self.cancelled_by:
@@ -392,7 +393,7 @@ class Drill(DrillStages):
     def cancel(self, actor: str, login: str = "", reason: str = "") -> str:
         """Stop the drill. Faults are lifted first; the verdict is `stopped`."""
         assert self.work, "the validator has checked it"
-        self.cancelled_by, self.cancellation = actor, format_cancellation(actor, login, reason)
+        self.cancelled_by, self.cancellation = actor, encode_decision(CANCELLED, actor, login=login, reason=reason)
         self.decision_log.note_decision("cancel", *build_reason_option(reason), actor=actor, login=login)
         self.work.cancel()
         return CANCEL_EFFECT_BY_KIND[RUNBOOK.name]

@@ -17,7 +17,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.diagnosis.option_comparison import judge_other_ways, summarize_losses
     from quorate.engine.approval import ApprovalCheck, ApprovalVerdict, EmergencyOverride, format_expiry
     from quorate.engine.approved_plan import ApprovedPlan, Step
-    from quorate.engine.decisions import build_reason_option, format_cancellation, name_decider
+    from quorate.engine.decisions import build_reason_option
     from quorate.engine.operation import (
         AdoptedOperation,
         AwaitedApproval,
@@ -38,6 +38,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
     from quorate.errors import Busy, NotApproved
     from quorate.runbooks.adopt import format_undo_verb, list_step_files
+    from quorate.text.released_strings import APPROVED, CANCELLED, encode_decision
     from quorate.text.step_titles import get_stored_title
     from workflows import timeouts
     from workflows.decision_log import DecisionLog
@@ -100,7 +101,7 @@ class PlanExecution:
         unconfirmed = AwaitedApproval(digest, people, (), until, reason=plan.reason)
         if shown_plan and (refusal := await self.record_confirmation(unconfirmed)):
             return refusal
-        self.decisions += [f"approved by {self.actor}"] if confirmed_digest else []
+        self.decisions += [encode_decision(APPROVED, self.actor)] if confirmed_digest else []
         if emergency:
             await workflow.execute_activity("approvals.break_glass", emergency, **timeouts.build_record_options())
             self.decisions.append(str(emergency))
@@ -345,8 +346,8 @@ class PlanExecution:
     @workflow.update
     def resolve(self, resolution: HoldResolution) -> None:
         assert self.hold is not None
-        person = name_decider(resolution.actor, resolution.login)
-        self.decisions.append(f"{resolution.choice} at step {self.hold.step} by {person}")
+        decision = encode_decision(resolution.choice, resolution.actor, login=resolution.login, step=self.hold.step)
+        self.decisions.append(decision)
         place = ("--hold", str(self.hold.number), "--step", self.hold.step)
         self.decision_log.note_decision(resolution.choice, *place, actor=resolution.actor, login=resolution.login)
         self.show_hold(None)
@@ -404,7 +405,7 @@ class PlanExecution:
 
     def record_cancel(self, actor: str, login: str = "", reason: str = "") -> None:
         self.decision_log.note_decision("cancel", *build_reason_option(reason), actor=actor, login=login)
-        self.decisions.append(format_cancellation(actor, login, reason))
+        self.decisions.append(encode_decision(CANCELLED, actor, login=login, reason=reason))
         self.cancellation = self.cancellation or self.decisions[-1]
         self.cancelled_by = self.cancelled_by or actor
 

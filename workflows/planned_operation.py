@@ -26,6 +26,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.errors import NotApproved
     from quorate.restore.outage import describe_unsent_objects, measure_restore
     from quorate.runbooks.adopt import list_finished_steps
+    from quorate.text.released_strings import ADOPTED, encode_decision
     from quorate.text.step_titles import get_stored_title
     from workflows import timeouts
     from workflows.before_and_after import BeforeAndAfter
@@ -118,7 +119,7 @@ class PlannedOperation(PlanExecution):
     async def continue_adopted(self, adopted: AdoptedOperation) -> OperationResult:
         """Continue an operation whose plan was approved when it started."""
         self.plan = adopted.plan
-        self.decisions.append(f"adopted at step {adopted.step} by {self.actor}")
+        self.decisions.append(encode_decision(ADOPTED, self.actor, step=adopted.step))
         await self.write_record("ledger.write", "plan.json", encode_plan(adopted.plan))
         started_at = workflow.time()
         return self.build_result(adopted.plan, await self.take_over(adopted.plan, adopted), started_at)

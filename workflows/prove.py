@@ -10,7 +10,7 @@ from temporalio.exceptions import ActivityError, ApplicationError
 
 with workflow.unsafe.imports_passed_through():
     from quorate.continuous.changes import Moment
-    from quorate.engine.decisions import CANCEL_EFFECT_BY_KIND, build_reason_option, format_cancellation
+    from quorate.engine.decisions import CANCEL_EFFECT_BY_KIND, build_reason_option
     from quorate.engine.operation import OperationProgress, StepRecord
     from quorate.errors import Busy, Corrupt, Failed, Refusal
     from quorate.runbooks.prove import (
@@ -31,6 +31,7 @@ with workflow.unsafe.imports_passed_through():
         describe_sandbox_leftover,
     )
     from quorate.sandbox.api_server import COUNTED_KINDS
+    from quorate.text.released_strings import CANCELLED, encode_decision
     from workflows import timeouts
     from workflows.child_operations import format_error
     from workflows.decision_log import DecisionLog
@@ -87,7 +88,7 @@ class Prove(LinearOperation):
         if isinstance(cause, ApplicationError):
             message, kind, details = cause.message, cause.type, cause.details
         else:
-            message, kind, details = self.cancellation or "cancelled by Temporal", Failed.kind, ()
+            message, kind, details = self.cancellation or encode_decision(CANCELLED, "Temporal"), Failed.kind, ()
         return ApplicationError(
             "; ".join(filter(None, (message, leftovers))), *details, type=kind, non_retryable=True
         )
@@ -224,7 +225,7 @@ class Prove(LinearOperation):
     def cancel(self, actor: str, login: str = "", reason: str = "") -> str:
         """Stop. The sandbox is emptied as after any other outcome."""
         assert self.work, "the validator has checked it"
-        self.cancelled_by, self.cancellation = actor, format_cancellation(actor, login, reason)
+        self.cancelled_by, self.cancellation = actor, encode_decision(CANCELLED, actor, login=login, reason=reason)
         self.decision_log.note_decision("cancel", *build_reason_option(reason), actor=actor, login=login)
         self.work.cancel()
         return CANCEL_EFFECT_BY_KIND[RUNBOOK.name]

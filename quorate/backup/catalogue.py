@@ -15,6 +15,7 @@ from quorate.backup.marks import UNMARKED, MarkState, find_misdated_marks, is_no
 from quorate.errors import Archived, BadInput, Corrupt, Unreachable
 from quorate.etcd.heartbeats import count_heartbeats
 from quorate.ports import ObjectStore, StoredObject
+from quorate.text.released_strings import has_acceptance
 
 SNAPSHOT_FILE, ENCRYPTED_SNAPSHOT_FILE, MANIFEST_FILE = "snapshot.db.zst", "snapshot.db.zst.age", "manifest.json"
 BUNDLE_FILE = re.compile(r"^bundle(-\d+)?\.tar\.zst(\.age)?$")
@@ -22,7 +23,6 @@ MANIFEST_BYTES_MAX = 1 << 20
 LATEST = "latest"
 FOLD_FOLDER = "folded/"  # beside the backups of a cluster
 NO_MEMBER_ID = "0"  # the source of an imported file
-ACCEPTED_NOTE = " accepts that: "  # stands between the person and the reason in a finding
 CLOCK_ERROR = re.compile(r"clock:([+-][0-9]{1,10})")
 FOLLOWS = re.compile(r"follows:([0-9]{1,12})\+([0-9]{1,12})")
 SNAPSHOT_DIRECTORY = re.compile(r"^([^/]+/[0-9a-f]{1,16}/\d{8}T\d{6}Z-\d+)/")
@@ -229,7 +229,7 @@ class Manifest(StoredModel):
     @property
     def accepted(self) -> bool:
         """Whether a person has accepted it although the cluster had shrunk or fallen back."""
-        return any(ACCEPTED_NOTE in each for each in self.findings)
+        return has_acceptance(self.findings)
 
     @property
     def directory(self) -> str:

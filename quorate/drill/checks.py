@@ -14,6 +14,7 @@ from quorate.runbooks.drill import DamagedBackup, DrillRequest, KeyFingerprint
 from quorate.runbooks.prove import ProveResult
 from quorate.scenario.fault import REPLACED_FILE_NOTE, HiddenFiles
 from quorate.scenario.fields import Mistake
+from quorate.text.released_strings import format_decision, parse_decisions
 
 
 def check_operation_outcome(stage: str, ended: OperationResult) -> Check:
@@ -26,7 +27,7 @@ def check_operation_outcome(stage: str, ended: OperationResult) -> Check:
 
 def list_manual_decisions(ended: OperationResult) -> tuple[str, ...]:
     """Report holds that a person had to resolve: in a real outage at night none may be available."""
-    decided = [each for each in ended.decisions if " at step " in each.partition(" by ")[0]]
+    decided = [format_decision(each) for each in parse_decisions(ended.decisions) if each.step]
     return (f"{ended.operation} was held and needed a person to continue: {'; '.join(decided)}",) if decided else ()
 
 

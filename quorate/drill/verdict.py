@@ -15,6 +15,7 @@ from quorate.runbooks import get_runbook
 from quorate.runbooks.drill import DrillObservations, DrillRequest, DrillResult
 from quorate.runbooks.prove import ProveResult, describe_unserved
 from quorate.scenario.fields import Proven
+from quorate.text.released_strings import REQUESTED, encode_decision
 
 
 def build_drill_result(request: DrillRequest, seen: DrillObservations) -> DrillResult:
@@ -54,7 +55,7 @@ def build_drill_result(request: DrillRequest, seen: DrillObservations) -> DrillR
         lost=seen.lost,
         duration_s=round(seen.ended - seen.began, 3),
         people=(
-            *((f"requested by {request.actor}",) if request.actor else ()),
+            *((encode_decision(REQUESTED, request.actor),) if request.actor else ()),
             *(seen.restored.decisions if seen.restored else ()),
         ),
         facts=dict(seen.proved.facts) if seen.proved else {},

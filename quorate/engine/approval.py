@@ -10,7 +10,14 @@ from quorate.engine.operation import AwaitedApproval, GivenApproval, find_approv
 from quorate.errors import NotApproved, Refusal
 from quorate.inventory.people import Approval
 from quorate.ssh_signatures import SshSignature, format_fingerprint, format_signature
-from quorate.text.actor_names import NOT_PROVED, find_account_refusal, is_same_person, warn_of_unlisted_requester
+from quorate.text.actor_names import (
+    NOT_PROVED,
+    Actor,
+    find_account_refusal,
+    is_same_person,
+    warn_of_unlisted_requester,
+)
+from quorate.text.released_strings import APPROVED, BREAK_GLASS, RecordedDecision, format_decision, parse_actor
 
 APPROVAL_NAMESPACE = "quorate-approve"
 
@@ -42,8 +49,7 @@ class ApprovalVerdict:
     def __str__(self) -> str:
         if self.why_not:
             return f"denied: {self.why_not}"
-        proof = f" with the key {self.key}" if self.key else f" ({NOT_PROVED})" if self.unproved else ""
-        return f"approved by {self.name}{proof}"
+        return format_decision(RecordedDecision(APPROVED, Actor(self.name, key=self.key, is_marked=self.unproved)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +64,8 @@ class EmergencyOverride:
     reason: str
 
     def __str__(self) -> str:
-        return f"break-glass by {self.actor} for incident {self.incident}: {self.reason}"
+        decision = RecordedDecision(BREAK_GLASS, Actor(self.actor), incident=self.incident, reason=self.reason)
+        return format_decision(decision)
 
 
 def format_approval_message(cluster: str, operation: str, awaiting: AwaitedApproval) -> str:
@@ -110,7 +117,7 @@ def check_requester_name(name: str, rules: Approval, advice: Advice = NO_ADVICE)
 
 def describe_requester(awaiting: AwaitedApproval) -> str:
     """Name the requester for an approver. No request is signed, so the name is never proved."""
-    warning = warn_of_unlisted_requester(awaiting.requester, awaiting.approvers)
+    warning = warn_of_unlisted_requester(parse_actor(awaiting.requester), awaiting.approvers)
     return "; ".join(filter(None, (f"requested by {awaiting.requester} ({NOT_PROVED})", warning)))
 
 

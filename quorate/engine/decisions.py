@@ -2,10 +2,8 @@
 
 from dataclasses import dataclass
 
-from quorate.audit import format_actor
 from quorate.engine.operation import Hold
 from quorate.engine.plan import HoldChoice
-from quorate.text.actor_names import PROVING_LOGINS
 
 # `describe_cancel` has the effect for the runbooks that change nodes.
 CANCEL_EFFECT_BY_KIND = {
@@ -29,15 +27,6 @@ class Decision:
 
 def build_reason_option(reason: str) -> tuple[str, ...]:
     return ("--reason", reason) if reason else ()
-
-
-def name_decider(actor: str, login: str) -> str:
-    """Name the person in the text of a decision, with their login if that proves the name."""
-    return format_actor(actor, login) if login in PROVING_LOGINS else actor
-
-
-def format_cancellation(actor: str, login: str = "", reason: str = "") -> str:
-    return ": ".join(filter(None, (f"cancelled by {name_decider(actor, login)}", reason)))
 
 
 def describe_consequence(choice: HoldChoice, hold: Hold) -> str:

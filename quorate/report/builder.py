@@ -5,9 +5,10 @@ from dataclasses import replace
 from itertools import pairwise
 
 from quorate.advice import advise
-from quorate.audit import DECISION_STEP, GENESIS_HASH, format_actor
+from quorate.audit import DECISION_STEP, GENESIS_HASH
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.moment_text import describe_moment_in_utc
+from quorate.engine.plan import HoldChoice
 from quorate.engine.recovery_times import (
     TIME_DEFINITIONS,
     Check,
@@ -43,13 +44,16 @@ from quorate.report.record_checks import build_report_checks
 from quorate.runbooks import find_runbook
 from quorate.runbooks.undelete import PAUSE_STEP, WRITE_STEP
 from quorate.sandbox.wording import describe_proof_facts
-from quorate.text.actor_names import (
-    NOT_PROVED,
-    PROVING_LOGINS,
-    is_unproved,
+from quorate.text.actor_names import NOT_PROVED, PROVING_LOGINS, Actor, warn_of_unlisted_requester
+from quorate.text.released_strings import (
+    APPROVED,
+    CANCELLED,
+    format_actor,
     mark_decision,
     mark_unproved,
-    warn_of_unlisted_requester,
+    parse_actor,
+    parse_decision,
+    parse_decisions,
 )
 from quorate.text.step_titles import reword_step_title
 
@@ -181,27 +185,30 @@ def list_participants(told: ReportInput) -> Iterator[Participant]:
         return
     if told.actor:
         approvers = told.plan.chosen.approvers if told.plan and told.plan.chosen.people > 1 else ()
-        parts = (describe_part(told.actor, "requested it"), warn_of_unlisted_requester(told.actor, approvers))
+        requester = parse_actor(told.actor)
+        parts = (describe_part(requester, "requested it"), warn_of_unlisted_requester(requester, approvers))
         yield Participant(told.actor, "; ".join(filter(None, parts)))
-    for each in told.stepped.decisions if told.stepped else ():
-        if each.startswith("approved by "):
-            name, _, key = each.removeprefix("approved by ").partition(" with the key ")
-            name = name.removesuffix(f" ({NOT_PROVED})")
-            yield Participant(name, f"approved it, signed with {key}" if key else describe_part(name, "approved it"))
+    decisions = parse_decisions(told.stepped.decisions if told.stepped else ())
+    for actor in (each.actor for each in decisions if each.verb == APPROVED):
+        part = f"approved it, signed with {actor.key}" if actor.key else describe_part(actor, "approved it")
+        yield Participant(format_actor(Actor(actor.name, actor.login)), part)
     if told.plan and told.plan.incident:
         yield Participant(told.actor, f"used break-glass for {told.plan.incident}: no second approval was awaited")
 
 
-def describe_part(name: str, part: str) -> str:
-    return f"{part} (the name is {NOT_PROVED})" if is_unproved(name) else part
+def describe_part(actor: Actor, part: str) -> str:
+    return f"{part} (the name is {NOT_PROVED})" if actor.is_unproved else part
 
 
 def list_decisions(told: ReportInput) -> Iterator[str]:
     """List the decisions with their proof. In older records, only the audit trail has the login."""
     acts = [act for act in told.acts if act.step == DECISION_STEP]
-    proved_names = {act.actor for act in acts} - {act.actor for act in acts if act.login not in PROVING_LOGINS}
+    unproved_names = {act.actor for act in acts if act.login not in PROVING_LOGINS}
+    proved_actors = {Actor(act.actor) for act in acts if act.actor not in unproved_names}
     for each in told.stepped.decisions if told.stepped else ():
-        yield mark_decision(each, () if each.startswith(("approved", "break-glass", "adopted")) else proved_names)
+        decision = parse_decision(each)
+        is_proved = decision and decision.verb in {CANCELLED, *HoldChoice} and decision.actor in proved_actors
+        yield each if is_proved else mark_decision(each)
 
 
 def list_time_notes(told: ReportInput, clock: RecoveryTimes) -> Iterator[str]:
@@ -209,7 +216,7 @@ def list_time_notes(told: ReportInput, clock: RecoveryTimes) -> Iterator[str]:
         yield f"no time of people: a {told.noun} needs no approval"
     if told.stepped and clock.people_s is not None and clock.detected is None:
         yield "the time of people includes the survey and the plan, which are not recorded separately"
-    if told.stepped and any(" at step " in each.partition(" by ")[0] for each in told.stepped.decisions):
+    if told.stepped and any(each.step for each in parse_decisions(told.stepped.decisions)):
         yield "the operation was held; the time until a person decided counts as time of machines"
     if told.stepped and told.stepped.outage_s is not None:
         yield (
@@ -332,7 +339,7 @@ def build_act_entry(act: RecordedAct) -> ActEntry:
         at=f"{format_utc(act.at)[:-1]}.{round(act.at % 1 * 1000) % 1000:03}Z",
         place=act.place,
         step=act.step,
-        actor=format_actor(act.actor, act.login),
+        actor=format_actor(Actor(act.actor, act.login)),
         command=" ".join(act.argv),
         exit=act.ending,
         took_s=act.duration_s,

@@ -6,7 +6,6 @@ from datetime import UTC, datetime
 
 from quorate.backup.bundle import StoredBundle
 from quorate.backup.catalogue import (
-    ACCEPTED_NOTE,
     NO_MEMBER_ID,
     Encryption,
     LiveKeyCounts,
@@ -33,6 +32,7 @@ from quorate.node.facts.flag_values import V2_NOTE, serves_v2_api
 from quorate.node.facts.probe import NodeState
 from quorate.node.flags.flag_comparison import record_flags
 from quorate.runbooks.backup_shrink_check import BackupBaseline, list_shrink_suspicions
+from quorate.text.released_strings import format_acceptance
 from quorate.text.step_titles import get_stored_title
 
 BACKUP_WORKFLOW = "backup"
@@ -284,7 +284,7 @@ def build_manifest(task: BackupStepInput) -> Manifest:
         *why,
     )
     if why and request.accepted:
-        found = (*found, f"{request.actor}{ACCEPTED_NOTE}{request.accepted}")
+        found = (*found, format_acceptance(name=request.actor, reason=request.accepted))
     hashed = ManifestHash.model_validate(asdict(members.hash_kv)) if members.hash_kv else None
     walked = task.read_back.walked
     return Manifest(

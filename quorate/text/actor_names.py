@@ -2,42 +2,34 @@
 
 import re
 from collections.abc import Collection
+from dataclasses import dataclass, replace
 
 NOT_PROVED = "not proved"
 NAME_PLACEHOLDER = "NAME"  # in advised commands
 # Several people work under these: the superuser, the daemon's account, and the logins of cloud images.
 SHARED_ACCOUNTS = frozenset({"root", "quorate", "admin", "ubuntu", "debian", "centos", "ec2-user", "azureuser"})
 PROVING_LOGINS = ("passkey", "proxy")  # whoever makes a link to the console chooses its name
-PROOF = re.compile(rf" \(console, ({'|'.join(PROVING_LOGINS)})\)$| with the key \S+$")
 AUTOMATIC_ACTOR = re.compile(r"schedule|follower|Temporal|remedy:\S+")
-DECISION = re.compile(
-    r"^((?:requested|approved|cancelled|break-glass|\w+ at step \S+) by )(.+?)(?=$|: | for incident )"
-)
 
 
-def claims_proof(name: str) -> bool:
-    """Tell whether a name has the form in which Quorate records a proved one."""
-    return bool(PROOF.search(name))
+@dataclass(frozen=True, slots=True)
+class Actor:
+    """Who has asked or decided, and what proves the name."""
 
+    name: str
+    login: str = ""  # how the person had logged in to the console; "" at a terminal
+    key: str = ""  # the fingerprint of the key with which the person has signed
+    is_marked: bool = False  # the text says that the name is not proved
 
-def mentions_proof(name: str) -> bool:
-    """Tell whether any part of a typed name could be read as a proof in a record."""
-    return bool(re.search(r"\(console,|with\s+the\s+key", name))
+    @property
+    def is_unproved(self) -> bool:
+        """Whether the name is only what a person has typed, or the account that they have used."""
+        is_automatic = not self.login and AUTOMATIC_ACTOR.fullmatch(self.name)
+        has_proof = self.key or self.login in PROVING_LOGINS
+        return self.is_marked or (bool(self.name) and not (has_proof or is_automatic))
 
-
-def is_unproved(name: str) -> bool:
-    """Tell whether a recorded name is only what a person has typed, or the account that they have used."""
-    return bool(name) and not (claims_proof(name) or AUTOMATIC_ACTOR.fullmatch(name))
-
-
-def mark_unproved(name: str) -> str:
-    mark = f" ({NOT_PROVED})"
-    return name.removesuffix(mark) + mark if is_unproved(name) else name
-
-
-def mark_decision(decision: str, proved_names: Collection[str] = ()) -> str:
-    """Mark the name in a recorded decision, such as `approved by ann`, unless it is proved."""
-    return DECISION.sub(lambda by: by[0] if by[2] in proved_names else by[1] + mark_unproved(by[2]), decision)
+    def mark_if_unproved(self) -> "Actor":
+        return replace(self, is_marked=self.is_unproved)
 
 
 def is_same_person(name: str, other_name: str) -> bool:
@@ -51,8 +43,8 @@ def find_account_refusal(name: str, approvers: Collection[str]) -> str:
     return f"{name} is a shared account, so it does not count as one of two people; give your name with --as NAME"
 
 
-def warn_of_unlisted_requester(name: str, approvers: Collection[str]) -> str:
+def warn_of_unlisted_requester(actor: Actor, approvers: Collection[str]) -> str:
     """Return the warning that a listed approver may have asked under this name, or ""."""
-    if not approvers or name in approvers or not is_unproved(name):
+    if not approvers or actor.name in approvers or not actor.is_unproved:
         return ""
-    return f"{name} is not a listed approver, so one of them may have asked under this name"
+    return f"{actor.name} is not a listed approver, so one of them may have asked under this name"

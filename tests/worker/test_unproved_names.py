@@ -8,7 +8,8 @@ from quorate.engine.approval import ApprovalCheck, judge_approval
 from quorate.engine.operation import AwaitedApproval, GivenApproval, build_operation_request
 from quorate.engine.options import RestoreOptions
 from quorate.errors import BadInput, Refusal
-from quorate.text.actor_names import mark_decision
+from quorate.text.actor_names import Actor
+from quorate.text.released_strings import RecordedDecision, format_decision, mark_decision, parse_decision
 from tests.support.edited_inventory import build_inventory
 from tests.support.in_process_cli import InProcessCli
 from tests.support.request_changes import change_request
@@ -65,6 +66,26 @@ def test_command_asks_root_for_a_name_before_it_plans(tmp_path, capsys, monkeypa
 )
 def test_only_an_unproved_name_of_a_person_is_marked(decision):
     assert mark_decision(decision.format("")) == decision.format(" (not proved)")
+
+
+@pytest.mark.parametrize(
+    ("text", "decision"),
+    [
+        ("approved by kim (not proved)", RecordedDecision("approved", Actor("kim", is_marked=True))),
+        ("approved by kim with the key SHA256:a", RecordedDecision("approved", Actor("kim", key="SHA256:a"))),
+        ("skip at step a:b by A Lee (console, proxy)", RecordedDecision("skip", Actor("A Lee", "proxy"), "a:b")),
+        (
+            "cancelled by kim: at step 2\nby lee",
+            RecordedDecision("cancelled", Actor("kim"), reason="at step 2\nby lee"),
+        ),
+        (
+            "break-glass by ann for incident I 7: a: b",
+            RecordedDecision("break-glass", Actor("ann"), "", "I 7", "a: b"),
+        ),
+    ],
+)
+def test_released_decision_is_read_as_a_value_and_written_with_the_same_bytes(text, decision):
+    assert (parse_decision(text), format_decision(decision)) == (decision, text)
 
 
 @pytest.mark.parametrize("name", ["kim (console, passkey)", "kim with the key SHA256:abc"])

@@ -20,7 +20,7 @@ from quorate.report.audit_acts import count_attempts, read_recorded_acts
 from quorate.report.html_elements import JUDGEMENT_SIGNS
 from quorate.report.input import get_operation_title
 from quorate.report.objectives import explain_outcome, judge_outcome
-from quorate.text.actor_names import mark_decision
+from quorate.text.released_strings import CANCELLED, format_actor, parse_decision
 from quorate.undelete.rejections import cut_after_denial
 from worker.console.step_rows import StepRow, build_recorded_progress, list_step_rows
 from worker.service.console.operation_detail import OperationDetail
@@ -158,10 +158,10 @@ def build_ending_view(kind: str, outcome: dict[str, Any]) -> EndingView:
     facts = list_result_facts(result) if result else list(list_outcome_fields(outcome))
     findings = (*getattr(result, "findings", ()), *getattr(result, "worse", ()))
     tone, sentence = get_outcome_tone(kind, word, findings), explain_outcome(kind, word)
-    if word == Outcome.REFUSED and error.startswith("cancelled by "):
-        cancel, _, reason = mark_decision(error).partition(": ")
-        why = f", with this reason: “{reason}”" if reason else ""
-        sentence = f"It was {cancel} before its first step{why}. Its outcome on record is {word}."
+    if word == Outcome.REFUSED and (cancel := parse_decision(error)) and cancel.verb == CANCELLED:
+        person = format_actor(cancel.actor.mark_if_unproved())
+        why = f", with this reason: “{cancel.reason}”" if cancel.reason else ""
+        sentence = f"It was cancelled by {person} before its first step{why}. Its outcome on record is {word}."
         word, error = "cancelled", ""
     return EndingView(word, tone, sentence, result, group_facts(facts), error, advice)
 

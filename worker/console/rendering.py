@@ -12,9 +12,9 @@ from markupsafe import Markup
 
 from quorate.advice import advise, split_comment
 from quorate.report.html_markup import SafeMarkup
-from quorate.text.actor_names import mark_decision, mark_unproved
 from quorate.text.control_characters import show_invisible
 from quorate.text.quantities import format_seconds, format_size
+from quorate.text.released_strings import mark_decision, mark_unproved
 
 # A sign and a word always say what a colour says.
 SIGN_BY_TONE = {"good": "✓", "warn": "!", "bad": "✕", "ask": "?", "run": "▸", "note": "i", "soft": "?"}

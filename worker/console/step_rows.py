@@ -1,12 +1,12 @@
 """The list of an operation's steps: those that are planned, with what has happened to each."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from quorate.engine.operation import OperationProgress, StepRecord
 from quorate.engine.plan import HoldChoice, Plan
-from quorate.text.actor_names import mark_decision
 from quorate.text.quantities import format_seconds
+from quorate.text.released_strings import describe_decision, parse_decisions
 from worker.service.operations.plans import list_step_hosts
 from worker.service.text.plan import format_estimate, mark_undo_limits
 from worker.service.text.steps import PlaceActivity, combine_states, get_step_title
@@ -71,11 +71,8 @@ def list_setbacks(key: str, decisions: Sequence[str], attempts: Mapping[tuple[st
     repeats = [
         f"{count} attempts on {place}" for (step, place), count in attempts.items() if step == key and count > 1
     ]
-    beginnings = tuple(f"{choice} at step {key} by " for choice in HoldChoice)
-    choices = [
-        mark_decision(each).replace(f" at step {key}", "", 1) for each in decisions if each.startswith(beginnings)
-    ]
-    return (*repeats, *(f"was held, then {each}" for each in choices))
+    choices = [each for each in parse_decisions(decisions) if each.step == key and each.verb in set(HoldChoice)]
+    return (*repeats, *(f"was held, then {describe_decision(replace(each, step=''))}" for each in choices))
 
 
 def format_step_duration(records: Sequence[StepRecord], expected_s: float) -> str:

@@ -5,8 +5,9 @@ import time
 
 from quorate.errors import BadInput
 from quorate.operation_ids import format_operation_id
-from quorate.text.actor_names import NAME_PLACEHOLDER, mentions_proof
+from quorate.text.actor_names import NAME_PLACEHOLDER
 from quorate.text.control_characters import show_on_one_line
+from quorate.text.released_strings import mentions_proof
 
 
 def get_actor(option: str) -> str:

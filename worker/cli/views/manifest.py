@@ -8,7 +8,7 @@ from quorate.backup.catalogue import LiveKeyCounts, Manifest
 from quorate.backup.marks import MarkState
 from quorate.backup.untrusted_backups import UntrustedBackup
 from quorate.kubernetes.storage_names import REGISTRY_PREFIX, name_resource, rank_kind
-from quorate.text.actor_names import mark_unproved
+from quorate.text.released_strings import mark_unproved
 from worker.cli.views.backups import format_proof
 from worker.cli.views.format import format_table
 from worker.cli.views.terminal import join_lines

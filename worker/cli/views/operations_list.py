@@ -6,8 +6,8 @@ from datetime import datetime
 from typing import Any
 
 from quorate.advice import AdviceFormat
-from quorate.text.actor_names import mark_unproved
 from quorate.text.quantities import format_seconds
+from quorate.text.released_strings import mark_unproved
 from worker.cli.views.format import format_table
 from worker.cli.views.open_operation import format_waiting
 from worker.service.json.operations import operation_rows_json

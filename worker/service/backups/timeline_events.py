@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from quorate.audit import APPROVAL_STEP, DECISION_STEP, format_actor
+from quorate.audit import APPROVAL_STEP, DECISION_STEP
 from quorate.errors import Failed
 from quorate.etcd.outages import find_outages
 from quorate.etcd.revision_clock import DENSE_SPAN_S, RevisionSample
@@ -14,7 +14,7 @@ from quorate.monitoring.record_retention import ROUTINE_KINDS
 from quorate.report.audit_acts import RecordedAct, read_recorded_acts
 from quorate.report.input import get_operation_title
 from quorate.runbooks import find_runbook
-from quorate.text.actor_names import claims_proof, mark_unproved
+from quorate.text.released_strings import APPROVED, mark_unproved, parse_decision
 from quorate.text.times import format_utc_time
 from worker.runtime.operation_status import OperationStatus
 from worker.runtime.wiring import Wiring
@@ -112,12 +112,13 @@ def list_answer_events(operation: str, title: str, acts: Sequence[RecordedAct]) 
     """List approvals, cancels and resolved holds. The trail has only the end of a hold; it began with the silence."""
     silent_since = 0.0
     for act in acts:
-        person = mark_unproved(format_actor(act.actor, act.login))
+        person = mark_unproved(act.actor, act.login)
         if act.step == APPROVAL_STEP and act.done:
             verb = "break-glass" if "break-glass" in act.argv[:1] else "approved"
-            is_signed = verb == "approved" and claims_proof(act.tail)  # the key then names the approver
-            answer = act.tail.partition(" with the key ")[0] if is_signed else f"{verb} by {person}"
-            yield TimelineEvent("approval", act.at, act.at, f"{title}: {answer}", operation)
+            verdict = parse_decision(act.tail)
+            if verdict and verdict.verb == APPROVED and verdict.actor.key:  # the key names the approver
+                person = verdict.actor.name
+            yield TimelineEvent("approval", act.at, act.at, f"{title}: {verb} by {person}", operation)
         elif act.step == DECISION_STEP and "cancel" in act.argv[:1]:
             yield TimelineEvent("approval", act.at, act.at, f"{title}: {person} asked to cancel it", operation)
         elif act.step == DECISION_STEP and "--step" in act.argv[:-1]:

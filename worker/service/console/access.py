@@ -7,11 +7,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from quorate.advice import advise
-from quorate.audit import format_actor
 from quorate.errors import BadInput, Failed, NoDaemon, Unreachable
 from quorate.inventory.console_settings import NAME_LENGTH_MAX
 from quorate.inventory.models import Inventory
 from quorate.ssh_signatures import PASSKEY_TYPE, Signer, format_fingerprint
+from quorate.text.actor_names import Actor
+from quorate.text.released_strings import format_actor
 from worker.inventory_file import Settings, find_inventory_path, salvage_settings
 from worker.runtime.daemon_status import is_daemon_running, read_daemon_record
 from worker.service.settings import open_settings
@@ -35,7 +36,7 @@ class Person:
     @property
     def actor(self) -> str:
         """The name with the method of the login, for a record that has one field for both."""
-        return format_actor(self.name, self.login)
+        return format_actor(Actor(self.name, self.login))
 
     @property
     def can_view(self) -> bool:

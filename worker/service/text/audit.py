@@ -3,9 +3,9 @@
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from quorate.audit import format_actor
-from quorate.text.actor_names import mark_unproved
+from quorate.text.actor_names import Actor
 from quorate.text.quantities import format_seconds
+from quorate.text.released_strings import format_actor, mark_unproved
 from worker.service.records.audit_trail import TrailVerification
 
 AUDIT_HEADINGS = ("Time", "Actor", "Place", "Step", "Exit", "Took", "What")
@@ -64,8 +64,8 @@ def format_person(record: dict[str, Any]) -> str:
     """Name who has acted. A signature proves the owner of its key, and not the name under which it was sent."""
     signed, login = record.get("signed_approval"), str(record.get("login", ""))
     if isinstance(signed, dict):
-        return format_actor(str(signed.get("principal", "")), login)
-    return mark_unproved(format_actor(str(record.get("actor", "")), login))
+        return format_actor(Actor(str(signed.get("principal", "")), login))
+    return mark_unproved(str(record.get("actor", "")), login)
 
 
 def format_exit(record: dict[str, Any], outcome: dict[str, Any]) -> str:

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from quorate.advice import advise
-from quorate.text.actor_names import mark_decision
 from quorate.text.quantities import format_seconds, format_size, round_outwards
+from quorate.text.released_strings import mark_decision
 from worker.service.records.results import get_operation_kind, is_restore
 
 if TYPE_CHECKING:
