@@ -86,4 +86,5 @@ def read_data_position(hosts: RemoteNodes, node: Node, *, log: str, database: st
         )
     if isinstance(last := search.result(), NoAnswer):
         return position  # the member's own etcd will report the defect
-    return replace(position, revision=last.revision + max(0, position.index - last.index))
+    unapplied_count = max(0, position.index - last.index)
+    return replace(position, revision=last.revision + unapplied_count, applied_revision=last.revision)

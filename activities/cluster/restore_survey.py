@@ -33,7 +33,7 @@ from quorate.cluster.state import ClusterState
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes
-from quorate.diagnosis.recovery_options import find_recovery_options
+from quorate.diagnosis.recovery_options import find_recovery_options, find_survivor_ahead
 from quorate.diagnosis.startup import is_member_starting, may_soon_serve
 from quorate.distributions.k0s_config import read_k0s_ports
 from quorate.engine.operation import OperationRequest
@@ -145,12 +145,8 @@ class RestoreSurveyor(ClusterSurveyor):
         return self.add_forwarding(request.cluster, request.settings, self._try_firewalls(request, seen))
 
     def _plan_surveyed(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> Plan:
-        if (
-            request.options.moment
-            and request.options.moment.is_default
-            and seen.has_quorum
-            and not find_impostor_evidence(seen)
-        ):
+        names_no_source = request.options.moment and request.options.moment.is_default
+        if names_no_source and seen.has_quorum and not find_impostor_evidence(seen):
             raise BadInput(
                 f"{request.cluster} has a quorum, so its newest moment has the present data. Name the source with "
                 "--at TIME, --revision N or --snapshot ID; nothing was changed",
@@ -162,6 +158,11 @@ class RestoreSurveyor(ClusterSurveyor):
         if request.options.without:
             seen = self._add_url_mentions(request, seen)
         seen, tried = run_both(partial(self._add_source, request, seen), partial(self._try_firewalls, request, seen))
+        case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
+        survivor = find_survivor_ahead(exclude_left_out_nodes(case)) if names_no_source else ""
+        if survivor and survivor not in request.options.without and not request.options.with_old_token:
+            request = replace(request, options=request.options.pin_member(survivor))
+            seen = self._add_source(request, tried)
         seen = replace(seen, nodes=tried.nodes)
         seen = self._add_node_checks(request, seen)
         seen = self.add_write_times(request.cluster, seen)
@@ -170,7 +171,7 @@ class RestoreSurveyor(ClusterSurveyor):
         seen = replace(
             seen, restore=replace(seen.restore, bootstrap=survey_start(self, context, self.fold_directory))
         )
-        case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
+        case = replace(case, seen=seen, now=datetime.now(UTC))
         ways = find_recovery_options(exclude_left_out_nodes(case))
         ways = offer_moment_before_shrink(request.cluster, seen.restore.moment_survey or None, ways)
         plan = replace(plan_restore(request, seen, case.now.timestamp()), ways=ways)

@@ -41,6 +41,7 @@ class LogPosition:
     index: int = 0
     commit: int = 0
     revision: int = 0  # highest revision that database and log can reach; 0 if it could not be read
+    applied_revision: int = 0  # of the database alone, so the member has at least this one
 
     @property
     def order(self) -> tuple[int, int]:

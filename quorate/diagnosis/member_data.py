@@ -14,7 +14,7 @@ from quorate.diagnosis.finding import Finding
 from quorate.etcd.hash_comparison import DIFFERS_TEXT
 from quorate.etcd.membership import get_member_list
 from quorate.node.facts.probe import NodeState
-from quorate.node.supervision.log_errors import format_log_line
+from quorate.node.supervision.log_errors import find_last_end, format_log_line
 
 # Logged by an etcd that was started on an empty directory while the others still list it.
 REJOIN_ERRORS = re.compile(
@@ -24,7 +24,7 @@ REJOIN_ERRORS = re.compile(
 DAMAGE_MESSAGES = re.compile(
     r"crc mismatch|wal: file not found|wal: (max entry size|slice bounds)|unexpected EOF|invalid database"
     r"|checksum error|invalid freelist|freepages|unexpected fault address|snap: (crc|empty|no available)"
-    r"|failed to recover v3 backend|page \d+: (already freed|unexpected)",
+    r"|failed to recover v3 backend|page \d+: (already freed|unexpected)|page expected to be|invalid page type",
     re.IGNORECASE,
 )
 
@@ -32,6 +32,14 @@ DAMAGE_MESSAGES = re.compile(
 def find_damage_message(node: NodeState) -> str:
     """Return the last such message; "" if there is none."""
     return next((format_log_line(word) for word in reversed(node.signs.words) if DAMAGE_MESSAGES.search(word)), "")
+
+
+def has_ended_on_damage(case: DiagnosisContext, name: str) -> bool:
+    """Tell whether the last start has failed on the data. An older message must not make Quorate give that up."""
+    node = case.seen.reachable.get(name)
+    if node is None or case.unit(node).state not in {"failed", "activating"}:
+        return False
+    return bool(DAMAGE_MESSAGES.search(find_last_end(node.signs.words)))
 
 
 def diagnose_data_mismatch(case: DiagnosisContext) -> Iterator[Finding]:

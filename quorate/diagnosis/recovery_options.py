@@ -27,7 +27,7 @@ from quorate.continuous.moment_text import describe_moment_in_utc
 from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.lost_files import advise_lay
-from quorate.diagnosis.member_data import find_damage_message, find_rejoin_problem
+from quorate.diagnosis.member_data import find_damage_message, find_rejoin_problem, has_ended_on_damage
 from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.diagnosis.startup import START_WAIT_S, advise_waiting, is_member_starting, list_restarting_members
 from quorate.diagnosis.timeouts import is_state_undecided, list_slow_members, offer_longer_look
@@ -183,7 +183,9 @@ def find_thaw_problem(case: DiagnosisContext) -> str:
 def find_startable_members(case: DiagnosisContext) -> tuple[str, ...]:
     """Return members that are only stopped, if they and the answering ones would be a quorum."""
     there, out = collect_member_data(case.seen), find_foreign_members(case.seen)
-    names = tuple(name for name in case.gone if name not in out and case.stopped(name))
+    names = tuple(
+        name for name in case.gone if name not in out and case.stopped(name) and not has_ended_on_damage(case, name)
+    )
     up = list_serving_members(case.seen)
     ids = {there[name].cluster_id for name in (*names, *up) if name in there}
     return names if names and len(ids) <= 1 and len(names) + len(up) >= case.seen.quorum else ()
@@ -249,6 +251,18 @@ def is_change_log_ahead(seen: ClusterState, member: str) -> bool:
     status, position = seen.answering.get(member), seen.log_positions.get(member)
     revision = max(status.revision if status else 0, position.revision if isinstance(position, LogPosition) else 0)
     return bool(revision and find_newer_moment(seen, revision))
+
+
+def find_survivor_ahead(case: DiagnosisContext) -> str:
+    """Return the member that provably has more than the planned moment; "" if none has, or the moment is suspect."""
+    survey = case.seen.restore.moment_survey
+    if not survey or survey.suspicion or case.seen.has_quorum or not (chosen := choose_restore_member(case)):
+        return ""
+    source, holdings = chosen
+    position = case.seen.log_positions.get(source.member)
+    on_disk = position.applied_revision if isinstance(position, LogPosition) else 0
+    is_ahead = max(holdings.revision, on_disk) > survey.moment.revision
+    return source.member if is_ahead and holdings.cluster_id == survey.origin.cluster_id else ""
 
 
 def offer_slow_member(case: DiagnosisContext) -> RecoveryOption | None:
@@ -350,14 +364,16 @@ def find_complete_members(case: DiagnosisContext) -> dict[str, tuple[MemberSourc
 
 
 def try_member_source(case: DiagnosisContext, name: str) -> tuple[MemberSource, MemberHoldings] | None:
-    """Return a member's data source; None for data of another cluster, after CORRUPT, or if a restore refuses it."""
+    """Return a member's data source; None for damaged data, that of another cluster, or if a restore refuses it."""
     etcd = case.seen.answering.get(name)
     if name in find_foreign_members(case.seen) or (etcd and (etcd.member_id, "CORRUPT") in etcd.alarms):
         return None
     try:
-        return find_member_source(name, case.name, case.settings, case.seen)
+        source, holdings = find_member_source(name, case.name, case.settings, case.seen)
     except BadInput:
         return None
+    # A log that cannot be read is left out, and may have been all the damage.
+    return None if has_ended_on_damage(case, name) and not holdings.unread else (source, holdings)
 
 
 def offer_backup_restore(case: DiagnosisContext) -> RecoveryOption | None:

@@ -45,6 +45,10 @@ class RestoreOptions(Options):
         """Name exactly this moment and its backup, because `latest` is another moment in each later plan."""
         return replace(self, snapshot=moment.backup, moment=MomentChoice(revision=moment.revision))
 
+    def pin_member(self, member: str) -> Self:
+        """Name the survivor that a restore without a source has chosen."""
+        return replace(self, from_member=member, moment=None)
+
 
 @dataclass(frozen=True, slots=True)
 class LayOptions(Options):

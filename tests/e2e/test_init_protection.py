@@ -101,7 +101,7 @@ def test_output_leads_to_restore_after_machine_is_lost_but_for_key(
     written = other.type(asked.next, exit_code=3)
     assert load_settings(other.cli.config).get_cluster("prod").backup.retention is None
     other.type(written.next)
-    assert restore(other, written.next.rpartition(": ")[2]) == backup
+    assert restore(other, other.type(written.next.rpartition(": ")[2], exit_code=3).next) == backup
     assert digest(other.lab).sha256 == before.sha256
     assert other.cli.json("backup", "prod")["outcome"] == "verified"
 

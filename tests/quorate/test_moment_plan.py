@@ -15,7 +15,7 @@ from quorate.continuous.moment_survey import MomentSurvey, survey_moment
 from quorate.continuous.moment_text import describe_moment
 from quorate.diagnosis.change_log import estimate_least_loss
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.recovery_options import find_recovery_options
+from quorate.diagnosis.recovery_options import find_recovery_options, find_survivor_ahead
 from quorate.engine.plan import Plan
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.errors import NoAnswer
@@ -267,3 +267,11 @@ def test_suspect_newest_moment_is_not_advised_and_a_member_gets_a_warning():
 def test_printed_bounds_enclose_the_measured_ones():
     assert format_interval(14.6, 15.4) == "14 s to 16 s"
     assert format_interval(3601, 3602) == "1 h to 1 h 1 min"
+
+
+@pytest.mark.parametrize(("ahead", "suspicion", "member"), [(1, "", "a"), (0, "", ""), (1, "it has shrunk", "")])
+def test_survivor_replaces_only_a_sound_moment_that_has_less(ahead, suspicion, member):
+    survivor = replace(QUORUM_LOST.answering["a"], revision=42 + ahead)
+    survey = replace(survey_log(LOG, 42), suspicion=suspicion)
+    seen = change_state(QUORUM_LOST, etcd={"a": survivor}, moment_survey=survey)
+    assert find_survivor_ahead(DiagnosisContext("demo", REQUEST.settings, seen, BACKUP_TIME)) == member

@@ -169,3 +169,16 @@ def test_inspect_shows_all_recovery_options_and_advises_first(tmp_path: Path) ->
 )
 def test_age_is_formatted_in_two_units(seconds: float, text: str) -> None:
     assert format_age(seconds) == text
+
+
+@pytest.mark.parametrize(
+    ("state", "result", "first"),
+    [("failed", "exit-code", "backup"), ("failed", "signal", "start"), ("inactive", "exit-code", "start")],
+)
+def test_backup_comes_first_only_if_the_last_start_has_failed_on_the_data(tmp_path, state, result, first):
+    words = ("panic: assertion failed: Page expected to be: 2", f"etcd.service: Failed with result '{result}'.")
+    units = {name: replace(unit, state=state) for name, unit in STOPPED_NODE.units.items()}
+    node = replace(STOPPED_NODE, units=units, signs=NodeDiagnostics(words=words))
+    seen = replace(cluster_of("sss"), nodes=dict.fromkeys("abc", node))
+    ways = find_recovery_options(DiagnosisContext("demo", inventory(tmp_path).clusters["demo"], seen, BACKUP_TIME))
+    assert ways[0].id == first

@@ -9,6 +9,7 @@ from quorate.remote.command import Command
 MESSAGE_LENGTH_MAX = 200
 SYSTEMD_MESSAGES = re.compile(r"Failed with result|Main process exited|Scheduled restart")  # no reason given
 FATAL_MESSAGES = re.compile(r'"level":"(fatal|panic)"|^panic:')
+KILL_MESSAGES = re.compile(r"Failed with result '(signal|oom-kill|timeout|watchdog)'")
 LOG_FIELDS = ("msg", "error", "environment-variable")  # the readable fields of a JSON line
 
 # How klog marks warnings, errors and fatal messages; an unknown flag is reported without a mark.
@@ -41,6 +42,11 @@ def find_exit_reason(words: Sequence[str]) -> str:
     own = [word for word in words if not SYSTEMD_MESSAGES.search(word)]
     telling = [word for word in own if FATAL_MESSAGES.search(word)] or own
     return format_log_line(telling[-1]) if telling else ""
+
+
+def find_last_end(words: Sequence[str]) -> str:
+    """Return the last line which says that the process has given up or was killed; "" if there is none."""
+    return next((word for word in reversed(words) if FATAL_MESSAGES.search(word) or KILL_MESSAGES.search(word)), "")
 
 
 def reports_failure(words: Sequence[str]) -> bool:

@@ -125,6 +125,8 @@ def approve_shown_plan(request: OperationRequest[Any], plan: Plan, timeout_s: fl
         request = replace(request, options=ReplacementOptions(plan.chosen.replaced.member))
     if plan.chosen.moment:
         request = replace(request, options=request.options.pin_moment(plan.chosen.moment.moment))
+    elif plan.chosen.source and request.options.moment:
+        request = replace(request, options=request.options.pin_member(plan.chosen.source.member))
     return replace(request, approved=plan.chosen.digest(), shown=plan.chosen, timeout_s=timeout_s)
 
 

@@ -84,10 +84,8 @@ def advise_after_init(options: InitOptions, result: InitResult) -> Advice:
         moment = ("--at", "latest") if plan.store.has_change_log(plan.newest) else ()
         restore = advise_on_inventory("restore", name, "--snapshot", plan.newest.id, *moment)
         return start.with_comment("then, to bring the data back", restore)
-    if plan.newest and not has_leader(result.nodes):
-        return start.with_comment("then, to bring the data back", advise_on_inventory("restore", name))
     if not has_leader(result.nodes):
-        return start.with_comment("then, to see why etcd is down", advise_on_inventory("inspect", name))
+        return start.with_comment("then, to see the ways to recover", advise_on_inventory("inspect", name))
     if plan.has_backups:
         return start.with_comment("then, to see the backups", advise_on_inventory("snapshots", "ls", name))
     return start

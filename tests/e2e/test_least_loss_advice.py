@@ -1,0 +1,44 @@
+"""A restore without a source, and the advice for corrupt members, lose no write that could be kept."""
+
+import pytest
+
+from deploy.lab.lab import node_exec, wreck
+from tests.support.e2e.journey import begin_journey
+from tests.support.e2e.labs import run_lab
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+ZERO_PAGES = """db=/var/lib/etcd/default/member/snap/db
+dd if=/dev/zero of=$db bs=4096 seek=2 count=$(($(stat -c %s $db) / 4096 - 2)) conv=notrunc &&
+! systemctl start etcd"""
+
+
+@pytest.fixture(scope="module")
+def user(tmp_path_factory):
+    for lab in run_lab("ll", control_plane="none"):
+        with begin_journey(lab, tmp_path_factory.mktemp("least"), ca_keys=False) as journey:
+            journey.protect()
+            yield journey
+
+
+def test_restore_without_a_source_keeps_the_writes_that_the_dead_daemon_has_missed(user):
+    user.wait_for_change_log(user.journal.write_keys())
+    user.type("quorate down")
+    user.journal.write_keys()
+    assert user.journal.take_lost_writes() == []
+    wreck(user.lab, "quorum-loss")
+    user.start_daemon()
+    assert user.machine.cli.json("restore", "prod", "--confirm", "prod")["outcome"] == "restored"
+    assert user.journal.take_lost_writes() == []
+
+
+def test_advice_for_corrupt_members_is_a_restore_from_the_store(user):
+    user.back_up()
+    user.wait_for_change_log(user.journal.write_keys())
+    for node in user.lab.nodes:
+        wreck(user.lab, "stop", node.name)
+    for node in user.lab.nodes:
+        assert node_exec(user.lab, node, ["sh", "-c", ZERO_PAGES])[0] == 0
+    advice = user.type("quorate", exit_code=3).next
+    assert advice == "quorate restore prod --at latest"
+    user.type(f"{advice} --confirm prod")
+    assert user.journal.take_lost_writes() == []
