@@ -93,6 +93,6 @@ def test_doctor_calls_a_token_unknown_that_it_cannot_read(machine):
 def test_doctor_names_the_agent_of_rancher(machine):
     run_on_node(machine.lab, "systemd-run --unit=rancher-system-agent sleep 600")
     try:
-        assert "that Rancher manages" in machine.type("quorate doctor prod", exit_code=3).said
+        assert "the gate rancher-agent" in machine.type("quorate doctor prod", exit_code=3).said
     finally:
         run_on_node(machine.lab, "systemctl stop rancher-system-agent")

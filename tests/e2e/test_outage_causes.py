@@ -58,7 +58,7 @@ def test_restore_uses_stored_tool_on_node_without_one(alone: QuorateCli) -> None
     on_node(made, f"mv {TOOL} {TOOL}.away")
     try:
         there = checked(alone)
-        assert (there["ok"], "from the store runs here" in there["said"]) == (True, True)
+        assert (there["ok"], "from the store has restored a sample" in there["said"]) == (True, True)
         result = alone.restore(*healthy)
         assert result["outcome"] == "restored"
         assert "equip" in {step["id"] for step in result["steps"]}
