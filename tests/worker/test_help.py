@@ -14,6 +14,7 @@ import typer
 from tests.support.documented_commands import commands, flags_of, root, unknown_words
 from tests.support.in_process_cli import Capture, InProcessCli
 from worker.__main__ import run_command_line
+from worker.cli.common.context import CliContext
 from worker.cli.views.help_examples import EXAMPLES, GROUPS
 from worker.cli.views.help_screen import describe_parameter, get_first_sentence, wrap_command
 
@@ -54,9 +55,9 @@ NEAR_TWINS = (
 SENTENCES = re.compile(r"[A-Z][^;]* [^;]* [^;]*\.", re.DOTALL)
 
 
-def parse_command_line(line: str) -> str:
+def parse_command_line(line: str, cli: CliContext | None = None) -> str:
     """Parse a line as the program does, without running it, and return the words of its command."""
-    context = root().make_context("quorate", shlex.split(line)[1:])
+    context = root().make_context("quorate", shlex.split(line)[1:], obj=cli)
     while words := [*getattr(context, "_protected_args", ()), *context.args]:
         name, command, rest = context.command.resolve_command(context, words)
         context = command.make_context(name, rest, parent=context)
@@ -105,9 +106,28 @@ def test_typo_leads_to_command_that_main_help_leaves_out(capsys: Capture) -> Non
 
 def test_every_own_option_of_init_is_in_a_group() -> None:
     terms = list_terms_by_heading(render_screen("init"))
-    assert terms["Other options"] == ["--as", "--output", "--help"]
+    assert terms["Other options"] == ["--as", "--output", "--verbose", "--help"]
     assert {"--identity", "--certificate"} <= set(terms["SSH"])
     assert {"--ca", "--cert", "--key"} <= set(terms["etcd and Kubernetes"])
+
+
+@pytest.mark.parametrize(
+    ("line", "is_verbose"),
+    [
+        ("restore prod", False),
+        ("--verbose", True),
+        ("--verbose restore prod", True),
+        ("restore prod --verbose", True),
+        ("snapshots --verbose ls prod", True),
+        ("report --verbose latest", True),
+        ("undelete prod --prefix --verbose", False),
+    ],
+)
+def test_verbose_works_before_and_after_every_command(line: str, is_verbose: bool) -> None:
+    cli = CliContext()
+    parse_command_line(f"quorate {line}", cli)
+    assert cli.style.is_verbose is is_verbose
+    assert [path for path, command in COMMANDS.items() if "--verbose" not in flags_of(command)] == []
 
 
 def test_near_twins_name_each_other() -> None:

@@ -51,7 +51,8 @@ def build_app(words: Sequence[str] = ("help",)) -> typer.Typer:
 
 
 def select_commands(words: Sequence[str]) -> Sequence[str]:
-    """Select only the typed command if nothing but `--config FILE` is before it. `help` needs all commands."""
+    """Select only the typed command if at most `--config FILE` and `--verbose` precede it. `help` needs all."""
+    words = [word for word in words if word != "--verbose"]
     match words:
         case ["--config" | "-c", _, name, *_] | [name, *_] if name in COMMANDS and name != "help":
             return (name,)

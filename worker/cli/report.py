@@ -32,7 +32,8 @@ class ReportGroup(HelpGroup):
     """A command group that passes an unknown word to `make`, so that `quorate report [OPERATION]` works."""
 
     def parse_args(self, ctx: "Context", args: list[str]) -> list[str]:
-        if args and args[0] not in {*self.commands, "-h", "--help"}:
+        first = next((word for word in args if word != "--verbose"), None)
+        if first is not None and first not in {*self.commands, "-h", "--help"}:
             args = [MAKE, *args]
         return super().parse_args(ctx, args)
 

@@ -16,7 +16,7 @@ from worker.cli.views.help_screen import (
 )
 
 PAGE = REFERENCE / "cli.md"
-SHARED_FLAGS = ("--config", "--timeout", "--output", "--dry-run", "--confirm", "--as", "--wait-timeout")
+SHARED_FLAGS = ("--config", "--timeout", "--verbose", "--output", "--dry-run", "--confirm", "--as", "--wait-timeout")
 COMMANDS_WITH_OPTION_TABLE = ("undelete", "revert")
 
 

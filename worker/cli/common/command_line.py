@@ -20,7 +20,9 @@ def rebuild_command_line(context: "Context", *add: str, verb: str = "", without:
     command = verb.split() or context.command_path.split()[1:]
     parameters = cast("list[Parameter]", context.command.get_params(context))
     given_parameters = [
-        each for each in parameters if is_given(context, each.name or "") and each.name not in without
+        each
+        for each in parameters
+        if each.expose_value and is_given(context, each.name or "") and each.name not in without
     ]
     given_arguments = [each for each in given_parameters if each.param_type_name == "argument"]
     arguments = [word for each in given_arguments if not is_trailing(each) for word in list_values(context, each)]

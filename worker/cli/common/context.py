@@ -34,6 +34,7 @@ class CliContext:
     config: Path | None = None
     context: typer.Context | None = None
     timeout_s: float = 0.0  # of `--timeout`
+    is_verbose: bool = False
     settings: "Settings | None" = None  # once the command has read them
     is_inventory_valid: bool = False  # although it is not read yet; advice reads it if that is needed
 
@@ -89,7 +90,7 @@ class CliContext:
     @property
     def style(self) -> ViewStyle:
         """How views write for this command's terminal."""
-        return ViewStyle(self.format_advice, get_colours(), get_columns(), self.console_url)
+        return ViewStyle(self.format_advice, get_colours(), get_columns(), self.console_url, self.is_verbose)
 
     def rebuild_command(self, *add: str, verb: str = "", without: Collection[str] = ()) -> Advice:
         """Return the typed command followed by `add`. A confirmation holds only for the typed one."""

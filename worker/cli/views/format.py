@@ -37,6 +37,7 @@ class ViewStyle:
     paint: TextColours = field(default_factory=TextColours)
     columns: int = 0
     console_url: str = ""
+    is_verbose: bool = False  # show all details, and not only what decides
 
     def format_next(self, advice: Advice, indent: int) -> str:
         return format_next(self.format_advice(advice), indent, lambda command: self.paint(command, "bold"))

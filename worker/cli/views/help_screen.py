@@ -10,6 +10,7 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
+from worker.cli.common.verbose_option import build_verbose_option
 from worker.cli.views.help_examples import EXAMPLES, GROUPS, OPTION_GROUPS, USUAL_COMMANDS
 
 WIDTH_MIN, WIDTH_MAX = 50, 79
@@ -27,14 +28,22 @@ LIBRARY_OPTION_HELP = {
 
 
 class HelpCommand(TyperCommand):
-    """A command with Quorate's help screen."""
+    """A command with Quorate's help screen and `--verbose`."""
+
+    def __init__(self, *arguments: Any, **settings: Any) -> None:
+        super().__init__(*arguments, **settings)
+        self.params.append(build_verbose_option())
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         formatter.write(render_help(ctx))
 
 
 class HelpGroup(TyperGroup):
-    """A group of commands with Quorate's help screen."""
+    """A group of commands with Quorate's help screen and `--verbose`."""
+
+    def __init__(self, *arguments: Any, **settings: Any) -> None:
+        super().__init__(*arguments, **settings)
+        self.params.append(build_verbose_option())
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         formatter.write(render_help(ctx) if ctx.parent else render_short_help(ctx))
