@@ -26,6 +26,7 @@ from worker.cli.common.output import OutputForm, print_json, print_text, print_w
 from worker.cli.views.plan import render_plan
 from worker.cli.views.terminal import format_next
 from worker.inventory_file import Settings
+from worker.service.daemon.start import ensure_daemon, may_start_daemon
 from worker.service.exit_codes import REFUSED_EXIT
 from worker.service.inputs import parse_duration_option
 from worker.service.json.plans import dry_run_plan_json, planned_result_json, refusal_json
@@ -51,10 +52,12 @@ def run_planned_command(
     read_options: Callable[[], Options] = lambda: NO_OPTIONS,
     *,
     store: str = "",
+    before_start: Callable[[PlannedRequest], PlannedRequest] = lambda planned: planned,
 ) -> int:
     """Run the command of the runbook `name`, from the plan to the exit code.
 
     `read_options` returns the runbook's own options. It is called here, so that its errors have all JSON fields.
+    `before_start` does what the command itself has to do after the confirmation, such as storing a snapshot file.
     """
     cli, runbook, output = get_cli_context(ctx), get_runbook(name), shared.output
     with json_errors(cli, output, runbook.build_empty_result(), after_refusal=advise("page", name)) as fields:
@@ -73,9 +76,13 @@ def run_planned_command(
             print_text(render_plan(plan, cli.style))
         if shared.dry_run:
             return end_planned_dry_run(cli, output, fields, plan)
-        check_daemon_runs(planner.settings, has_daemon=planned.has_daemon)
+        starts_daemon = name == "restore" and not planned.has_daemon and may_start_daemon(planner.settings)
+        check_daemon_runs(planner.settings, has_daemon=planned.has_daemon or starts_daemon)
         if not shared.confirm:
             ask_for_name(runbook.question or name.capitalize(), cluster, fields)
+        planned = before_start(planned)
+        if starts_daemon:
+            start_missing_daemon(cli, planner.settings)
         result = follow_planned_operation(cli, planner.settings, planned, shared, fields)
     return print_result(result, cli, output)
 
@@ -96,6 +103,11 @@ def check_requester(cli: CliContext, request: OperationRequest[Any]) -> None:
     if not request.incident:
         with_name = cli.rebuild_command("--as", NAME_PLACEHOLDER, without=("actor_option",))
         check_requester_name(request.actor, request.settings.approval, with_name)
+
+
+def start_missing_daemon(cli: CliContext, settings: Settings) -> None:
+    ensure_daemon(settings)
+    print_warning(f"No daemon ran, so one was started. It stays until you run `{cli.format_advice(advise('down'))}`.")
 
 
 def follow_planned_operation(
