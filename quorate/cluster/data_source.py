@@ -1,16 +1,18 @@
 """The data to restore: a backup from the store, or the data of one member."""
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Protocol
 
 from quorate.advice import advise
 from quorate.cluster.history import collect_member_data, find_newcomers, read_disk_data
-from quorate.cluster.revision_loss import describe_lost_revisions
+from quorate.cluster.revision_loss import count_revisions_since, describe_lost_revisions
 from quorate.cluster.state import ClusterState
 from quorate.database.wal import LogPosition
 from quorate.digest_fields import Added
+from quorate.engine.recovery_option import RestoreSource
 from quorate.errors import BadInput, NoAnswer, Unreachable
+from quorate.etcd.data_loss import WriteLoss
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
@@ -188,14 +190,31 @@ def describe_uncommitted(reach: LogPosition, log: str = "its log") -> str:
     return f"the last {reach.uncommitted} entries of {log} (index {reach.commit + 1} to {reach.index})"
 
 
-def describe_member_losses(source: MemberSource, holdings: MemberHoldings, seen: ClusterState) -> Iterator[str]:
-    """Describe which writes are lost if a member's data is restored."""
+def build_member_source(source: MemberSource, holdings: MemberHoldings, seen: ClusterState) -> RestoreSource:
+    """Say which writes are lost if a member's data is restored."""
+    data = (seen, holdings.cluster_id, holdings.revision)
+    return replace(
+        name_member_source(source.member, revisions=count_revisions_since(*data) if holdings.revision else 0),
+        other_losses=tuple(describe_member_risks(source, seen)),
+        revision=holdings.revision,
+        revisions_text=describe_lost_revisions(*data) if holdings.revision else "",
+    )
+
+
+def name_member_source(member: str, *, revisions: int = 0) -> RestoreSource:
+    """Return what is known of a member as a source before its data is read."""
+    return RestoreSource(f"member {member}", WriteLoss(f"that {member} does not hold", revisions=revisions))
+
+
+def describe_member_losses(source: MemberSource, holdings: MemberHoldings, seen: ClusterState) -> tuple[str, ...]:
+    return build_member_source(source, holdings, seen).list_losses()
+
+
+def describe_member_risks(source: MemberSource, seen: ClusterState) -> Iterator[str]:
+    """Describe the writes that the member may lack although nobody has seen them."""
     name, reach = source.member, seen.log_positions.get(source.member)
-    yield f"every write that {name} does not hold"
     if source.how == BARE:
         yield f"writes that only the log of {name} had: its database is written only every 100 ms or 10,000 entries"
-    if holdings.revision and (lost := describe_lost_revisions(seen, holdings.cluster_id, holdings.revision)):
-        yield lost
     if isinstance(reach, LogPosition) and reach.uncommitted:
         entries = describe_uncommitted(reach, f"the log of {name}")
         yield f"{entries}, which may hold writes that were confirmed to clients"

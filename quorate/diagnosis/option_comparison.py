@@ -1,6 +1,5 @@
 """Compare a planned restore with the other ways to recover, for the person who approves it."""
 
-import re
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -8,6 +7,7 @@ from quorate.engine.plan import Plan
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.restore.moments import BEFORE_SHRINK_OPTION, MOMENT_OPTION
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
+from quorate.text.released_strings import parse_option_source
 
 # These options prepare a recovery or examine the cluster. They lose nothing, but they replace no restore.
 PREPARING_OPTIONS = frozenset({"lay", "reach", "look", LONGER_LOOK_OPTION})
@@ -22,17 +22,22 @@ class OptionComparison:
     newer: tuple[RecoveryOption, ...] = ()  # if the plan is not ranked: the restores of data that is surely newer
 
 
+class RestoredData(NamedTuple):
+    backup: str  # "" unless a backup is restored as it is
+    revision: int  # 0 if it is unknown
+
+
 class OtherWayVerdict(NamedTuple):
     word: str  # Yes, No, Perhaps or Unknown
     sentence: str
 
 
 def summarize_losses(plan: Plan) -> str:
-    """Return the main loss of any plan, which is that of writes if it has one, and point to the others."""
+    """Return the main loss of any plan, and point to the others."""
     if not plan.losses:
         return "the plan names no loss"
-    main = next((each for each in plan.losses if each.startswith("every write")), plan.losses[0])
-    return f"{main} (the plan lists more)" if plan.losses[1:] else main
+    main, *others = plan.losses
+    return f"{main} (the plan lists more)" if others else main
 
 
 def judge_other_ways(plan: Plan) -> OtherWayVerdict | None:
@@ -52,7 +57,7 @@ def judge_other_ways(plan: Plan) -> OtherWayVerdict | None:
 
 
 def judge_better_way(plan: Plan, way: RecoveryOption) -> OtherWayVerdict:
-    if not (way.is_lossless or plan.chosen.source) and read_revision(way) == get_planned_revision(plan):
+    if not (way.is_lossless or plan.chosen.source) and get_restored_data(way).revision == get_planned_revision(plan):
         return OtherWayVerdict("Perhaps", f"Quorate recommends another way to the same revision: {way.what}")
     return OtherWayVerdict(
         "Yes", f"Another way loses {'nothing' if way.is_lossless else 'less or the same'}: {way.what}"
@@ -82,25 +87,24 @@ def list_newer_restores(plan: Plan) -> tuple[RecoveryOption, ...]:
         return ()
     revision = get_planned_revision(plan)
     restores = [way for way in plan.ways if way.id in RESTORE_OPTIONS]
-    count = max((number for number, way in enumerate(restores, 1) if read_revision(way) > revision), default=0)
-    return tuple(restores[:count])
+    newer = (number for number, way in enumerate(restores, 1) if get_restored_data(way).revision > revision)
+    return tuple(restores[: max(newer, default=0)])
 
 
 def get_planned_revision(plan: Plan) -> int:
     return plan.chosen.moment.moment.revision if plan.chosen.moment else plan.chosen.snapshot.revision
 
 
-def read_revision(way: RecoveryOption) -> int:
-    """Return the revision that an option restores; 0 if it names none. The id of a backup ends with its revision."""
-    match = re.search(r"(?:revision |/\d{8}T\d{6}Z-)(\d+)", way.what)
-    return int(match[1]) if match else 0
+def get_restored_data(way: RecoveryOption) -> RestoredData:
+    if way.source:
+        return RestoredData(way.source.backup, way.source.revision)
+    return RestoredData(*parse_option_source(way.what))
 
 
 def is_planned_option(plan: Plan, way: RecoveryOption) -> bool:
-    """An option names its backup or revision only in its text, because its command asks for the newest."""
-    chosen, words = plan.chosen, way.what.replace(",", " ").split()
+    chosen, data = plan.chosen, get_restored_data(way)
     if chosen.source:
         return (way.id, way.member) == ("from-member", chosen.source.member) and not chosen.source.operation
     if chosen.moment:
-        return way.id in {MOMENT_OPTION, BEFORE_SHRINK_OPTION} and str(chosen.moment.moment.revision) in words
-    return way.id == "backup" and chosen.snapshot.id in words
+        return way.id in {MOMENT_OPTION, BEFORE_SHRINK_OPTION} and data.revision == chosen.moment.moment.revision
+    return way.id == "backup" and data.backup == chosen.snapshot.id

@@ -7,7 +7,13 @@ from dataclasses import replace
 from quorate.advice import Advice, advise
 from quorate.backup.catalogue import LATEST, is_after_moment
 from quorate.cluster.answers import get_answer
-from quorate.cluster.data_source import MemberHoldings, MemberSource, describe_member_losses, find_member_source
+from quorate.cluster.data_source import (
+    MemberHoldings,
+    MemberSource,
+    build_member_source,
+    find_member_source,
+    name_member_source,
+)
 from quorate.cluster.founders import describe_lone_loss, list_lone_founders, list_lone_servers
 from quorate.cluster.history import (
     ClusterHistory,
@@ -31,10 +37,10 @@ from quorate.diagnosis.member_data import find_damage_message, find_rejoin_probl
 from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.diagnosis.startup import START_WAIT_S, advise_waiting, is_member_starting, list_restarting_members
 from quorate.diagnosis.timeouts import is_state_undecided, list_slow_members, offer_longer_look
-from quorate.engine.recovery_option import NO_LOSS, RecoveryOption
+from quorate.engine.recovery_option import NO_LOSS, RecoveryOption, RestoreSource, build_restore_option
 from quorate.errors import BadInput, NoAnswer
 from quorate.restore.moments import MOMENT_OPTION, find_newer_moment, offer_moment_before_shrink
-from quorate.runbooks.restore import describe_backup_losses
+from quorate.runbooks.restore import build_backup_source
 from quorate.text.age import format_age_limit
 
 
@@ -236,14 +242,16 @@ def offer_latest_moment(case: DiagnosisContext) -> RecoveryOption | None:
     base = next((each for each in case.seen.manifests if each.id == moment.backup), case.newest)
     if is_other_history and moment.backup != case.newest.id and is_after_moment(case.newest, moment.not_after, base):
         return None  # the log ends before that backup, so its higher revision is one of an earlier history
-    loss = account_moment_loss(case.seen, moment).estimate(case.now.timestamp())
-    losses = (
-        f"every write after {describe_moment_in_utc(moment)}: {loss.describe()}",
-        describe_lost_revisions(case.seen, get_chain_cluster_id(moment.chain), moment.revision),
+    account = account_moment_loss(case.seen, moment)
+    source = RestoreSource(
+        "the change log",
+        account.build_write_loss(f"after {describe_moment_in_utc(moment)}", case.now.timestamp()),
+        revision=moment.revision,
+        revisions_text=describe_lost_revisions(case.seen, get_chain_cluster_id(moment.chain), moment.revision),
     )
     what = f"restore the newest moment of the change log, revision {moment.revision}"
     advice = advise("restore", case.name, "--at", "latest")
-    return build_option(MOMENT_OPTION, what, "; ".join(filter(None, losses)), advice)
+    return build_restore_option(MOMENT_OPTION, what, source, advice)
 
 
 def is_change_log_ahead(seen: ClusterState, member: str) -> bool:
@@ -279,7 +287,7 @@ def offer_slow_member(case: DiagnosisContext) -> RecoveryOption | None:
     name = max(sorted(slow), key=lambda each: seen.answering[each].revision if each in seen.answering else 0)
     what = f"restore from {name}, whose node is slow: its data is compared when the restore is planned"
     advice = advise("restore", case.name, "--from-member", name)
-    return build_option("from-member", what, f"every write that {name} does not hold", advice, name)
+    return build_restore_option("from-member", what, name_member_source(name), advice, name)
 
 
 def offer_hanging_member(
@@ -309,8 +317,8 @@ def offer_hanging_member(
     what = (
         f"freeze the cluster, then restore from {best.member}, which has its data but cannot answer without a quorum"
     )
-    return build_option(
-        "freeze", what, f"every write that {best.member} does not hold", advise("freeze", case.name), best.member
+    return build_restore_option(
+        "freeze", what, name_member_source(best.member), advise("freeze", case.name), best.member
     )
 
 
@@ -324,8 +332,8 @@ def offer_member_restore(case: DiagnosisContext, source: MemberSource, holdings:
     name, at = source.member, f"answers at revision {holdings.revision}"
     stopped = "has lost its write-ahead log" if holdings.unread else "is stopped and has its data"
     what = f"restore from {name}, which {at if holdings.revision else stopped}"
-    loses = "; ".join(describe_member_losses(source, holdings, case.seen))
-    return build_option("from-member", what, loses, advise("restore", case.name, "--from-member", name), name)
+    advice = advise("restore", case.name, "--from-member", name)
+    return build_restore_option("from-member", what, build_member_source(source, holdings, case.seen), advice, name)
 
 
 def choose_restore_member(case: DiagnosisContext) -> tuple[MemberSource, MemberHoldings] | None:
@@ -390,9 +398,9 @@ def offer_backup_restore(case: DiagnosisContext) -> RecoveryOption | None:
     what = f"restore {newest.id}, {which}, {age} old" + ", from another cluster id" * case.is_newest_unlinked
     name = newest.id if case.is_newest_unlinked else LATEST if case.settings.backup.restores_moment else ""
     by_name = ("--snapshot", name) if name else ()
-    return build_option(
+    return build_restore_option(
         "backup",
         what,
-        "; ".join(describe_backup_losses(newest, case.seen, case.now.timestamp())),
+        build_backup_source(newest, case.seen, case.now.timestamp()),
         advise("restore", case.name, *by_name),
     )

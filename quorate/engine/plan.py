@@ -11,8 +11,9 @@ from quorate.engine.recovery_option import RecoveryOption
 from quorate.engine.step_detail import StepDetail
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.engine.undeletion import Untouched
-from quorate.etcd.data_loss import LossAccount
+from quorate.etcd.data_loss import LossAccount, WriteLoss
 from quorate.link import Link
+from quorate.text.released_strings import format_write_loss, parse_loss_extent
 
 
 class HoldChoice(StrEnum):
@@ -63,7 +64,7 @@ class Plan:
     chosen: ApprovedPlan  # what people approve, and the steps carry out
     refusals: tuple[Gate, ...] = ()  # the gates that refuse; with any of them no step runs
     overridden: tuple[Gate, ...] = ()  # the gates that would refuse, had the request not overridden them
-    losses: tuple[str, ...] = ()  # what will be lost and what may go wrong, one sentence each
+    losses: tuple[str, ...] = ()  # what will be lost and what may go wrong, one sentence each; the main one first
     seen: tuple[str, ...] = ()  # the state of the members at the survey, one line each
     high_water: int = 0  # the highest revision that the cluster is known to have reached; 0 if unknown
     had_quorum: bool = True  # at the survey; without one the result reports no outage of its own
@@ -89,12 +90,19 @@ class Plan:
     def get_expected_s(self, step: Step) -> float:
         return self.estimate.step_s.get(step.key, step.expected_s) if self.estimate else step.expected_s
 
+    @property
+    def write_loss(self) -> WriteLoss | None:
+        """The first of `losses` as a value; None unless the plan takes writes back."""
+        extent = parse_loss_extent(self.losses[0]) if self.losses else ""
+        return (self.loss or LossAccount(0.0)).build_write_loss(extent, self.surveyed_at) if extent else None
+
     def age_losses(self, now: float) -> "Plan":
         """Return the plan as an approver has to read it later: a cluster that takes writes loses more by then."""
-        if not (self.loss and self.loss.began_after and self.surveyed_at):
+        aged = replace(self, surveyed_at=now)
+        loss = aged.write_loss
+        if not (self.surveyed_at and loss and loss.estimate and loss.is_growing):
             return self
-        first, *others = self.losses
-        return replace(self, losses=(self.loss.estimate(now).restate(first), *others), surveyed_at=now)
+        return replace(aged, losses=(format_write_loss(loss), *self.losses[1:]))
 
     def list_source_options(self) -> tuple[str, ...]:
         """Return options that name the source of a restore, because `latest` may be another backup tomorrow."""

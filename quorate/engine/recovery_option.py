@@ -1,10 +1,28 @@
 """A way to recover a cluster. Plans and findings both offer them."""
 
-from dataclasses import dataclass
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
 
 from quorate.advice import Advice, decode_advice
+from quorate.etcd.data_loss import WriteLoss
+from quorate.text.released_strings import format_write_loss
 
 NO_LOSS = "nothing"
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreSource:
+    """The data that a recovery option restores, and what that loses."""
+
+    name: str  # for a table of sources, such as "member etcd-1" or "the change log"
+    write_loss: WriteLoss
+    other_losses: tuple[str, ...] = ()  # one sentence each, without the revisions that `write_loss` counts
+    backup: str = ""  # its id, if a backup is restored as it is
+    revision: int = 0  # 0 if it is unknown
+    revisions_text: str = ""  # the lost revisions in a sentence, with the numbers that they are counted from
+
+    def list_losses(self) -> tuple[str, ...]:
+        return tuple(filter(None, (format_write_loss(self.write_loss), self.revisions_text, *self.other_losses)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,6 +34,7 @@ class RecoveryOption:
     loses: str
     command: str
     member: str = ""
+    source: RestoreSource | None = None  # only if it restores data; released versions did not store it
 
     @property
     def advice(self) -> Advice:
@@ -24,3 +43,17 @@ class RecoveryOption:
     @property
     def is_lossless(self) -> bool:
         return self.loses == NO_LOSS
+
+    def list_losses(self) -> Iterable[str]:
+        return self.source.list_losses() if self.source else (self.loses,)
+
+    def with_write_loss(self, write_loss: WriteLoss) -> "RecoveryOption":
+        assert self.source, "only a restore loses writes"
+        source = replace(self.source, write_loss=write_loss)
+        return build_restore_option(self.id, self.what, source, self.advice, self.member)
+
+
+def build_restore_option(
+    option_id: str, what: str, source: RestoreSource, advice: Advice, member: str = ""
+) -> RecoveryOption:
+    return RecoveryOption(option_id, what, "; ".join(source.list_losses()), str(advice), member, source)

@@ -3,7 +3,6 @@
 etcd records no times. So both ends are known only within bounds, from the revision clock and the change log.
 """
 
-import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
@@ -25,9 +24,23 @@ class LossEstimate:
         least = f" and at least {format_age(int(self.least_s))}" if self.least_s >= 1 else ""
         return f"at most {format_age_limit(self.most_s)}{least} of writes"
 
-    def restate(self, text: str) -> str:
-        """Put this estimate in the place of an earlier one that `describe` has written into the text."""
-        return re.sub(r"at most [\w .]+? of writes", self.describe(), text, count=1)
+
+@dataclass(frozen=True, slots=True)
+class WriteLoss:
+    """The main loss of a restore: the writes that are newer than its source."""
+
+    extent: str  # which writes these are, such as "after revision 5" or "that etcd-1 does not hold"
+    estimate: LossEstimate | None = None  # None if no time is known
+    is_growing: bool = False  # the cluster may still take writes
+    revisions: int = 0  # at least so many
+
+    def summarize(self) -> str:
+        """Give the figures in few words, for a table of sources. Without a figure, say which writes are lost."""
+        revisions = f"at least {self.revisions:,} revision{'s' * (self.revisions > 1)}" if self.revisions else ""
+        if not self.estimate:
+            return ", ".join(filter(None, (f"writes {self.extent}", revisions)))
+        time = f"at most {format_age_limit(self.estimate.most_s)}"
+        return (f"{revisions}, {time}" if revisions else f"{time} of writes") + " so far" * self.is_growing
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +58,11 @@ class LossAccount:
         most_s = max(0.0, (self.ended_before or now) - self.began_after)
         least_s = max(0.0, self.ended_after - self.began_before) if self.began_before else 0.0
         return LossEstimate(round(min(least_s, most_s), 3), round(most_s, 3))
+
+    def build_write_loss(self, extent: str, now: float) -> WriteLoss:
+        """Return the loss as of `now`. It has no time if `now` or its beginning is unknown."""
+        estimate = self.estimate(now) if now and self.began_after else None
+        return WriteLoss(extent, estimate, is_growing=not self.ended_before, revisions=self.revisions)
 
     def narrow(self, closer: "LossAccount") -> "LossAccount":
         """Add a closer look. It overrules a first write that was a heartbeat, and an end that writes followed."""

@@ -14,12 +14,14 @@ from quorate.cluster.revision_loss import count_revisions_since
 from quorate.cluster.state import ClusterState
 from quorate.database.wal import LogPosition
 from quorate.errors import BadInput
+from quorate.etcd.data_loss import WriteLoss
 from quorate.inventory.models import Cluster
 from quorate.node.data.data_directory import is_inside
 from quorate.node.facts.probe import NodeState
 from quorate.node.leftovers import list_live_paths, parse_leftover_name
 from quorate.node.programs.restore_tool import find_restore_tool
 from quorate.node.programs.temporary_etcd import build_temporary_etcd
+from quorate.text.released_strings import format_write_loss
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +107,7 @@ def describe_kept_data_losses(source: MemberSource, seen: ClusterState) -> Itera
     now = max((etcd.revision for etcd in seen.answering.values()), default=0)
     both = f": it started at {first}, the cluster is now at {now}" if now - first == written else ""
     since = f", at least {written} revisions{both}" if written else ""
-    yield f"every write since {source.operation} admitted clients{since}"
+    yield format_write_loss(WriteLoss(f"since {source.operation} admitted clients{since}"))
 
 
 def _describe_holders(operation: str, there: dict[str, KeptData]) -> str:

@@ -14,7 +14,8 @@ from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.continuous.moment_survey import MomentSurvey
 from quorate.continuous.moment_text import describe_moment_in_utc
 from quorate.engine.approved_plan import NO_SNAPSHOT, MomentSource, SnapshotRef, Step
-from quorate.engine.recovery_option import RecoveryOption
+from quorate.engine.recovery_option import RecoveryOption, RestoreSource, build_restore_option
+from quorate.etcd.data_loss import WriteLoss
 from quorate.inventory.models import Cluster
 
 MOMENT_OPTION, BEFORE_SHRINK_OPTION = "moment", "before-shrink"
@@ -104,11 +105,11 @@ def offer_moment_before_shrink(
     if survey is None or not survey.suspicion:
         return ways
     revision = survey.revision_before_shrink
-    before = RecoveryOption(
+    before = build_restore_option(
         BEFORE_SHRINK_OPTION,
         f"restore revision {revision}, the last one before the keys were deleted",
-        f"every write after revision {revision}",
-        str(advise("restore", cluster, "--snapshot", survey.backup.id, "--revision", str(revision))),
+        RestoreSource("before the deletion", WriteLoss(f"after revision {revision}"), revision=revision),
+        advise("restore", cluster, "--snapshot", survey.backup.id, "--revision", str(revision)),
     )
     others = [way for way in ways if way.id not in {MOMENT_OPTION, BEFORE_SHRINK_OPTION}]
     place = next((number for number, way in enumerate(others) if way.id == "backup"), len(others))

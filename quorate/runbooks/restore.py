@@ -32,6 +32,7 @@ from quorate.engine.approved_plan import ApprovedPlan, BundleRef, NodePlan, Snap
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan, split_gates
+from quorate.engine.recovery_option import RestoreSource
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Outcome, Runbook
 from quorate.errors import BadInput, NoAnswer, Refusal, Unreachable
 from quorate.etcd.data_loss import LossAccount
@@ -606,11 +607,11 @@ def describe_losses(
     if source and source.operation:
         return tuple(describe_kept_data_losses(source, seen))
     if isinstance(origin, MemberHoldings) and source:
-        return tuple(describe_member_losses(source, origin, seen))
+        return describe_member_losses(source, origin, seen)
     assert isinstance(origin, Manifest), "what is no member's is a backup"
     survey = seen.restore.moment_survey
     point = describe_moment_in_utc(survey.moment) if survey else ""
-    since_backup, *others = describe_backup_losses(origin, seen, now, point=point)
+    since_backup, *others = build_backup_source(origin, seen, now, point=point).list_losses()
     details = moments.describe_lost_writes(survey, seen) if survey else moments.describe_saved_writes(origin, seen)
     return (since_backup, *details, *others)
 
@@ -711,25 +712,28 @@ def build_snapshot_ref(manifest: Manifest, identities: tuple[str, ...]) -> Snaps
     )
 
 
-def describe_backup_losses(
+def build_backup_source(
     manifest: Manifest, seen: ClusterState, now: float = 0.0, *, point: str = ""
-) -> tuple[str, ...]:
-    """Describe what the restore takes back, as of `now` or of the survey. `point` names a moment that is restored."""
+) -> RestoreSource:
+    """Say what the restore takes back, as of `now` or of the survey. `point` names a moment that is restored."""
     now = now or seen.asked_at or seen.now
     account = account_restore_loss(manifest, seen) if point else account_backup_loss(seen, manifest)
-    until = f": {account.estimate(now).describe()}" if now else ""
-    if until and not account.ended_before:
-        until += " so far"
     point = point or f"{manifest.created_at:%Y-%m-%d %H:%M:%S}Z (revision {manifest.revision})"
-    losses = [f"every write after {point}{until}"]
-    if lost := describe_lost_revisions(seen, manifest.cluster_id, manifest.revision):
-        losses.append(lost)
-    if seen.has_quorum:
-        losses.append("every write from now until the restore stops etcd, because the cluster still accepts writes")
-    losses += [
+    others = [
         f"the writes in a NEWER backup: {each.describe_with_hint(now)}" for each in seen.list_passed_over(manifest)
     ]
-    return tuple(losses)
+    if seen.has_quorum:
+        others.insert(
+            0, "every write from now until the restore stops etcd, because the cluster still accepts writes"
+        )
+    return RestoreSource(
+        "the backup",
+        account.build_write_loss(f"after {point}", now),
+        other_losses=tuple(others),
+        backup=manifest.id,
+        revision=manifest.revision,
+        revisions_text=describe_lost_revisions(seen, manifest.cluster_id, manifest.revision),
+    )
 
 
 def describe_open_ports(members: tuple[Member, ...], seen: ClusterState) -> Iterator[str]:

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
+from quorate.etcd.data_loss import WriteLoss
 from quorate.text.actor_names import NOT_PROVED, PROVING_LOGINS, Actor
 
 REQUESTED, APPROVED, CANCELLED, BREAK_GLASS, ADOPTED = "requested", "approved", "cancelled", "break-glass", "adopted"
@@ -21,6 +22,10 @@ _DECISION = re.compile(
     re.DOTALL,
 )
 _ACCEPTANCE = " accepts that: "
+_WRITE_LOSS = re.compile(r"every write (?P<extent>.+?)(?:: at most [\w .]+? of writes(?: so far)?)?", re.DOTALL)
+_OPTION_SOURCE = re.compile(
+    r"revision (?P<revision>\d+)|(?P<backup>\S+/\d{8}T\d{6}Z-(?P<backup_revision>\d+)[^\s,]*)"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,3 +102,20 @@ def format_acceptance(*, name: str, reason: str) -> str:
 
 def has_acceptance(findings: Iterable[str]) -> bool:
     return any(_ACCEPTANCE in each for each in findings)
+
+
+def format_write_loss(loss: WriteLoss) -> str:
+    """Return the first of the losses of a restore."""
+    time = f": {loss.estimate.describe()}{' so far' * loss.is_growing}" if loss.estimate else ""
+    return f"every write {loss.extent}{time}"
+
+
+def parse_loss_extent(text: str) -> str:
+    """Return which writes a loss is about; "" for any other loss. Its figures are rounded, so they are not read."""
+    return match["extent"] if (match := _WRITE_LOSS.fullmatch(text)) else ""
+
+
+def parse_option_source(what: str) -> tuple[str, int]:
+    """Return the backup and the revision of a recovery option of a released version, which has no such fields."""
+    match = _OPTION_SOURCE.search(what)
+    return (match["backup"] or "", int(match["revision"] or match["backup_revision"])) if match else ("", 0)

@@ -6,10 +6,12 @@ from pathlib import Path
 import pytest
 
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.option_comparison import compare_recovery_options, judge_other_ways
+from quorate.diagnosis.option_comparison import compare_recovery_options, get_restored_data, judge_other_ways
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.engine.approved_plan import MomentSource
 from quorate.engine.recovery_option import NO_LOSS, RecoveryOption
+from quorate.etcd.data_loss import LossEstimate, WriteLoss
+from quorate.text.released_strings import format_write_loss
 from tests.support.cluster_states import QUORUM_LOST
 from tests.support.demo_plans import plan_from_member
 from tests.support.manifests import manifest
@@ -73,6 +75,31 @@ def test_newer_data_is_named_beside_an_older_backup_or_moment(revision, newer):
 @pytest.mark.parametrize(("ahead", "word"), [(0, "Perhaps"), (1, "Yes")])
 def test_way_to_the_same_revision_is_not_said_to_lose_less(ahead, word):
     moment, member = WAYS[:2]
-    member = replace(member, what=f"restore from a, which answers at revision {MOMENT.revision + ahead}")
+    member = replace(member, source=replace(member.source, revision=MOMENT.revision + ahead))
     plan = replace(PLAN, chosen=replace(PLAN.chosen, source=None, moment=LATEST), ways=(member, moment))
     assert judge_other_ways(plan).word == word
+
+
+def test_ways_of_a_released_version_are_compared_like_those_with_values():
+    released = tuple(replace(way, source=None) for way in WAYS)
+    assert [get_restored_data(way) for way in released] == [get_restored_data(way) for way in WAYS]
+    assert all(way.source.revision for way in WAYS)
+
+
+def test_comparison_does_not_depend_on_the_words_of_a_way():
+    reworded = tuple(replace(way, what="restore revision 999999", loses="something") for way in WAYS)
+    assert compare_plan(reworded, moment=LATEST) == (True, [])
+    assert compare_plan(reworded, snapshot=manifest().id) == (False, ["moment", "from-member"])
+
+
+@pytest.mark.parametrize(
+    ("loss", "summary"),
+    [
+        (WriteLoss("that c does not hold"), "writes that c does not hold"),
+        (WriteLoss("after 5", LossEstimate(0, 65.2), revisions=4901), "at least 4,901 revisions, at most 1 min 6 s"),
+        (WriteLoss("after 5", LossEstimate(1, 2), is_growing=True), "at most 2 s of writes so far"),
+    ],
+)
+def test_loss_has_a_short_form_and_is_found_again_in_a_stored_plan(loss, summary):
+    assert loss.summarize() == summary
+    assert replace(PLAN, losses=(format_write_loss(loss), "more")).write_loss.extent == loss.extent

@@ -6,17 +6,19 @@ from pathlib import Path
 
 import pytest
 
+from quorate.advice import advise
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import offer_backup_restore
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation import OperationResult
-from quorate.engine.recovery_option import RecoveryOption
+from quorate.engine.recovery_option import RestoreSource, build_restore_option
 from quorate.engine.runbook import Outcome
+from quorate.etcd.data_loss import WriteLoss
 from quorate.etcd.hash_comparison import describe_hashes
 from quorate.etcd.members import HashKV
 from quorate.node.facts.probe import NodeState, UnitState
-from quorate.runbooks.restore import describe_backup_losses
+from quorate.runbooks.restore import build_backup_source
 from tests.support.command_lines import cluster_with_api_servers
 from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
@@ -86,15 +88,16 @@ def test_offer_of_degraded_backup_says_so_and_gives_one_time_for_age_and_loss(tm
 
 
 def test_plan_for_serving_cluster_says_that_later_writes_are_lost_too() -> None:
-    losses = describe_backup_losses(manifest(), SERVING, BACKUP_TIME.timestamp() + 15)
+    losses = build_backup_source(manifest(), SERVING, BACKUP_TIME.timestamp() + 15).list_losses()
     assert losses[0].endswith("at most 15 s of writes so far")
     assert losses[-1].startswith("every write from now until the restore stops etcd")
 
 
 def test_each_loss_of_a_way_to_recover_is_a_statement_of_its_own() -> None:
-    way = RecoveryOption("from-member", "restore", "every write; the last entry", "quorate restore demo")
+    source = RestoreSource("member c", WriteLoss("after 5"), other_losses=("the last entry",))
+    way = build_restore_option("from-member", "restore", source, advise("restore", "demo"))
     lines = render_recovery_options((way,), HERE.format_advice, "").splitlines()
-    assert lines[1:3] == ["  loses every write", "  loses the last entry"]
+    assert lines[1:3] == ["  loses every write after 5", "  loses the last entry"]
 
 
 def test_moved_manifest_is_described_in_plain_words(tmp_path: Path) -> None:

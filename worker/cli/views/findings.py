@@ -54,8 +54,6 @@ def render_recovery_options(
     lines: list[str] = []
     for way in options:
         lines.append(wrap_text(f"{indent}- {way.what}", columns, f"{indent}  "))
-        lines += [
-            wrap_text(f"{indent}  loses {loss}", columns, f"{indent}        ") for loss in way.loses.split("; ")
-        ]
+        lines += [wrap_text(f"{indent}  loses {loss}", columns, f"{indent}        ") for loss in way.list_losses()]
         lines.append(f"{indent}  {format_advice(way.advice)}")
     return "\n".join(lines)

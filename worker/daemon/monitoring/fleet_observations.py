@@ -125,12 +125,17 @@ def reduce_listing(listing: BackupListing, listed_at: float) -> BackupListing:
     )
 
 
-def restate_loss(finding: Finding, health: ClusterHealth) -> Finding:
+def update_loss(finding: Finding, health: ClusterHealth) -> Finding:
     """Give the best restore the cluster's present loss. Its own figure is as old as the survey."""
     if not (finding.ways and health.loss):
         return finding
-    best, loss = MOMENT_OPTION if health.uses_log else "backup", health.loss
-    ways = tuple(replace(way, loses=loss.restate(way.loses)) if way.id == best else way for way in finding.ways)
+    best = MOMENT_OPTION if health.uses_log else "backup"
+    ways = tuple(
+        way.with_write_loss(replace(way.source.write_loss, estimate=health.loss))
+        if way.id == best and way.source and way.source.write_loss.estimate
+        else way
+        for way in finding.ways
+    )
     return replace(finding, ways=ways)
 
 
@@ -324,7 +329,7 @@ class ClusterObservations:
                 for each in (*diagnose_polled_members(context, quorum.state), *diagnose_alarms(context))
             )
         is_same_backup = survey and context.newest and survey.backup_id == context.newest.id
-        findings += (restate_loss(each, health) if is_same_backup else each for each in self.survey_findings)
+        findings += (update_loss(each, health) if is_same_backup else each for each in self.survey_findings)
         # Only a survey reads which restores link a new cluster id with the backups.
         is_undecided = survey.awaits_site_restore if survey else context.is_newest_unlinked
         if self.store_error or not (context.seen.store_error or is_undecided):

@@ -100,7 +100,16 @@ def finding_json(finding: Finding, format_advice: AdviceFormat) -> dict[str, Any
         "message": finding.message,
         "evidence": finding.evidence,
         "next": format_advice(finding.advice),
-        "ways": [{**to_json_value(way), "command": format_advice(way.advice)} for way in finding.ways],
+        "ways": [
+            {
+                "id": way.id,
+                "what": way.what,
+                "loses": way.loses,
+                "command": format_advice(way.advice),
+                "member": way.member,
+            }
+            for way in finding.ways
+        ],
         "remedy": remedy_json(finding.remedy, format_advice) if finding.remedy else None,
     }
 
