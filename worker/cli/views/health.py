@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
+from quorate.diagnosis.advisor import choose_urgent_finding
 from quorate.diagnosis.finding import Finding
 from worker.cli.views.format import ViewStyle
-from worker.service.health.cluster_summary import choose_urgent_finding
 
 
 def render_first_command(findings: Sequence[Finding], style: ViewStyle) -> str:

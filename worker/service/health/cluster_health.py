@@ -1,7 +1,7 @@
 """Survey and diagnose a cluster in this process. It needs no daemon and does not ask Temporal."""
 
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
@@ -12,6 +12,7 @@ from quorate.cluster.revision_loss import account_backup_loss
 from quorate.cluster.state import ClusterState
 from quorate.continuous.follower_state import STALE_S, FollowerState
 from quorate.continuous.stored_log import StoredLog
+from quorate.diagnosis.advisor import DaemonPresence
 from quorate.diagnosis.certificate_expiry import find_first_expiry
 from quorate.diagnosis.change_log import (
     diagnose_change_log,
@@ -19,6 +20,7 @@ from quorate.diagnosis.change_log import (
     estimate_least_loss,
 )
 from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.daemon_absence import add_missing_daemon, advise_adoption
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.membership import select_members
 from quorate.diagnosis.quorum import get_quorum_state, mark_claim_running
@@ -196,6 +198,17 @@ def mark_running_claim(health: ClusterHealth, running_operation: str | None) -> 
         return health
     findings = (mark_claim_running(each, context) if each.id == "claimed" else each for each in health.findings)
     return replace(health, findings=tuple(findings))
+
+
+def add_daemon_state(health: ClusterHealth, daemon: DaemonPresence, runs: Mapping[str, str] | None) -> ClusterHealth:
+    """Add what follows from the daemon and its operations. `runs` is None if they are unknown."""
+    context = health.context
+    if not daemon.is_running:
+        has_schedule = bool(context.settings.backup.schedule)
+        return replace(health, findings=add_missing_daemon(health.findings, has_schedule=has_schedule))
+    if runs is not None and context.claim and health.name not in runs:
+        return replace(health, findings=advise_adoption(health.findings, health.name, context.claim))
+    return mark_running_claim(health, (runs or {}).get(health.name))
 
 
 def get_process_state(node: NodeState, process: str) -> str:

@@ -9,6 +9,7 @@ from datetime import datetime
 from itertools import chain
 from operator import attrgetter
 
+from quorate.diagnosis.advisor import choose_urgent_finding
 from quorate.diagnosis.finding import Finding
 from quorate.drill.coverage import DrillCoverage
 from quorate.etcd.data_loss import LossEstimate
@@ -148,12 +149,3 @@ def sort_worst_first(clusters: Iterable[ClusterSummary]) -> tuple[ClusterSummary
 def count_states(clusters: Iterable[ClusterSummary]) -> dict[str, int]:
     states = [each.state for each in clusters]
     return {state: states.count(state) for state in STATES}
-
-
-def choose_urgent_finding(findings: Iterable[Finding]) -> Finding | None:
-    """Choose the finding whose command a person should run first; None if nothing is wrong.
-
-    The findings of one cluster are sorted by urgency already.
-    """
-    first = min(findings, key=lambda each: each.level != "FAIL", default=None)
-    return first if first and first.level != "NOTE" else None

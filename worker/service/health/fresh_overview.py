@@ -8,6 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from quorate.diagnosis.advisor import DaemonPresence
 from quorate.diagnosis.finding import Finding
 from quorate.errors import NoDaemon, QuorateError
 from quorate.inventory.models import Cluster
@@ -20,12 +21,13 @@ from worker.runtime.survey_wiring import open_survey_wiring
 from worker.runtime.wiring import Wiring
 from worker.service.health.cluster_health import (
     ClusterHealth,
-    mark_running_claim,
+    add_daemon_state,
     read_cluster_health,
     read_drills,
     summarize_health,
 )
 from worker.service.health.fleet import FEW_CLUSTERS, NO_FILTER, FleetFilter
+from worker.service.health.next_command import describe_missing_daemon
 from worker.service.health.overview import (
     Overview,
     ServerState,
@@ -88,9 +90,8 @@ def build_overview(
 ) -> Overview:
     """Add what the server and the files of the daemon say to the health of the clusters."""
     obstacles = read_daemon_obstacles(settings)
-    summaries = (
-        summarize_health(mark_running_claim(each, server.get_running_operation(each.name))) for each in healths
-    )
+    daemon = describe_missing_daemon(settings) if isinstance(server.error, NoDaemon) else DaemonPresence()
+    summaries = (summarize_health(add_daemon_state(each, daemon, server.runs)) for each in healths)
     machine_findings = find_machine_findings(settings)
     clusters = fleet_filter.select_clusters(
         add_daemon_findings(each, server.schedule_findings.get(each.name, ()), obstacles, machine_findings)
@@ -102,6 +103,7 @@ def build_overview(
         machine_findings,
         has_daemon=server.error is None or is_daemon_running(settings),
         hidden_count=len(settings.inventory.clusters) - len(clusters),
+        daemon=daemon,
     )
 
 
