@@ -42,6 +42,7 @@ with workflow.unsafe.imports_passed_through():
         MISTAKE_STEP_S,
         MISTAKE_TITLES,
         RUNBOOK,
+        SANDBOX_TITLE,
         STEADY_STEP_S,
         ApiServerFiles,
         DamagedBackup,
@@ -71,6 +72,7 @@ T = TypeVar("T")
 SPOIL_S = 1800.0
 SPOIL_TITLES = {"spoil": "make a damaged copy of it", "unspoil": "remove the damaged copy"}
 LIFT_S = 3600.0  # meanwhile a node that does not answer lifts the fault by itself
+SANDBOX_CHECK_REASON = "a drill is refused if its sandbox cannot be used"
 
 
 @workflow.defn(name=RUNBOOK.name)
@@ -92,14 +94,20 @@ class Drill(DrillStages):
             await self.seal_record(
                 {"operation": self.request.operation, "outcome": "failed", "error": build_error_fields(error)}
             )
-            raise ApplicationError(format_error(error), type=get_failure_kind(error), non_retryable=True) from None
+            details = error.cause.details if isinstance(error.cause, ApplicationError) else ()  # they have the advice
+            raise ApplicationError(
+                format_error(error), *details, type=get_failure_kind(error), non_retryable=True
+            ) from None
         await self.run_with_probe()
         result = build_drill_result(self.request, self.observations)
         await self.seal_record(asdict(result))
         return result
 
     async def check_preconditions(self) -> None:
-        """Check that no operation has the nodes, and that the cluster is in the state that the scenario requires."""
+        """Check that no operation has the nodes, and that cluster and sandbox are as the scenario requires."""
+        if self.request.prove and workflow.patched(SANDBOX_CHECK_REASON):
+            task = DrillStepInput(self.request, "sandbox", self.take_turn())
+            await self.run_step("sandbox", SANDBOX_TITLE, "drill.sandbox", task, type(None), LOOK_STEP_S)
         if self.request.scenario.faults and (reason := find_claim_owner(await self.read_situation())):
             raise ApplicationError(f"{reason}; no fault was caused", type=Refusal.kind)
         if not select_steady_checks(self.request):

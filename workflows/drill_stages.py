@@ -169,7 +169,7 @@ class DrillStages:
         )
         self.add_observations(
             checks=(check_operation_outcome(f"stage {number}", result),),
-            findings=(*(each.message for each in result.worse), *result.findings, *list_manual_decisions(result)),
+            findings=(*result.list_faults(), *list_manual_decisions(result)),
         )
 
     @property

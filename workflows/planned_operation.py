@@ -179,6 +179,7 @@ class PlannedOperation(PlanExecution):
             previous_cluster_id=plan.chosen.cluster_id or plan.chosen.snapshot.cluster_id,
             previous_id_from_snapshot=bool(plan.chosen.snapshot.cluster_id and not plan.chosen.cluster_id),
             findings=(*measurements.findings, *describe_unsent_objects(receipts, self.store_refusal)),
+            hints=measurements.hints,
             decisions=tuple(self.decisions),
             differences=measurements.differences,
             compared_revision=measurements.compared_revision,

@@ -1,6 +1,7 @@
 """The steps of a drill: survey, wait until the cluster is steady, inject a fault, observe, lift it, judge."""
 
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TypeVar
@@ -10,6 +11,8 @@ from temporalio import activity
 from activities.attempt import AttemptThreads
 from activities.cluster.queries import ask_all, ask_any_member, try_asking
 from activities.cluster.tunnels import ForwardedApis
+from activities.drill.sandbox_member import SandboxMembers
+from activities.drill.sandbox_programs import require_sandbox_programs
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from quorate.continuous.follower_state import FollowerState
@@ -19,7 +22,7 @@ from quorate.drill import fault_effects, steady_state
 from quorate.drill.fault_effects import FaultObservation
 from quorate.drill.steady_state import ClusterReadings
 from quorate.engine.recovery_times import Check
-from quorate.errors import NoAnswer, QuorateError
+from quorate.errors import NoAnswer, QuorateError, Unreachable
 from quorate.etcd.data_loss import account_loss
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV
 from quorate.etcd.membership import order_leader_last
@@ -66,6 +69,17 @@ class DrillActivities:
     @activity.defn(name="drill.look", no_thread_cancel_exception=True)
     def look(self, task: DrillStepInput) -> DrillSituation:
         return self._look(task.request)
+
+    @activity.defn(name="drill.sandbox", no_thread_cancel_exception=True)
+    def check_sandbox(self, task: DrillStepInput) -> None:
+        """Raise Refusal if no member can serve as the sandbox, or if it has no source for a program."""
+        request = task.request.prove
+        assert request, "only a drill with a proof has this step"
+        if request.on_member:
+            members = SandboxMembers(self.services, request, build_ticket(task))
+            request = request.with_placement(members.choose_placement(0))
+        with suppress(Unreachable):  # a sandbox that does not answer fails the proof
+            require_sandbox_programs(self.services, request)
 
     @activity.defn(name="drill.steady", no_thread_cancel_exception=True)
     def steady(self, task: DrillStepInput) -> tuple[Check, ...]:

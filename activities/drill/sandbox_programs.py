@@ -12,7 +12,7 @@ from activities.engine.services import Services
 from activities.streams.node_upload import send_program, send_restore_tool
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
-from quorate.backup.image_programs import RESTORE_TOOL, ProgramRecord, WantedProgram, choose_program
+from quorate.backup.image_programs import API_SERVER, ETCD, RESTORE_TOOL, ProgramRecord, WantedProgram, choose_program
 from quorate.converge import Heartbeat, require_success
 from quorate.errors import BadInput, Corrupt, Refusal
 from quorate.node.facts.probe import Probe
@@ -49,8 +49,15 @@ def find_release_program(releases: ReleaseFiles, source: str, name: str) -> Rele
         raise Refusal(f"the sandbox needs {name}, but {error}", next=ADD_PROGRAMS) from error
 
 
+def require_sandbox_programs(services: Services, request: ProveRequest) -> None:
+    """Raise Refusal if the sandbox has no source for etcd, or for the API server that the request asks for."""
+    for name, path in ((ETCD, request.etcd), (API_SERVER, request.api_server)):
+        if path:
+            require_member_program(services, request, name=name, path=path)
+
+
 def require_member_program(services: Services, request: ProveRequest, *, name: str, path: str) -> None:
-    """Raise Refusal if the sandbox on a member has no source for a program, as on a server of K3s."""
+    """Raise Refusal if the sandbox has no source for a program, as on a server of K3s."""
     if any(each.supplies(name) for each in request.images):
         return
     seen = services.hosts.survey(request.node, Probe(paths=(path,), running=True))

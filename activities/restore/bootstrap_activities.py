@@ -40,7 +40,10 @@ class BootstrapActivities:
 
     @define_activity("servers.check_start")
     def check_start(self, task: ClusterStepInput) -> Receipt:
-        """Check the gates on the snapshot that is staged next, and list on each node its files that differ."""
+        """Check the gates on the snapshot that is staged next, and give each node what it needs in the outage.
+
+        That is the list of its files that differ, and with `--with-old-token` the token of the backup.
+        """
         started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
         self._check_servers(task, ticket, self.services.tick)
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
@@ -75,7 +78,7 @@ class BootstrapActivities:
         host = self.services.hosts.at(task.share.node, Probe(), ticket)
         host.look()
         require_success(host.do((RELOAD,), tick))  # an earlier attempt may have edited the unit
-        token, server = self._read_token(task, ticket), self._read_server(task.share, distribution.id, ticket)
+        token, server = self._read_sent_token(task, ticket), self._read_server(task.share, distribution.id, ticket)
         files, kept = build_token_files(server, token), f"{server.settings.server_dir}/token.before-{task.operation}"
         host = self.services.hosts.at(task.share.node, Probe(paths=(*files, kept)), ticket)
         seen = host.look()
@@ -90,6 +93,14 @@ class BootstrapActivities:
             raise Refusal(f"{task.share.member} still takes another token from {laid.source}")
         return Receipt(ran, started, self.services.clock.time() - started)
 
+    def _read_sent_token(self, task: NodeStepInput, ticket: Ticket) -> str:
+        """Read the token from the node, so that the outage does not depend on the store.
+
+        An operation that an earlier version began has sent none.
+        """
+        sent = self.services.hosts.read_output(task.share.node, TokenFiles(task.claim.home).build_read(), ticket)
+        return sent.decode() or self._read_token(task, ticket)
+
     def _read_token(self, task: NodeStepInput | ClusterStepInput, ticket: Ticket) -> str:
         assert task.store
         assert task.bundle
@@ -101,8 +112,8 @@ class BootstrapActivities:
         assert distribution, "only the plan of a distribution has this step"
         data = self._read_data(task, ticket, tick)
         states = {share.member: self._read_server(share, distribution.id, ticket) for share in task.shares}
-        if task.bundle and not task.shares[0].site:
-            token = self._read_token(task, ticket)
+        token = self._read_token(task, ticket) if task.bundle and not task.shares[0].site else ""
+        if token:
             states = {name: assume_token(state, token) for name, state in states.items()}
         findings = examine_start(distribution.id, states, {each.member: each.data_dir for each in task.shares}, data)
         if refusals := {gate: text for gate, text in findings.evidence.items() if gate not in task.detail.accepted}:
@@ -113,6 +124,9 @@ class BootstrapActivities:
             host.look()  # raises the claim, without which the node accepts no command
             commands = findings.differing[share.member].build_list_commands(task.get_claim(share).home)
             require_success(host.do(commands, tick))
+            if content := token.encode():
+                path = TokenFiles(task.get_claim(share).home).backup_token
+                send_to_node(host, build_secret_write(path, len(content)), (content,), path, tick)
 
     def _read_data(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> StoredData:
         assert task.store, "a restore always has one"

@@ -1,10 +1,12 @@
 """The data to restore: a backup from the store, or the data of one member."""
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Protocol
 
 from quorate.advice import advise
+from quorate.cluster.answers import PASSED
 from quorate.cluster.history import collect_member_data, find_newcomers, read_disk_data
 from quorate.cluster.revision_loss import count_revisions_since, describe_lost_revisions
 from quorate.cluster.state import ClusterState
@@ -13,7 +15,7 @@ from quorate.digest_fields import Added
 from quorate.engine.recovery_option import RestoreSource
 from quorate.errors import BadInput, NoAnswer, Unreachable
 from quorate.etcd.data_loss import WriteLoss
-from quorate.etcd.members import EtcdStatus
+from quorate.etcd.members import EtcdStatus, get_minor_version
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState, UnitState
@@ -50,7 +52,8 @@ class MemberSource:
     """A member whose own data is restored, and how it is read.
 
     A member that answers streams its data. Of a stopped one, etcd replays a copy, or only the database if the log is
-    lost. With STAGED no data is taken: etcd runs on a copy of the data staged there.
+    lost. A server that may end by itself is stopped and replayed too. With STAGED no data is taken: etcd runs on a
+    copy of the data staged there.
     """
 
     member: str
@@ -109,11 +112,20 @@ def find_member_source(
     if not isinstance(node, NodeState):
         reason = node.reason if node else "it was not asked"
         raise BadInput(f"the node of {name} cannot be inspected: {reason}", next=advise("doctor", cluster))
-    if isinstance(etcd, EtcdStatus):
-        return MemberSource(name, STREAM), MemberHoldings(
-            name, etcd.cluster_id, etcd.revision, etcd.db_bytes, etcd.version
-        )
-    return find_stopped_source(member, cluster, settings, seen, node)
+    if not isinstance(etcd, EtcdStatus):
+        return find_stopped_source(member, cluster, settings, seen, node)
+    holdings = MemberHoldings(name, etcd.cluster_id, etcd.revision, etcd.db_bytes, etcd.version)
+    if may_end_by_itself(settings, seen) and seen.restore.etcd_program is PASSED:
+        with suppress(BadInput):
+            source, stopped = find_stopped_source(member, cluster, settings, seen, node)
+            if source.how == REPLAY and get_minor_version(stopped.version) == get_minor_version(etcd.version):
+                return source, replace(holdings, version=stopped.version)  # the digest stays when the server ends
+    return MemberSource(name, STREAM), holdings
+
+
+def may_end_by_itself(settings: Cluster, seen: ClusterState) -> bool:
+    """Tell whether a member that answers may end at any time: a server does when its controllers lose their lease."""
+    return bool(settings.distribution) and not seen.has_quorum
 
 
 def find_stopped_source(

@@ -93,6 +93,7 @@ class RestoreChecks:
     moment_survey: MomentSurvey | NotAsked = NOT_ASKED  # of the requested moment
     fold_room: Answer[Passed] = NOT_ASKED  # whether this machine has the room to fold that moment
     bootstrap: StartFindings | NotAsked = NOT_ASKED  # whether the servers of K3s or RKE2 would start on the data
+    etcd_program: Answer[Passed] = NOT_ASKED  # whether `etcd.programs` has an etcd that can replay a server's data
 
 
 @dataclass(frozen=True, slots=True)

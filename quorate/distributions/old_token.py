@@ -51,13 +51,21 @@ def build_token_files(server: ServerState, token: str) -> dict[str, bytes]:
 
 @dataclass(frozen=True, slots=True)
 class TokenFiles:
-    """The copy of a server's files with the present token, in the operation's directory on the node."""
+    """The backup's token, and a copy of the files with the present one, in the operation's directory on a node."""
 
     home: str
 
     @property
     def archive(self) -> str:
         return f"{self.home}/present-token.tar"
+
+    @property
+    def backup_token(self) -> str:
+        return f"{self.home}/backup-token"
+
+    def build_read(self) -> Command:
+        """Print the token of the backup, or nothing if none was sent."""
+        return Command(("sh", "-c", '[ ! -e "$0" ] || cat -- "$0"', self.backup_token))
 
     def build_copy_command(self, paths: tuple[str, ...]) -> Command:
         """Copy the files once. A later attempt would find the old token in some of them."""

@@ -59,6 +59,7 @@ def build_drill_result(request: DrillRequest, seen: DrillObservations) -> DrillR
             *(seen.restored.decisions if seen.restored else ()),
         ),
         facts=dict(seen.proved.facts) if seen.proved else {},
+        hints=seen.restored.hints if seen.restored else (),
     )
 
 

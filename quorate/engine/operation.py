@@ -292,6 +292,11 @@ class OperationResult:
     client_outage_s: float | None = None  # at most: from the first stop until all members admit clients
     compared_revision: int = 0  # of the former data; `differences` lack later writes
     objectives: tuple[float | None, float | None] | None = None  # RTO and RPO in seconds, as of the restore
+    hints: tuple[str, ...] = ()  # those of `findings` that follow every such operation, and show no fault
+
+    def list_faults(self) -> tuple[str, ...]:
+        """List what is worse than before, and the findings that are no hints."""
+        return (*(each.message for each in self.worse), *(each for each in self.findings if each not in self.hints))
 
 
 def find_resolution_refusal(resolution: HoldResolution, hold: Hold | None) -> str:

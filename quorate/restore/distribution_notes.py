@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from quorate.cluster.data_source import STREAM, MemberSource
 from quorate.cluster.state import ClusterState
 from quorate.errors import Refusal
+from quorate.inventory.distributions import Distribution
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.supervision.supervised_processes import get_etcd_process
@@ -32,6 +33,11 @@ def describe_unit_risks(settings: Cluster, source: MemberSource | None, seen: Cl
             f"every write between the snapshot of {source.member} and the stop, "
             f"because {distribution.title} runs until then"
         )
+    elif source and source.how == STREAM:
+        yield (
+            f"if {distribution.title} ends on {source.member} before its snapshot is taken, the restore is undone; "
+            "with an etcd of its version in `etcd.programs`, Quorate reads the data from the disk instead"
+        )
     yield (
         "pods that the restored data does not have; all others keep running. The controllers of "
         f"{distribution.title} start together with etcd: a rollback brings the previous data back, "
@@ -49,6 +55,15 @@ def describe_unit_risks(settings: Cluster, source: MemberSource | None, seen: Cl
         )
 
 
+def describe_reinstalled_agents(distribution: Distribution | None) -> Iterator[str]:
+    """Name the remedy for a reinstalled agent. Quorate has no login on agents, so it cannot compare passwords."""
+    if distribution and distribution.has_token:
+        yield (
+            "if an agent was reinstalled after this data was written, the servers reject its password: "
+            f"run `kubectl -n kube-system delete secret NODE.node-password.{distribution.id}`"
+        )
+
+
 def list_unit_followups(settings: Cluster, gone: tuple[Member, ...]) -> Iterator[str]:
     """List what remains for a person to do on a distribution."""
     distribution = get_etcd_process(settings).distribution
@@ -60,6 +75,7 @@ def list_unit_followups(settings: Cluster, gone: tuple[Member, ...]) -> Iterator
             f"answer and that Secrets can be read, then run `systemctl restart {distribution.agent_unit}` "
             "on every agent"
         )
+        yield from describe_reinstalled_agents(distribution)
     for member in gone:
         yield (
             f"take {member.name} out of the load balancer, and do not start {settings.etcd.process} there by hand: "

@@ -13,6 +13,7 @@ from quorate.etcd.key_differences import KeyDifference
 from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
 from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.supervision.supervised_processes import is_stop_command
+from quorate.restore.distribution_notes import describe_reinstalled_agents
 
 DIFFERENCES_ADAPTER: TypeAdapter[tuple[KeyDifference, ...]] = TypeAdapter(tuple[KeyDifference, ...])
 
@@ -29,6 +30,7 @@ class RestoreMeasurements:
     served_revision: int | None = None
     cluster_id: str = ""
     findings: tuple[str, ...] = ()
+    hints: tuple[str, ...] = ()  # those of the findings that every restore of a cluster with workers has
     differences: tuple[KeyDifference, ...] | None = None
     undiffered: str = ""
     compared_revision: int = 0
@@ -46,6 +48,10 @@ def measure_restore(receipts: Mapping[str, Sequence[Receipt]]) -> RestoreMeasure
     corrections = [each for key in ("endpoint", "record", "roles", "retire") for each in receipts.get(key, ())]
     listed, differs = merge_facts(receipts.get("list", ())), merge_facts(receipts.get("differ", ()))
     down = "; ".join(receipt.facts["down"] for receipt in released if "down" in receipt.facts)
+    workers = api.get("workers", "")
+    hints = (
+        (*describe_phantom_pods(workers, distribution), *describe_reinstalled_agents(distribution)) if workers else ()
+    )
     return RestoreMeasurements(
         outage_s=compute_outage_s(etcd_stop, facts.get("first_write")),
         api_outage_s=compute_outage_s(etcd_stop if distribution else api_stop, api.get("first_write")),
@@ -55,11 +61,12 @@ def measure_restore(receipts: Mapping[str, Sequence[Receipt]]) -> RestoreMeasure
             *((f"the snapshot contained alarms, which were disarmed: {disarmed}",) if disarmed else ()),
             *((f"the keys were not counted: {uncounted}",) if uncounted else ()),
             *(describe_unreadable_secrets(said) if (said := api.get("secrets", "")) else ()),
-            *(describe_phantom_pods(workers, distribution) if (workers := api.get("workers", "")) else ()),
+            *hints,
             *(describe_retired_nodes(retired, distribution) if (retired := api.get("retired", "")) else ()),
             *(line for each in corrections for line in each.facts.get("left", "").splitlines()),
             *((f"ran before the restore and does not run now: {down}",) if down else ()),
         ),
+        hints=hints,
         differences=DIFFERENCES_ADAPTER.validate_json(differs["differs"]) if "differs" in differs else None,
         undiffered=listed.get("unlisted", "") or differs.get("unlisted", ""),
         compared_revision=max(int(each.get("listed_at", 0)) for each in (listed, differs)),

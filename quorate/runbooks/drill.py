@@ -31,6 +31,7 @@ DRILL_STEPS = (
     Step("clean", "Remove the keys of the probe", "drill.clean", "cluster", patience_s=LOOK_STEP_S),
     Step("lost", "Calculate what a restore would have lost", "drill.lost", "cluster", patience_s=LOOK_STEP_S),
 )
+SANDBOX_TITLE = "Check that the sandbox can be used"
 DRILL_STEP_BY_KEY = {step.key: step for step in DRILL_STEPS}
 
 
@@ -216,6 +217,7 @@ class DrillResult:
     duration_s: float = 0.0
     people: tuple[str, ...] = ()  # the requester, the approvers, and the person excluded from approving
     facts: dict[str, str] = field(default_factory=dict)
+    hints: tuple[str, ...] = ()  # what every restore leaves to a person; they do not change the verdict
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,9 @@
 """A restore of K3s refuses before anything stops if a server would not start, and sets differing keys aside."""
 
 import hashlib
+import io
+import json
+import tarfile
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -9,12 +12,13 @@ import zstandard
 from temporalio.testing import ActivityEnvironment
 
 from activities.restore.bootstrap_activities import BootstrapActivities
+from quorate.engine.approved_plan import BundleRef
 from quorate.engine.plan import Plan
 from quorate.errors import CommandFailed, Refusal
 from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES, list_bootstrap_paths
 from quorate.node.leftovers import LeftoverRemoval, build_kept_pair_listing, parse_kept_pairs
 from quorate.node.supervision.distribution_unit import K3sUnit
-from quorate.restore.bootstrap_steps import add_bootstrap_steps
+from quorate.restore.bootstrap_steps import TOKEN_STEP, add_bootstrap_steps
 from quorate.runbooks.restore import RESTORE_STEPS
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.demo_plans import plan, snapshot_ref
@@ -92,6 +96,53 @@ def test_token_of_before_a_rotation_is_refused_even_with_an_override(restore: Lo
         restore.run_step("bootstrap")
     assert restore.nodes.ran == []
     assert PASSWORD not in str(refusal.value)
+
+
+def test_old_token_is_laid_without_the_store(restore: LocalRestore) -> None:
+    restore.server.write_unit(f"--token-file {restore.server.write_file('token', 'rotated')}")
+    token_file = f"{restore.server.server_dir}/token"
+    bundle = build_bundle(PASSWORD)
+    stored, store = zstandard.compress(build_snapshot(restore.writes)), MemoryStore()
+    packed = zstandard.compress(bundle)
+    reference = BundleRef("bundle.tar.zst", hashlib.sha256(bundle).hexdigest(), hashlib.sha256(packed).hexdigest())
+    planned = restore.build_plan(stored)
+    planned = replace(planned, chosen=replace(planned.chosen, bundle=reference))
+    store.put(planned.snapshot.key, [stored], lambda _: None)
+    store.put(reference.key, [packed], lambda _: None)
+
+    def build_steps(store: MemoryStore) -> BootstrapActivities:
+        services = memory_services(lambda _: restore.journal, hosts=restore.nodes, stores=MemoryStores(store))
+        return BootstrapActivities(replace(services, fold_directory=restore.server.root / "state"))
+
+    ActivityEnvironment().run(
+        build_steps(store).check_start, *planned.build_step_inputs(planned.get_step("bootstrap"), 1, "ann")
+    )
+    ActivityEnvironment().run(build_steps(MemoryStore()).lay_token, *planned.build_step_inputs(TOKEN_STEP, 2, "ann"))
+    assert Path(token_file).read_text() == f"{PASSWORD}\n"
+    assert PASSWORD not in "".join(restore.journal.acts)
+
+
+def build_bundle(token: str) -> bytes:
+    member = {"name": "a", "host": "10.0.0.1", "peer_urls": ["https://a:2380"], "client_urls": ["https://a:2379"]}
+    cluster = {
+        "distribution": "k3s",
+        "ssh": {"user": "root", "identity": "agent", "known_hosts": "/known_hosts"},
+        "etcd": {"data_dir": "/var/lib/rancher/k3s/server/db/etcd"},
+        "members": [member],
+        "backup": {"store": "here"},
+    }
+    files = {
+        "quorate.yaml": json.dumps({"clusters": {"demo": cluster}}),
+        "a/node.json": json.dumps({"flags": {}, "programs": {}, "units": {}, "users": [], "groups": []}),
+        "a/rootfs/var/lib/rancher/k3s/server/token": token,
+    }
+    with io.BytesIO() as packed:
+        with tarfile.open(fileobj=packed, mode="w") as archive:
+            for name, text in files.items():
+                entry = tarfile.TarInfo(name)
+                entry.size = len(text)
+                archive.addfile(entry, io.BytesIO(text.encode()))
+        return packed.getvalue()
 
 
 def test_audit_trail_has_no_token_and_no_hash_of_a_key(restore: LocalRestore) -> None:

@@ -107,6 +107,17 @@ def test_drill_passes(k3s: QuorateCli, scenario: str) -> None:
         assert_drill_passes(k3s, scenario)
 
 
+def test_drill_in_a_sandbox_without_an_api_server_is_refused(k3s: QuorateCli, tmp_path: Path) -> None:
+    (tmp_path / "etcd").write_text("a program")
+    with temporary_cluster_fields(k3s, sandbox="member", etcd={"programs": str(tmp_path)}):
+        error = k3s.json("drill", "start", "restore-sandbox", k3s.cluster, exit_code=4)["error"]
+    assert (error["kind"], "kube-apiserver" in error["message"], "page prove" in error["next"]) == (
+        "refused",
+        True,
+        True,
+    )
+
+
 def test_drill_of_a_lost_member_has_a_finding_only_if_it_wipes_the_first_server(k3s: QuorateCli) -> None:
     """The drill takes a follower, so the last election decides which server it is."""
     k3s.backup()
@@ -123,14 +134,14 @@ def test_drill_of_a_lost_member_has_a_finding_only_if_it_wipes_the_first_server(
 def test_drill_with_a_restore_passes_and_names_the_agents(k3s: QuorateCli, tmp_path: Path, scenario: str) -> None:
     with temporary_second_store(k3s, tmp_path):
         k3s.backup()
-        result = k3s.json("drill", "start", scenario, k3s.cluster, "--confirm", k3s.cluster, exit_code=3)
-    assert (result["outcome"], list_failed_checks(result)) == ("passed-with-findings", [])
-    assert any("k3s-agent.service" in each for each in result["findings"])
+        result = k3s.json("drill", "start", scenario, k3s.cluster, "--confirm", k3s.cluster)
+    assert (result["outcome"], list_failed_checks(result)) == ("passed", [])
+    assert any("k3s-agent.service" in each for each in result["hints"])
 
 
 def test_drill_without_the_usual_approver_passes(k3s: QuorateCli) -> None:
-    result = run_operator_absent_drill(k3s, outcome="passed-with-findings")
-    assert any("k3s-agent.service" in each for each in result["findings"])
+    result = run_operator_absent_drill(k3s)
+    assert any("k3s-agent.service" in each for each in result["hints"])
 
 
 def test_drill_that_stops_only_api_servers_is_refused(k3s: QuorateCli) -> None:

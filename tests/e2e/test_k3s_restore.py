@@ -138,6 +138,21 @@ def test_stopped_server_is_replayed_with_etcd_from_the_daemon(k3s: QuorateCli, t
     assert (result["outcome"], list_readable(lab, younger)) == ("restored", [younger])
 
 
+def test_survivor_that_ends_after_the_plan_is_restored(k3s: QuorateCli) -> None:
+    lab, survivor = k3s.lab, k3s.lab.nodes[2]
+    younger = add_secret(lab)
+    assert list_readable(lab, younger)
+    with expect_same_pods_and_no_traces(lab):
+        wreck(lab, "quorum-loss")
+        with k3s.begin_restore("--from-member", survivor.name) as waiting:
+            claim = "ls /var/lib/quorate/*/claim 2>/dev/null || true"
+            wait_until(lambda: bool(run_on_node(lab, claim, 2)), 180, poll_s=0.1)
+            run_on_node(lab, "systemctl kill --kill-who=main --signal=KILL k3s || true", 2)
+            code, result = wait_for_result(waiting)
+    assert (code, result["outcome"], list_readable(lab, younger)) == (0, "restored", [younger])
+    assert "replay" in {step["id"] for step in result["steps"]}
+
+
 def test_moment_has_the_writes_after_the_backup(k3s: QuorateCli) -> None:
     lab = k3s.lab
     with temporary_backup_policy(lab, continuous={"every": "1s"}), expect_same_pods_and_no_traces(lab):

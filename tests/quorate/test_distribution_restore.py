@@ -7,18 +7,21 @@ from pathlib import Path
 import pytest
 from pydantic import TypeAdapter
 
-from quorate.cluster.answers import NOT_ASKED
+from quorate.cluster.answers import NOT_ASKED, PASSED, Answer, Passed
+from quorate.cluster.data_source import STREAM, MemberSource
 from quorate.cluster.state import ClusterState
 from quorate.converge import Receipt, RemainingActs, Wait
+from quorate.database.wal import LogPosition
 from quorate.distributions.start_checks import StartFindings
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate, Plan
-from quorate.errors import BadInput, DidNotConverge, Refusal
+from quorate.errors import BadInput, DidNotConverge, NoAnswer, Refusal
+from quorate.etcd.members import EtcdStatus
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
 from quorate.inventory.stores import Store
-from quorate.node.facts.probe import NodeState, parse_probe_output
+from quorate.node.facts.probe import NodeState, PathState, parse_probe_output
 from quorate.node.programs.temporary_etcd import build_temporary_etcd
 from quorate.node.supervision.distribution_unit import K3sUnit
 from quorate.node.supervision.supervised_processes import SupervisedProcess, get_process
@@ -29,6 +32,7 @@ from quorate.restore.node_plans import build_etcd_process
 from quorate.restore.outage import measure_restore
 from quorate.runbooks.freeze import is_awaiting_data
 from quorate.runbooks.restore import plan_restore
+from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import manifest
 from tests.support.state_changes import build_state
 
@@ -226,6 +230,30 @@ def test_replay_is_refused_if_the_copy_would_be_served_without_tls() -> None:
         build_temporary_etcd(settings, settings.members[0], read_sample("frozen"))
 
 
+def plan_from_survivor(etcd: EtcdStatus | NoAnswer, etcd_program: Answer[Passed]) -> Plan:
+    settings, node = parse_cluster("etcd: {", "etcd: {programs: /opt/etcd, "), read_sample("running")
+    unit = replace(node.units["k3s.service"], told={"client-transport-security.cert-file": "/tls/server.crt"})
+    paths = {**node.paths, f"{DATA_DIR}/member/snap/db": PathState("regular file", "root:root", "600", "1", 4096)}
+    node = replace(node, units={"k3s.service": unit}, paths=paths, tools={settings.etcd.restore_tool: "3.6.7"})
+    log = LogPosition(etcd_status().cluster_id, "a1", term=5, index=950, commit=950)
+    seen = build_state(nodes={"a": node}, etcd={"a": etcd}, disks={"a": log})
+    seen = replace(seen, restore=replace(seen.restore, etcd_program=etcd_program))
+    options = RestoreOptions(from_member="a")
+    return plan_restore(OperationRequest("restore-1", "demo", settings, Store(directory="/s"), "ann", options), seen)
+
+
+def test_survivor_has_the_same_plan_before_and_after_it_ends() -> None:
+    answering, ended = (plan_from_survivor(each, PASSED) for each in (etcd_status(leader=""), NoAnswer("refused")))
+    assert [step.key for step in answering.chosen.steps][2:5] == ["stop-source", "replay", "take"]
+    assert answering.chosen.digest() == ended.chosen.digest()
+
+
+def test_survivor_is_streamed_with_a_warning_if_no_etcd_can_replay_it() -> None:
+    plan = plan_from_survivor(etcd_status(leader=""), NoAnswer("no such program"))
+    assert plan.chosen.source == MemberSource("a", STREAM)
+    assert "the restore is undone" in str(plan.losses)
+
+
 def test_thaw_passes_by_a_server_without_data() -> None:
     frozen = read_sample("frozen")
     wiped = replace(frozen, paths={path: each for path, each in frozen.paths.items() if DATA_DIR not in path})
@@ -235,6 +263,9 @@ def test_thaw_passes_by_a_server_without_data() -> None:
 
 def test_result_names_the_agents_unit_and_warns_of_deleting_a_living_server() -> None:
     facts = {"workers": "w1", "retired": "c", "distribution": "k3s"}
-    restart, deletion = measure_restore({"verify-api": [Receipt(facts=facts)]}).findings
+    measured = measure_restore({"verify-api": [Receipt(facts=facts)]})
+    restart, password, deletion = measured.findings
+    assert measured.hints == (restart, password)
+    assert "delete secret NODE.node-password.k3s" in password
     assert "`systemctl restart k3s-agent.service`" in restart
     assert "Keep the Node of a server that has joined again" in deletion

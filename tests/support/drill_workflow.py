@@ -66,6 +66,7 @@ LEADER_FAILOVER, SANDBOX_RESTORE, CONTROL_PLANE_LOSS = (
 API_SERVER = SystemdUnit("kube-apiserver", "kube-apiserver.service", (6443,))
 
 
+HINT = "restart the agents"
 API_SERVER_KEY = "/etc/kubernetes/pki/apiserver.key"
 
 
@@ -119,7 +120,14 @@ class FakeLay:
         outcome = "laid" if asked.options.member == "a" else Outcome.UNDONE
         decided = ("approved by ada", "retry at step ready by kim") if asked.confirmed else ()
         return OperationResult(
-            asked.operation, outcome, asked.options.snapshot, 1, member=asked.options.member, decisions=decided
+            asked.operation,
+            outcome,
+            asked.options.snapshot,
+            1,
+            member=asked.options.member,
+            decisions=decided,
+            findings=(HINT,),
+            hints=(HINT,),
         )
 
 
@@ -136,6 +144,7 @@ class DrillActivities:
 
     def activities(self) -> list[Callable[..., Any]]:
         usual = {
+            "sandbox": None,
             "look": SITUATION,
             "steady": STEADY_CHECKS,
             "lay": Receipt(started=1.0),

@@ -9,6 +9,7 @@ from temporalio.client import WorkflowFailureError
 from temporalio.exceptions import ApplicationError
 from temporalio.testing import WorkflowEnvironment
 
+from quorate.advice import advise
 from quorate.engine.recovery_times import ProbeTries
 from quorate.errors import CommandFailed, Refusal
 from quorate.runbooks.drill import (
@@ -18,6 +19,7 @@ from quorate.runbooks.drill import (
 from quorate.scenario.fields import Fault
 from tests.support.drill_workflow import (
     CONTROL_PLANE_LOSS,
+    HINT,
     PROBE_RESULT,
     PROBE_VERBS,
     SANDBOX_RESTORE,
@@ -175,10 +177,29 @@ class TestWorkflow:
             "stopped early: no backup that counts has a bundle; no fault was caused",
         )
 
+    async def test_drill_is_refused_before_its_proof_if_the_sandbox_lacks_a_program(
+        self, temporal: WorkflowEnvironment
+    ) -> None:
+        drill_steps = DrillActivities({"sandbox": [Refusal("it needs kube-apiserver", next=advise("page", "prove"))]})
+        async with drill_steps.run_workflow(temporal.client, drill_request(SANDBOX_RESTORE)) as handle:
+            with pytest.raises(WorkflowFailureError) as raised:
+                await handle.result()
+        cause = raised.value.cause
+        assert isinstance(cause, ApplicationError)
+        assert (cause.type, drill_steps.asked) == ("refused", ["sandbox"])
+        assert "quorate page prove" in cause.details
+
+    async def test_hints_of_a_restore_are_no_findings_of_the_drill(self, temporal: WorkflowEnvironment) -> None:
+        request = replace(drill_request(CONTROL_PLANE_LOSS), confirmed="")
+        async with DrillActivities().run_workflow(temporal.client, request) as handle:
+            ended = await handle.result()
+        assert ended.hints == (HINT,)
+        assert HINT not in ended.findings
+
     async def test_sandbox_drill_causes_no_fault_and_uses_proof_times(self, temporal: WorkflowEnvironment) -> None:
         drill_steps = DrillActivities()
         async with drill_steps.run_workflow(temporal.client, drill_request(SANDBOX_RESTORE)) as handle:
             ended = await handle.result()
-        assert drill_steps.asked == ["lost"]
+        assert drill_steps.asked == ["sandbox", "lost"]
         assert (ended.outcome, len(ended.operations), ended.lost) == (DrillVerdict.PASSED, 1, DataLoss(0.0, 10.0))
         assert ended.clock.rto_s is not None

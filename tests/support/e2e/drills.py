@@ -96,7 +96,7 @@ def temporary_second_store(quorate: QuorateCli, tmp_path: Path) -> AbstractConte
     return temporary_fields(quorate, {"stores": stores, "clusters": clusters})
 
 
-def run_operator_absent_drill(quorate: QuorateCli, outcome: str = "passed") -> dict[str, Any]:
+def run_operator_absent_drill(quorate: QuorateCli) -> dict[str, Any]:
     """Of two who may approve one declares it, so the other has to."""
     quorate.backup()
     known, before = list_drill_operations(quorate), list_planned_restores(quorate)
@@ -114,7 +114,7 @@ def run_operator_absent_drill(quorate: QuorateCli, outcome: str = "passed") -> d
         assert quorate.run("approve", operation, "--digest", digest, "--as", "kim").returncode == 0
         answer, output = waiting.communicate(timeout=300)
     result = json.loads(answer)
-    assert (result["outcome"], list_failed_checks(result)) == (outcome, []), answer + output
+    assert (result["outcome"], list_failed_checks(result)) == ("passed", []), answer + output
     (missed,) = [each for each in result["checks"] if each["id"] == "absent"]
     assert "ada is not among the approvers" in missed["observed"]
     assert any("approved by kim" in each for each in result["people"])

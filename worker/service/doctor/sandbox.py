@@ -5,7 +5,7 @@ from functools import cached_property
 
 from activities.backup.image_program_upload import SURVEY_S, survey_images
 from activities.drill.sandbox_member import SandboxMembers
-from activities.drill.sandbox_programs import find_release_program, require_member_program
+from activities.drill.sandbox_programs import find_release_program, require_sandbox_programs
 from quorate.backup.image_programs import (
     API_SERVER,
     ETCD,
@@ -57,9 +57,8 @@ def check_member_sandbox(wiring: Wiring, name: str) -> str:
     sizes = (each.db_bytes for each in members.read_statuses().values() if isinstance(each, EtcdStatus))
     try:
         placement = members.choose_placement(max(sizes, default=0))
-        for program, path in ((ETCD, request.etcd), (API_SERVER, request.api_server)):
-            if request.token_file and path:
-                require_member_program(wiring.services, request.with_placement(placement), name=program, path=path)
+        if request.token_file:
+            require_sandbox_programs(wiring.services, request.with_placement(placement))
     except Refusal as error:
         return WarningText(str(error))
     return f"the node of the follower {describe_placement(placement)}"

@@ -39,7 +39,7 @@ def result_json(result: "RunbookResult", format_advice: AdviceFormat) -> dict[st
     data |= data.pop("undeleted") or {}
     data |= data.pop("reverted") or {}
     format_mending_commands(data.get("lost", ()), format_advice)
-    del data["objectives"]
+    del data["objectives"], data["hints"]
     if loss := result.loss:
         data["loss"] = to_json_value(loss.estimate(loss.ended_before)) | {"revisions": loss.revisions}
     if result.moment:
