@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from quorate.backup.catalogue import Manifest, prefer_own_backups
+from quorate.backup.snapshot_file import FoundSnapshot
 from quorate.backup.untrusted_backups import UntrustedBackup, list_untrusted_backups
 from quorate.cluster.answers import NOT_ASKED, Answer, NotAsked, Passed, get_answer, get_failure
 from quorate.continuous.changes import Moment
@@ -69,6 +70,7 @@ class OutageDetails:
 
     disks: dict[str, LogPosition | NoAnswer] | NotAsked = NOT_ASKED  # where the log of each member ends
     dials: dict[str, dict[str, str] | NoAnswer] | NotAsked = NOT_ASKED  # by node and `host:port`
+    snapshot_files: dict[str, tuple[FoundSnapshot, ...] | NoAnswer] | NotAsked = NOT_ASKED  # without a quorum
 
 
 @dataclass(frozen=True, slots=True)

@@ -53,7 +53,8 @@ class LocalNode:
         return ActsDone(tuple(ran), self.look())
 
     def send(self, command: Command, chunks: Iterable[bytes], tick: Heartbeat) -> ActRun:
-        raise NotImplementedError
+        done = subprocess.run(command.argv, input=b"".join(chunks), capture_output=True, check=False)
+        return ActRun(str(command), done.returncode, (done.stdout + done.stderr).decode())
 
     def _run(self, act: Command) -> ActRun:
         if not all(Path(path.removeprefix("!")).exists() != path.startswith("!") for path in act.given):
