@@ -99,6 +99,7 @@ def test_token_of_before_a_rotation_is_refused_even_with_an_override(restore: Lo
 
 
 def test_old_token_is_laid_without_the_store(restore: LocalRestore) -> None:
+    restore.server.write_file("bin/daemon-reload", "")
     restore.server.write_unit(f"--token-file {restore.server.write_file('token', 'rotated')}")
     token_file = f"{restore.server.server_dir}/token"
     bundle = build_bundle(PASSWORD)
