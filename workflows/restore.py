@@ -90,7 +90,8 @@ class Restore(PlannedOperation):
             return replace(result, error=replace(result.error, next=advise_planning_again(plan)))
         if outcome != self.runbook.success:
             return result
-        advice = str(advise("backup", plan.chosen.cluster)) if plan.taken and plan.chosen.source else ""
+        needs_backup = plan.taken and (plan.chosen.source or plan.chosen.file)
+        advice = str(advise("backup", plan.chosen.cluster)) if needs_backup else ""
         if site := plan.chosen.shares[0].site:
             advice = str(advise("thaw" if site.stopped_controllers else "backup", plan.chosen.cluster))
         by_step = {key: self.list_receipts(key) for key in self.answers}
@@ -98,7 +99,7 @@ class Restore(PlannedOperation):
             result,
             findings=(*result.findings, *plan.afterwards),
             next=advice,
-            loss=close_loss_account(plan.loss, by_step),
+            loss=None if plan.snapshot.is_time_guessed else close_loss_account(plan.loss, by_step),
             client_outage_s=measure_client_outage(by_step) if plan.had_quorum else None,
         )
 

@@ -37,6 +37,7 @@ from quorate.backup.catalogue import (
     ENCRYPTED_SNAPSHOT_FILE,
     MANIFEST_FILE,
     SNAPSHOT_FILE,
+    STATED_TIME,
     BackupIndex,
     Manifest,
     format_snapshot_directory,
@@ -83,6 +84,7 @@ class SnapshotToImport:
     chunks: Callable[[], Iterator[bytes]]
     taken: int
     revision: int
+    is_time_stated: bool
 
 
 @dataclass(frozen=True)
@@ -183,7 +185,8 @@ class SnapshotActivities:
         """Stream, read back and publish a snapshot that another program has saved."""
 
         def put() -> StreamedSnapshot:
-            return self._put(task, lambda: join_blobs(source.chunks()), source.taken, source.revision, ticket, tick)
+            stored = self._put(task, source.chunks, source.taken, source.revision, ticket, tick)
+            return replace(stored, unchecked=(*stored.unchecked, STATED_TIME)) if source.is_time_stated else stored
 
         return self._proved(task, put, self._read_back, ticket, tick, track_step=track_step)
 

@@ -22,6 +22,7 @@ from quorate.backup.catalogue import Manifest
 from quorate.backup.cluster_listing import list_cluster_objects
 from quorate.backup.marks import MARK_TIME_FORMAT, parse_name_time
 from quorate.backup.request import BackupRequest
+from quorate.backup.snapshot_file import FileLocation, SnapshotFile
 from quorate.continuous.changes import Change, Transaction
 from quorate.continuous.segment import format_log_prefix
 from quorate.converge import ActRun
@@ -39,7 +40,8 @@ LARGE_BYTES = 5 << 20  # with its pages, a little more than one part of an uploa
 LISTING_S, POLL_S = 15.0, 0.5
 LOCK_TIMES_S = (4, *range(60, 961, 60))  # a later one is for a slow link, or a store whose clock is ahead
 RUN_TIME = timedelta(hours=1)  # an older sample belongs to no rehearsal that still runs
-ORIGIN, TICKET = ImportedSnapshot("1", "3.6.0", "it is a sample"), Ticket("rehearsal", 1, 1, "rehearse", "doctor")
+SAMPLE_FILE = SnapshotFile(FileLocation("/sample"), 0, "", "", SAMPLE_REVISION, "3.6", members=(), auth=False)
+ORIGIN, TICKET = ImportedSnapshot(SAMPLE_FILE, "1", "3.6.0"), Ticket("rehearsal", 1, 1, "rehearse", "doctor")
 
 
 class NoJournal(AuditJournal):
@@ -86,7 +88,7 @@ class StoreRehearsal:
     def _store_snapshot(self, snapshot: bytes, taken_at: int) -> Manifest:
         steps = SnapshotActivities(self.services, self.services.load_key(), NoUploads())
         request = BackupRequest(TICKET.operation, self.sample.cluster, (), self.settings, TICKET.actor)
-        source = SnapshotToImport(lambda: iter((snapshot,)), taken_at, SAMPLE_REVISION)
+        source = SnapshotToImport(lambda: iter((snapshot,)), taken_at, SAMPLE_REVISION, is_time_stated=True)
         return steps.imported(build_import_input(request, ORIGIN), source, TICKET, self.services.tick, track_nothing)
 
     def write_log(self) -> None:

@@ -1,12 +1,14 @@
-"""Examine a cluster whose members are silent: how far their logs reach, and which nodes reach each other."""
+"""Examine a cluster whose members are silent: their logs, their connections, and the snapshots on their nodes."""
 
 from dataclasses import dataclass, replace
 
 from activities.attempt import AttemptThreads
 from activities.cluster.queries import ask_all, try_asking
 from activities.streams.compression import decompress_any
+from quorate.backup.snapshot_file import FoundSnapshot
 from quorate.cluster.answers import NOT_ASKED
 from quorate.cluster.connectivity import list_dial_targets, needs_connection_tests
+from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.state import ClusterState, OutageDetails
 from quorate.database.last_revision import build_file_part_command, find_last_revision
 from quorate.database.wal import (
@@ -19,6 +21,7 @@ from quorate.database.wal import (
 from quorate.errors import NoAnswer
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import Probe
+from quorate.node.facts.snapshot_search import build_snapshot_search, parse_found_snapshots
 from quorate.ports import RemoteNodes
 from quorate.remote.command import Node, build_node
 from quorate.runbooks.restore import get_wal_directory
@@ -35,11 +38,15 @@ class OutageSurveyor:
     def survey(self, seen: ClusterState) -> OutageDetails:
         """Ask what the first answers leave open. A healthy cluster is not asked, so it gets no load from surveys."""
         is_any_silent = any(isinstance(each, NoAnswer) for each in seen.etcd.values())
-        with AttemptThreads(2) as pool:
+        needs_restore = not seen.has_quorum or find_impostor_evidence(seen)
+        with AttemptThreads(3) as pool:
             disks = pool.submit(self._read_log_positions, seen) if is_any_silent or not seen.has_quorum else None
             dials = pool.submit(self._test_connections, seen) if needs_connection_tests(seen) else None
+            files = pool.submit(self._find_snapshots, seen) if needs_restore else None
         return OutageDetails(
-            disks=disks.result() if disks else NOT_ASKED, dials=dials.result() if dials else NOT_ASKED
+            disks=disks.result() if disks else NOT_ASKED,
+            dials=dials.result() if dials else NOT_ASKED,
+            snapshot_files=files.result() if files else NOT_ASKED,
         )
 
     def _read_log_positions(self, seen: ClusterState) -> dict[str, LogPosition | NoAnswer]:
@@ -61,6 +68,13 @@ class OutageSurveyor:
             ),
             None if self.is_distant else self.timeout_s,
         )
+
+    def _find_snapshots(self, seen: ClusterState) -> dict[str, tuple[FoundSnapshot, ...] | NoAnswer]:
+        def search(name: str) -> tuple[FoundSnapshot, ...]:
+            node = build_node(self.name, self.cluster, self.cluster.member(name, self.name))
+            return parse_found_snapshots(name, b"".join(self.hosts.read(node, build_snapshot_search(self.cluster))))
+
+        return ask_all(seen.reachable, search, self.timeout_s)
 
     def _test_connections(self, seen: ClusterState) -> dict[str, dict[str, str] | NoAnswer]:
         members = {each.name: each for each in self.cluster.members if each.name in seen.reachable}

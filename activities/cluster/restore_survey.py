@@ -10,13 +10,14 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from activities.backup.snapshot_files import SnapshotFiles, check_snapshot_file
 from activities.cluster.image_trial import add_image_problems
 from activities.cluster.leave_survey import add_leave_gate
 from activities.cluster.link_survey import LinkSurveyor
 from activities.cluster.outage_survey import read_data_position
 from activities.cluster.queries import ask_all
 from activities.cluster.start_survey import survey_start
-from activities.cluster.survey import ClusterSurveyor
+from activities.cluster.survey import ClusterSurveyor, get_running_version, ignore_message
 from activities.continuous.fold_file import check_fold_room
 from activities.continuous.moment_search import find_latest_moment, read_moment_survey
 from activities.engine.services import DEFAULT_FOLD_DIRECTORY
@@ -24,6 +25,7 @@ from activities.streams.pipeline import run_both
 from quorate.advice import advise
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, parse_manifest, read_small_object
 from quorate.backup.manifest_signature import find_untrusted_backups
+from quorate.backup.snapshot_file import SnapshotFile
 from quorate.cluster.answers import NOT_ASKED, PASSED, Answer, Passed, build_check_result
 from quorate.cluster.control_plane import is_kubelet_starting
 from quorate.cluster.data_source import assume_backup
@@ -34,12 +36,13 @@ from quorate.continuous.moment_choice import MomentChoice
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes
 from quorate.diagnosis.recovery_options import find_recovery_options, find_survivor_ahead
+from quorate.diagnosis.snapshot_files import omit_planned_file
 from quorate.diagnosis.startup import is_member_starting, may_soon_serve
 from quorate.distributions.k0s_config import read_k0s_ports
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import LayOptions, RestoreOptions
 from quorate.engine.plan import Gate, Plan
-from quorate.errors import Archived, BadInput, CommandFailed, NoAnswer, NoSpace, QuorateError, Refusal
+from quorate.errors import Archived, BadInput, CommandFailed, NoAnswer, NoSpace, QuorateError, Refusal, Unreachable
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
 from quorate.node.facts.probe import NodeState, Probe
@@ -53,6 +56,7 @@ from quorate.ports import ObjectStore
 from quorate.remote.command import Command, Node, build_node
 from quorate.restore.distribution_notes import require_no_other_servers
 from quorate.restore.estimates import RestoreVolume, estimate_restore, estimate_stored_bytes
+from quorate.restore.file_source import FileSource, build_file_manifest, omit_import, require_same_snapshot
 from quorate.restore.gates import list_doubtful_versions, list_restore_gates
 from quorate.restore.kept_data import find_kept_data
 from quorate.restore.moments import offer_moment_before_shrink
@@ -96,6 +100,7 @@ class RestoreSurveyor(ClusterSurveyor):
     fold_directory: Path = DEFAULT_FOLD_DIRECTORY  # for the encrypted copy of data whose keys a plan reads
     plan_other_cluster: "Callable[[RestoreSurveyor, OperationRequest[RestoreOptions]], Plan] | None" = None
     link_surveyor: LinkSurveyor | None = None
+    files: SnapshotFiles | None = None  # only a command reads snapshot files, with the rights of its user
 
     def plan(self, request: OperationRequest[RestoreOptions]) -> Plan:
         """Survey the cluster, then plan a restore. Commands and workers use the same code.
@@ -105,6 +110,7 @@ class RestoreSurveyor(ClusterSurveyor):
         if self.plan_other_cluster and request.options.get_other_cluster(request.cluster):
             plan = self.plan_other_cluster(self, request)
             return self._add_estimate(plan, plan.snapshot.size_bytes, plan.snapshot.stored_bytes)
+        file = self._read_file(request)
         removed = select_listed(request.settings, self.read_removed(request.cluster))
         narrowed = leave_out_removed(request, removed)
         self._start_bulk_logins(narrowed)
@@ -112,9 +118,47 @@ class RestoreSurveyor(ClusterSurveyor):
         if (still := tuple(each for each in removed if not has_rejoined(each, seen))) != removed:
             narrowed = leave_out_removed(request, still)
             seen = self._survey_until_settled(narrowed)
-        plan = self._plan_surveyed(narrowed, seen)
+        plan = self._plan_surveyed(narrowed, seen, file)
         notices = () if narrowed is request else tuple(map(describe_removed_member, still))
         return replace(plan, afterwards=(*notices, *plan.afterwards))
+
+    def _read_file(self, request: OperationRequest[RestoreOptions]) -> SnapshotFile | None:
+        """Check the file that the request names. After its import, return it as the command has shown it."""
+        if not (location := request.options.file_location):
+            return request.shown.file if request.shown else None
+        if not self.files:
+            raise BadInput("only the command `quorate restore` reads a snapshot file")
+        with self.files.open_snapshot(location, request.cluster, request.settings, ignore_message) as opened:
+            return check_snapshot_file(opened, ignore_message)
+
+    def _add_file(
+        self, request: OperationRequest[RestoreOptions], seen: ClusterState, file: SnapshotFile
+    ) -> tuple[ClusterState, FileSource]:
+        """Find the import of the file, if there is one yet, and the restore tools for the file's version."""
+        if seen.store_error:
+            raise Unreachable(
+                f"{file.location} is restored through the store, which cannot be read: {seen.store_error}",
+                next=advise("doctor", request.cluster),
+            )
+        source = FileSource(file)
+        if not request.options.file_location:
+            seen = self._try_opening_backup(request, self._reload_manifest(request, seen))
+            backup = find_backup(seen.manifests, request.options.snapshot, request.cluster, ())
+            require_same_snapshot(file, backup)
+            source = FileSource(file, backup)
+        seen = omit_import(seen, source)
+        if seen.answering:
+            return seen, source
+        # The survey has taken the version from the newest backup, which may be this import or another one.
+        own = tuple(each for each in seen.manifests if not each.is_imported)
+        versioned = replace(
+            seen,
+            listing=replace(seen.backups, manifests=own or (build_file_manifest(file, request.cluster, seen),)),
+            nodes=seen.nodes | {name: replace(node, stored=None) for name, node in seen.reachable.items()},
+        )
+        if not get_running_version(versioned):
+            return seen, source
+        return replace(seen, nodes=self._add_restore_tools(request.settings, request.store, versioned).nodes), source
 
     def _start_bulk_logins(self, request: OperationRequest[RestoreOptions]) -> None:
         """Open the second connection to distant nodes beside the survey, whose later part needs it."""
@@ -144,7 +188,9 @@ class RestoreSurveyor(ClusterSurveyor):
         seen = self._try_opening_backup(request, self._reload_manifest(request, seen))
         return self.add_forwarding(request.cluster, request.settings, self._try_firewalls(request, seen))
 
-    def _plan_surveyed(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> Plan:
+    def _plan_surveyed(
+        self, request: OperationRequest[RestoreOptions], seen: ClusterState, file: SnapshotFile | None
+    ) -> Plan:
         names_no_source = request.options.moment and request.options.moment.is_default
         if names_no_source and seen.has_quorum and not find_impostor_evidence(seen):
             raise BadInput(
@@ -153,6 +199,7 @@ class RestoreSurveyor(ClusterSurveyor):
                 next=advise("changes", request.cluster, comment="shows what has happened, and how to take it back"),
             )
         seen = self.try_image_tools(request.cluster, request.settings, request.store, seen)
+        seen, file_source = self._add_file(request, seen, file) if file else (seen, None)
         if request.options.from_kept:
             seen = self._add_kept_positions(request, seen)
         if request.options.without:
@@ -166,7 +213,7 @@ class RestoreSurveyor(ClusterSurveyor):
         seen = replace(seen, nodes=tried.nodes)
         seen = self._add_node_checks(request, seen)
         seen = self.add_write_times(request.cluster, seen)
-        context = build_restore_context(request, seen)
+        context = build_restore_context(request, seen, file=file_source)
         self._require_temporary_etcd(context)
         seen = replace(
             seen, restore=replace(seen.restore, bootstrap=survey_start(self, context, self.fold_directory))
@@ -174,7 +221,8 @@ class RestoreSurveyor(ClusterSurveyor):
         case = replace(case, seen=seen, now=datetime.now(UTC))
         ways = find_recovery_options(exclude_left_out_nodes(case))
         ways = offer_moment_before_shrink(request.cluster, seen.restore.moment_survey or None, ways)
-        plan = replace(plan_restore(request, seen, case.now.timestamp()), ways=ways)
+        ways = omit_planned_file(ways, str(file.location)) if file else ways
+        plan = replace(plan_restore(request, seen, case.now.timestamp(), file_source), ways=ways)
         plan, size_bytes = add_leave_gate(plan, self, context, self.fold_directory), context.origin.size_bytes
         stored_bytes = plan.snapshot.stored_bytes or estimate_stored_bytes(size_bytes, seen.counting)
         return self._add_estimate(plan, size_bytes, stored_bytes)
@@ -193,6 +241,10 @@ class RestoreSurveyor(ClusterSurveyor):
         """Add what every source needs: a way to each member, its version and ports, and the kubeconfig."""
         seen = self.add_forwarding(request.cluster, request.settings, self._add_installed_versions(request, seen))
         seen = self._add_k0s_ports(request, seen)
+        if request.settings.distribution:
+            seen = replace(
+                seen, restore=replace(seen.restore, etcd_program=self._check_etcd_program(request.settings))
+            )
         if kubernetes := request.settings.kubernetes:
             why = self.explain_unusable_kubeconfig(kubernetes.kubeconfig)
             if not why and seen.has_quorum:  # without a quorum the API servers cannot answer
@@ -231,6 +283,15 @@ class RestoreSurveyor(ClusterSurveyor):
             return NoAnswer(f"on the machine of Quorate, {error}", error.kind)
         return PASSED
 
+    def _check_etcd_program(self, settings: Cluster) -> Answer[Passed]:
+        if not (settings.etcd.programs and self.releases):
+            return NOT_ASKED
+        try:
+            self.releases.find_program(settings.etcd.programs, IMAGE_ETCD)
+        except BadInput as error:
+            return NoAnswer(str(error), error.kind)
+        return PASSED
+
     def _require_temporary_etcd(self, context: RestoreContext) -> None:
         if context.source and (scratch := context.source.scratch) and scratch.release and self.releases:
             try:
@@ -246,7 +307,8 @@ class RestoreSurveyor(ClusterSurveyor):
         if request.options.moment and not seen.store_error:
             return self.add_moment_survey(request, request.options.moment, seen)
         seen = self.add_latest_moment(request.cluster, request.settings, request.store, seen)
-        if request.options.from_member or request.options.from_kept:
+        is_file = request.options.file_location or (request.shown and request.shown.file)
+        if request.options.from_member or request.options.from_kept or is_file:
             return seen
         return self._try_opening_backup(request, self._reload_manifest(request, seen))
 

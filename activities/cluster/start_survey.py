@@ -14,6 +14,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from activities.attempt import track_transfer
+from activities.backup.snapshot_files import SnapshotFiles
 from activities.cluster.bundle_reader import read_bundled_token
 from activities.cluster.rejoin_survey import read_servers
 from activities.cluster.survey import ClusterSurveyor, ignore_message
@@ -75,7 +76,7 @@ def survey_start(surveyor: ClusterSurveyor, context: RestoreContext, directory: 
         states = {name: assume_token(state, token) for name, state in states.items()}
     etcd_dirs = {name: node.lies(settings.etcd.data_dir).real for name, node in nodes.items()}
     findings = examine_start(settings.distribution or "", states, etcd_dirs, data)
-    if (text := findings.evidence.get("token-differs")) and not (bundle or context.source):
+    if (text := findings.evidence.get("token-differs")) and not (bundle or context.source or context.file):
         text += "; if the token was rotated after the backup, add --with-old-token"
         findings = replace(findings, evidence={**findings.evidence, "token-differs": text})
     return replace(findings, unknown=(*unknown, *findings.unknown))
@@ -91,9 +92,14 @@ def open_planned_database(
         raise Refusal("a rehearsal reads no data")
     if context.origin.size_bytes > limit_bytes:
         raise Refusal(f"a plan reads no data above {format_size(limit_bytes)}")
+    if context.file and not context.file.backup:
+        files, location = SnapshotFiles(surveyor.hosts, directory), context.file.file.location
+        with files.open_snapshot(location, request.cluster, settings, ignore_message) as opened:
+            yield opened.read_chunks()
+        return
     if source is None:
         survey = context.seen.restore.moment_survey
-        backup = survey.backup if survey else context.origin
+        backup = context.file.backup if context.file else survey.backup if survey else context.origin
         assert isinstance(backup, Manifest), "what is no member's is a backup"
         with open_snapshot(
             surveyor.stores.at(request.store),

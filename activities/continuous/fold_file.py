@@ -1,4 +1,4 @@
-"""The temporary files of a fold. They can seek, they have no name, and their keys exist only in memory."""
+"""Temporary files for snapshots. They can seek, they have no name, and their keys exist only in memory."""
 
 import errno
 import os
@@ -36,8 +36,8 @@ def check_fold_room(directory: Path, backup_size_bytes: int) -> None:
     needed_bytes = backup_size_bytes + (backup_size_bytes // BLOCK_BYTES + 1) * TAG_BYTES
     if free_bytes < needed_bytes + RESERVE_BYTES:
         raise NoSpace(
-            f"only {format_size(free_bytes)} are free in {directory}: folding needs {format_size(needed_bytes)} for "
-            f"a temporary copy of the backup, and must leave {format_size(RESERVE_BYTES)} free",
+            f"only {format_size(free_bytes)} are free in {directory}: Quorate needs {format_size(needed_bytes)} for "
+            f"a temporary copy of the snapshot, and must leave {format_size(RESERVE_BYTES)} free",
             next=_advise_freeing_space(existing),
         )
 
@@ -51,6 +51,10 @@ class EncryptedFile:
         self._cipher = AESGCM(AESGCM.generate_key(256))
         self._size_bytes = 0
         self._last_block = (-1, b"")
+
+    @property
+    def size_bytes(self) -> int:
+        return self._size_bytes
 
     def append(self, piece: bytes | memoryview) -> None:
         """Append a piece. Each piece but the last has whole blocks."""
@@ -99,7 +103,7 @@ class EncryptedFile:
         except (OSError, InvalidTag) as error:
             # This is not Corrupt, because the backup in the store may well be intact.
             reason = error.strerror if isinstance(error, OSError) else "the disk returned other bytes"
-            raise Failed(f"cannot read a temporary file for folding in {self._directory}: {reason}") from error
+            raise Failed(f"cannot read a temporary file in {self._directory}: {reason}") from error
 
 
 class FileValueCache:
@@ -157,6 +161,21 @@ def open_database_copy(database: Iterable[bytes], directory: Path, tick: Heartbe
 
 
 @contextmanager
+def open_file_copy(
+    chunks: Iterable[bytes], size_bytes: int, directory: Path, tick: Heartbeat
+) -> Iterator[EncryptedFile]:
+    """Copy any file into an encrypted one. Corrupt if it is longer than `size_bytes`, for which there is room."""
+    check_fold_room(directory, size_bytes)
+    with _open_encrypted_file(directory) as copy:
+        for piece in join_blobs(chunks):
+            copy.append(piece)
+            tick(f"{copy.size_bytes} bytes read")
+            if copy.size_bytes > size_bytes + PIECE_BYTES:
+                raise Corrupt(f"it is longer than the {size_bytes} bytes that it should have")
+        yield copy
+
+
+@contextmanager
 def open_value_cache(directory: Path, limit_bytes: int = CACHE_BYTES_MAX) -> Iterator[FileValueCache]:
     """Open a cache that takes at most half of the room that the disk can spare. It may have no room at all."""
     with _open_encrypted_file(directory) as file:
@@ -196,7 +215,7 @@ def _map_disk_errors(directory: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        message = f"cannot write a temporary file for folding in {directory}: {error.strerror}"
+        message = f"cannot write a temporary file in {directory}: {error.strerror}"
         if error.errno in {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}:
             raise NoSpace(message, next=_advise_freeing_space(directory)) from error
         raise Failed(message) from error

@@ -79,6 +79,8 @@ def check_request_names(request: AnyRequest, inventory: Inventory) -> None:
     for name in (request.operation, *filter(None, (kept,))):
         if not is_operation_id(name):
             raise Refusal(f"{name[:80]!r} is not the id of an operation")
+    if isinstance(options, RestoreOptions) and options.file_location:
+        raise Refusal("the daemon reads no snapshot file: the command `quorate restore` imports it first")
     if request.cluster not in inventory.clusters:
         raise OtherInventory(f"the daemon's inventory has no cluster {request.cluster[:80]!r}")
 

@@ -23,6 +23,8 @@ MANIFEST_BYTES_MAX = 1 << 20
 LATEST = "latest"
 FOLD_FOLDER = "folded/"  # beside the backups of a cluster
 NO_MEMBER_ID = "0"  # the source of an imported file
+UNKNOWN_CLUSTER_ID = "0"  # of an imported file, if nobody knows its cluster
+STATED_TIME = "time:stated"
 CLOCK_ERROR = re.compile(r"clock:([+-][0-9]{1,10})")
 FOLLOWS = re.compile(r"follows:([0-9]{1,12})\+([0-9]{1,12})")
 SNAPSHOT_DIRECTORY = re.compile(r"^([^/]+/[0-9a-f]{1,16}/\d{8}T\d{6}Z-\d+)/")
@@ -124,7 +126,8 @@ class Verification(StoredModel):
 
     `unchecked` also says what is known against the backup's time, because released versions refuse a new field.
     `clock:+S`: it is S seconds ahead of the clocks of all nodes. `follows:T+N`: it is the Nth backup after one that
-    is dated T seconds after 1970, although its own time is not later.
+    is dated T seconds after 1970, although its own time is not later. `time:stated`: a person has named the time of
+    an imported file; without that entry, its time is a guess.
     """
 
     trailer: Literal[True] = True
@@ -214,6 +217,16 @@ class Manifest(StoredModel):
     def is_imported(self) -> bool:
         """Whether it was made from a file, so that its time and its cluster id are only a person's word."""
         return self.source.id == NO_MEMBER_ID
+
+    @property
+    def is_time_guessed(self) -> bool:
+        """Whether its time is only the modification time of a file, which any copy changes."""
+        return self.is_imported and STATED_TIME not in self.verification.unchecked
+
+    @property
+    def complete_at(self) -> float:
+        """The time up to which it has every write; 0 if that is unknown."""
+        return 0.0 if self.is_time_guessed else self.created_at.timestamp()
 
     @property
     def clock_error_s(self) -> int:
@@ -306,6 +319,10 @@ class BackupIndex:
 
 def format_snapshot_directory(cluster: str, cluster_id: str, at: datetime, revision: int) -> str:
     return f"{cluster}/{cluster_id}/{at.astimezone(UTC):%Y%m%dT%H%M%SZ}-{revision}"
+
+
+def format_cluster_id(cluster_id: str) -> str:
+    return "unknown" if cluster_id == UNKNOWN_CLUSTER_ID else cluster_id
 
 
 def join_key(directory: str, name: str) -> str:

@@ -6,7 +6,7 @@ revisions were never written, so they do not count as lost.
 
 from dataclasses import replace
 
-from quorate.backup.catalogue import Manifest
+from quorate.backup.catalogue import UNKNOWN_CLUSTER_ID, Manifest
 from quorate.cluster.answers import get_answer
 from quorate.cluster.state import ClusterState, Lineage
 from quorate.continuous.changes import Moment
@@ -29,7 +29,9 @@ def account_source_loss(seen: ClusterState, cluster_id: str, revision: int, sinc
 
 
 def account_backup_loss(seen: ClusterState, backup: Manifest) -> LossAccount:
-    return account_source_loss(seen, backup.cluster_id, backup.revision, backup.created_at.timestamp())
+    """Account for a backup. If its time is a guess, the beginning of the loss is unknown."""
+    account = account_source_loss(seen, backup.cluster_id, backup.revision, backup.complete_at)
+    return replace(account, began_after=0.0, began_before=0.0) if backup.is_time_guessed else account
 
 
 def account_moment_loss(seen: ClusterState, moment: Moment) -> LossAccount:
@@ -56,7 +58,7 @@ def count_revisions_since(seen: ClusterState, cluster_id: str, revision: int) ->
         for each in seen.manifests
         if each.cluster_id in related and not each.is_imported
     ]
-    if not points or not cluster_id:
+    if not points or cluster_id in {"", UNKNOWN_CLUSTER_ID}:
         return 0
     links = {link.after: link for link in seen.lineages}
     (known, at), written = max(points), 0

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Annotated, Any, Literal
 
 from quorate.audit import canonical_json
+from quorate.backup.snapshot_file import SnapshotFile
 from quorate.cluster.data_source import MemberSource
 from quorate.continuous.changes import Moment
 from quorate.digest_fields import Added, Coverage, InnerFields, NotApproved, dump_covered_fields
@@ -73,6 +74,7 @@ class SnapshotRef:
     compressed: bool = True
     recipients: Added[tuple[str, ...]] = ()  # age recipients it is encrypted for
     identities: Added[tuple[str, ...]] = ()  # references to the age identities that decrypt it
+    is_time_guessed: NotApproved[bool] = False  # `created_at` is empty, or only the modification time of a file
 
     def __bool__(self) -> bool:
         return bool(self.id)
@@ -197,6 +199,7 @@ class ApprovedPlan:
     undeletion: Added[Undeletion | None] = None  # only in `undelete`
     reversion: Added[Reversion | None] = None  # only in `revert`
     moment: Added[MomentSource | None] = None  # the step `fold` makes its snapshot; `snapshot` then only describes it
+    file: Added[SnapshotFile | None] = None  # the command imports it; `snapshot` then only describes it
 
     def digest(self) -> str:
         return hashlib.sha256(canonical_json(self.dump_approved_fields()).encode()).hexdigest()

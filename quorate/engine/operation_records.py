@@ -93,7 +93,7 @@ def find_used_snapshots(store: ObjectStore, cluster: str) -> dict[str, str]:
         if plan not in keys or any(_has_ended(read_record(store, key)) for key in keys if OUTCOME_KEY.search(key)):
             continue
         match plan_record := read_record(store, plan):
-            case {"chosen": {"snapshot": {"id": str(snapshot)}}}:
+            case {"taken": {"id": str(snapshot)}} | {"chosen": {"snapshot": {"id": str(snapshot)}}}:
                 snapshots[snapshot] = operation
             case _ if plan_record != {} and (started_at := _find_start_time(operation)) is not None:
                 for manifest in load_manifests(store, cluster):

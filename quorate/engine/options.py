@@ -7,6 +7,7 @@ from dataclasses import dataclass, fields, replace
 from typing import Any, Self, TypeVar
 
 from quorate.backup.catalogue import LATEST
+from quorate.backup.snapshot_file import FileLocation, parse_file_location
 from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.engine.reversion import Reversion
@@ -27,7 +28,7 @@ OptionsT = TypeVar("OptionsT", bound=Options)
 class RestoreOptions(Options):
     """The source of a restore, and the nodes that take no part in it."""
 
-    snapshot: str = LATEST  # the backup to restore; ignored with `from_member` or `from_kept`
+    snapshot: str = LATEST  # a backup, or the location of a file; ignored with `from_member` or `from_kept`
     from_member: str = ""  # the member whose present data is restored; with `from_kept`, whose kept data
     from_kept: str = ""  # the operation whose kept data is restored; by default from the member with the longest log
     powered_off: tuple[str, ...] = ()  # NODE=EVIDENCE for each node that does not answer, and is off as a person says
@@ -36,10 +37,15 @@ class RestoreOptions(Options):
     endpoint: str = ""  # of a lost site: the host that takes the place of the one in front of its API servers
     with_old_token: bool = False  # the servers get the token in the bundle of the backup
 
+    @property
+    def file_location(self) -> FileLocation | None:
+        """The file that `snapshot` names. Only a command reads it; the daemon gets the id of its import."""
+        return parse_file_location(self.snapshot)
+
     def get_other_cluster(self, cluster: str) -> str:
         """Return the cluster whose backup `snapshot` names; "" if that is `cluster` itself."""
         name, slash, _ = self.snapshot.partition("/")
-        return name if slash and name != cluster else ""
+        return name if slash and name != cluster and not self.file_location else ""
 
     def pin_moment(self, moment: Moment) -> Self:
         """Name exactly this moment and its backup, because `latest` is another moment in each later plan."""

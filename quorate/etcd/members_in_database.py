@@ -20,10 +20,10 @@ class StoredMembers:
 
 def read_stored_members(read: ReadAt) -> StoredMembers:
     """Read the members, which etcd stores with every change; raise Corrupt if they cannot be read."""
-    return StoredMembers(_read_members(read), find_last_revision(read).index)
+    return StoredMembers(read_members(read), find_last_revision(read).index)
 
 
-def _read_members(read: ReadAt) -> tuple[ListedMember, ...]:
+def read_members(read: ReadAt) -> tuple[ListedMember, ...]:
     buckets, page = read_buckets(read)
     if b"members" not in buckets:
         raise Corrupt("the database has no member list")

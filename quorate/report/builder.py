@@ -6,7 +6,7 @@ from itertools import pairwise
 
 from quorate.advice import advise
 from quorate.audit import DECISION_STEP, GENESIS_HASH
-from quorate.backup.catalogue import Manifest
+from quorate.backup.catalogue import Manifest, format_cluster_id
 from quorate.continuous.moment_text import describe_moment_in_utc
 from quorate.engine.plan import HoldChoice
 from quorate.engine.recovery_times import (
@@ -307,7 +307,8 @@ def list_provenance(told: ReportInput) -> Iterator[ReportFact]:
         yield ReportFact("Stored", f"{chosen.stored_bytes} bytes, sha256 {chosen.stored_sha256}")
         yield ReportFact("Revision", str(chosen.revision))
         yield ReportFact("Size", f"{chosen.size_bytes} bytes as etcd sent it")
-        yield ReportFact("Taken", f"{chosen.created_at}, of cluster id {chosen.cluster_id}")
+        taken = "at an unknown time" if chosen.is_time_guessed else chosen.created_at
+        yield ReportFact("Taken", f"{taken}, of cluster id {format_cluster_id(chosen.cluster_id)}")
         yield ReportFact("Encrypted for", ", ".join(chosen.recipients) or "not encrypted")
     elif name := str(told.outcome.get("snapshot") or ""):
         yield ReportFact("Snapshot", name)
@@ -320,10 +321,9 @@ def list_manifest_facts(found: Manifest) -> Iterator[ReportFact]:
     yield ReportFact("Snapshot", found.id)
     yield ReportFact("Object", f"{found.key}, {found.stored_bytes} bytes, sha256 {found.stored_sha256}")
     yield ReportFact("sha256", f"{found.sha256}, of the {found.size_bytes} bytes that etcd sent")
-    yield ReportFact("Revision", f"{found.revision}, of cluster id {found.cluster_id}")
-    yield ReportFact(
-        "Taken", f"{format_utc(found.created_at.timestamp())} from {found.source.name}, etcd {found.source.version}"
-    )
+    yield ReportFact("Revision", f"{found.revision}, of cluster id {format_cluster_id(found.cluster_id)}")
+    taken = "at an unknown time," if found.is_time_guessed else format_utc(found.created_at.timestamp())
+    yield ReportFact("Taken", f"{taken} from {found.source.name}, etcd {found.source.version or 'unknown'}")
     yield ReportFact("Created by", f"{mark_unproved(found.actor) or 'unknown'}, operation {found.operation}")
     yield ReportFact("Encrypted for", ", ".join(found.recipients) or "not encrypted")
     yield ReportFact("Outcome", "; ".join((found.outcome, *found.findings)))

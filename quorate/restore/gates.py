@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
-from quorate.backup.catalogue import Manifest
+from quorate.backup.catalogue import UNKNOWN_CLUSTER_ID, Manifest
 from quorate.cluster import history, unreadable_members
 from quorate.cluster.answers import NOT_ASKED, get_answer
 from quorate.cluster.data_source import (
@@ -35,6 +35,7 @@ from quorate.restore import environment_gates
 from quorate.restore.canary_writes import PUTS_MAX, count_canary_writes, is_canary_practical
 from quorate.restore.disk_space import check_disk_space
 from quorate.restore.distribution_gates import SERVER_GATES
+from quorate.restore.file_source import describe_foreign_members
 from quorate.restore.former_members import compare_members
 from quorate.restore.login_rehearsal import list_login_doubts
 
@@ -274,12 +275,19 @@ def find_mount_problem(cluster: Cluster, node: NodeState) -> str:
 
 
 def check_lineage(case: RestoreCase) -> str:
-    related = case.seen.related()
+    related = case.seen.related() - {UNKNOWN_CLUSTER_ID}
     if isinstance(case.origin, MemberHoldings) and case.origin.operation:
         return ""  # kept on these very nodes; an aborted operation has not recorded how the ids are linked
-    if not related or case.origin.cluster_id in {"", *related}:
+    if not related or case.origin.cluster_id in {"", UNKNOWN_CLUSTER_ID, *related}:
         return ""
     return f"the snapshot is from cluster {case.origin.cluster_id}; this one is {', '.join(sorted(related))}"
+
+
+def check_file_members(case: RestoreCase) -> str:
+    """Refuse a file, or its import, that has no member of this cluster. A file does not tell its cluster id."""
+    if isinstance(case.origin, Manifest) and case.origin.is_imported:
+        return describe_foreign_members(case.origin, case.settings, case.seen)
+    return ""
 
 
 def check_newest_member(case: RestoreCase) -> str:
@@ -349,7 +357,8 @@ def check_tool_signatures(case: RestoreCase) -> str:
 
 
 def check_tool_versions(case: RestoreCase) -> str:
-    if find_upgraded_version(case.settings, case.seen, case.origin):
+    is_unknown = isinstance(case.origin, Manifest) and not case.origin.version
+    if is_unknown or find_upgraded_version(case.settings, case.seen, case.origin):
         return ""
     wanted = get_minor_version(case.origin.version)
     other = [
@@ -475,6 +484,7 @@ RESTORE_GATES: GateTable[RestoreCase] = (
     GateRule("encryption-key-missing", ignore_origin(environment_gates.check_encryption_keys), Override.ALLOWED),
     GateRule("pki-differs", ignore_origin(environment_gates.check_service_account_keys), Override.ALLOWED),
     GateRule("lineage", check_lineage, Override.ALLOWED),
+    GateRule("foreign-file", check_file_members, Override.ALLOWED),
     GateRule("not-the-newest", check_newest_member, Override.ALLOWED),
     GateRule("wal-not-replayed", check_wal_replay, Override.ALLOWED),
     GateRule("corrupt", check_corrupt_alarm, Override.ALLOWED),

@@ -3,10 +3,13 @@
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
 from datetime import UTC, datetime
+from itertools import count
 
 from quorate.backup.bundle import StoredBundle
 from quorate.backup.catalogue import (
     NO_MEMBER_ID,
+    UNKNOWN_CLUSTER_ID,
+    BackupIndex,
     Encryption,
     LiveKeyCounts,
     Manifest,
@@ -18,9 +21,12 @@ from quorate.backup.catalogue import (
     SnapshotSource,
     Verification,
     build_snapshot_id,
+    find_snapshot_directory,
+    strip_revision,
 )
 from quorate.backup.request import BackupRequest
 from quorate.backup.restore_tools import NodeTool
+from quorate.backup.snapshot_file import SnapshotFile
 from quorate.database.page_check import PageCheckResult
 from quorate.engine.approved_plan import Step
 from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook
@@ -360,11 +366,38 @@ def build_backup_result(
 
 @dataclass(frozen=True, slots=True)
 class ImportedSnapshot:
-    """What the person who imports a snapshot says of its origin. An etcd database does not record its cluster."""
+    """A file, and what is known of its origin. An etcd database records neither its cluster id nor its time."""
 
+    file: SnapshotFile
     cluster_id: str
-    version: str
-    said: str
+    version: str  # "" if it is unknown
+    stated_time: float | None = None  # as a person has named it
+
+    @property
+    def is_time_stated(self) -> bool:
+        return self.stated_time is not None
+
+    @property
+    def taken_at(self) -> float:
+        return max(0.0, self.file.modified_at) if self.stated_time is None else self.stated_time
+
+    def describe(self) -> str:
+        facts = {
+            "its time": self.is_time_stated,
+            "its cluster id": self.cluster_id != UNKNOWN_CLUSTER_ID,
+            "its version of etcd": bool(self.version),
+        }
+        unknown = ", ".join(name for name, is_known in facts.items() if not is_known)
+        return f"the file was {self.file.location}; " + (
+            f"unknown: {unknown}" if unknown else "its time is unverified"
+        )
+
+
+def find_free_second(index: BackupIndex, wanted: int) -> int:
+    """Return the first second from `wanted` on that names no snapshot of the cluster, not even an unfinished one."""
+    keys = (*(each.key for each in index.manifests), *index.strays, *index.damaged, *index.archived)
+    used = {strip_revision(find_snapshot_directory(key)).rpartition("/")[2] for key in keys}
+    return next(each for each in count(wanted) if f"{datetime.fromtimestamp(each, UTC):%Y%m%dT%H%M%SZ}" not in used)
 
 
 def build_import_input(request: BackupRequest, origin: ImportedSnapshot) -> BackupStepInput:
@@ -375,7 +408,9 @@ def build_import_input(request: BackupRequest, origin: ImportedSnapshot) -> Back
         version=origin.version,
         cluster_id=origin.cluster_id,
         revision=0,
-        findings=(f"imported by {request.actor}: {origin.said}",),
+        members=origin.file.members,
+        findings=(f"imported by {request.actor}: {origin.describe()}",),
+        auth=origin.file.auth,
     )
     return BackupStepInput(
         request=replace(request, lock=None, copies={}, bundle=None), step="import", turn=1, choice=choice

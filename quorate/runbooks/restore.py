@@ -66,9 +66,9 @@ from quorate.restore.bootstrap_steps import (
     TOKEN_STEP,
     add_bootstrap_steps,
     describe_key_changes,
-    list_agent_followups,
 )
 from quorate.restore.canary_writes import CANARY_S, compute_revision_mark, describe_canary_writes, is_canary_practical
+from quorate.restore.file_source import FileSource, build_file_manifest
 from quorate.restore.former_members import MemberChanges, compare_members, describe_member_changes
 from quorate.restore.gates import RESTORE_GATE_IDS, describe_newer_etcd, list_old_tools, list_restore_gates
 from quorate.restore.kept_data import choose_kept_data, describe_kept_data_losses
@@ -307,6 +307,7 @@ class RestoreContext:
     source: MemberSource | None
     origin: RestoreOrigin
     snapshot: SnapshotRef
+    file: FileSource | None = None
 
     @property
     def settings(self) -> Cluster:
@@ -327,13 +328,15 @@ class RestoreContext:
         return BundleRef(backup.bundle.key, backup.bundle.sha256, backup.bundle.stored_sha256)
 
 
-def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState, now: float = 0.0) -> Plan:
+def plan_restore(
+    request: OperationRequest[RestoreOptions], seen: ClusterState, now: float = 0.0, file: FileSource | None = None
+) -> Plan:
     """Plan one request on an observed cluster. The digest leaves out what was only measured.
 
     The loss is described as of `now`, or else of the survey.
     """
     distribution_notes.require_no_other_servers(request.settings)
-    aim = build_restore_context(request, seen)
+    aim = build_restore_context(request, seen, file=file)
     chosen = approve_restore_plan(aim)
     refusals, overridden = split_gates(list_restore_gates(aim.settings, aim.seen, aim.origin), request.overrides)
     open_nodes = [each.member for each in chosen.shares if not each.clients.firewall]
@@ -347,6 +350,7 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState, 
         high_water=aim.seen.high_water(),
         had_quorum=aim.seen.has_quorum,
         mark=compute_revision_mark(aim.seen) if needs_canary_writes(aim) else 0,
+        taken=build_snapshot_ref(file.backup, aim.settings.backup.identities) if file and file.backup else None,
         changes=(
             *describe_member_changes(aim.member_changes),
             *describe_newer_etcd(aim.settings, seen, aim.origin),
@@ -368,7 +372,6 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState, 
             *control_plane.list_external_api_followups(aim.settings),
             *distribution_notes.list_unit_followups(aim.settings, aim.gone),
             *([OLD_TOKEN_NOTICE] if aim.token_bundle else []),
-            *list_agent_followups(seen.restore.bootstrap),
             *environment_gates.list_certificate_renewals(aim.settings, aim.seen),
         ),
         loss=account_restore_loss(aim.origin, aim.seen),
@@ -379,7 +382,11 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState, 
 
 
 def build_restore_context(
-    request: OperationRequest[RestoreOptions], seen: ClusterState, assumed: AssumedBackup | None = None
+    request: OperationRequest[RestoreOptions],
+    seen: ClusterState,
+    assumed: AssumedBackup | None = None,
+    *,
+    file: FileSource | None = None,
 ) -> RestoreContext:
     """Build the context, in which nodes vouched for as powered off, or left out, count as such.
 
@@ -398,6 +405,10 @@ def build_restore_context(
     if assumed:
         placeholder = build_member_snapshot_ref(request, MemberHoldings("", "", version=assumed.version))
         return RestoreContext(request, seen, staying, gone, None, assumed, placeholder)
+    if file:
+        described = build_file_manifest(file.file, request.cluster, seen)
+        placeholder = replace(build_snapshot_ref(described, ()), created_at="")
+        return RestoreContext(request, seen, staying, gone, None, described, placeholder, file)
     source, origin, snapshot = find_restore_source(request, seen)
     return RestoreContext(request, seen, staying, gone, source, origin, snapshot)
 
@@ -438,6 +449,7 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
         bundle=aim.token_bundle,
         absent=build_blocked_addresses(settings, aim.gone, shares, lifts=has_earlier_block(aim)),
         moment=moments.build_moment_source(seen.restore.moment_survey) if seen.restore.moment_survey else None,
+        file=aim.file.file if aim.file else None,
     )
 
 
@@ -709,6 +721,7 @@ def build_snapshot_ref(manifest: Manifest, identities: tuple[str, ...]) -> Snaps
         keys=dict(manifest.keys),
         recipients=manifest.recipients,
         identities=identities if manifest.encryption else (),
+        is_time_guessed=manifest.is_time_guessed,
     )
 
 
@@ -718,6 +731,8 @@ def build_backup_source(
     """Say what the restore takes back, as of `now` or of the survey. `point` names a moment that is restored."""
     now = now or seen.asked_at or seen.now
     account = account_restore_loss(manifest, seen) if point else account_backup_loss(seen, manifest)
+    if manifest.is_time_guessed and not account.began_after:
+        point = f"revision {manifest.revision}, whose time is unknown"
     point = point or f"{manifest.created_at:%Y-%m-%d %H:%M:%S}Z (revision {manifest.revision})"
     others = [
         f"the writes in a NEWER backup: {each.describe_with_hint(now)}" for each in seen.list_passed_over(manifest)

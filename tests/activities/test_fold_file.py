@@ -102,7 +102,7 @@ def test_damaged_backup_is_corrupt_and_leaves_no_file(chunks, tmp_path) -> None:
 
 def test_room_is_tested_without_creating_the_directory(tmp_path) -> None:
     check_fold_room(tmp_path / "folds", 1 << 20)
-    with pytest.raises(NoSpace, match="folding needs") as raised:
+    with pytest.raises(NoSpace, match="Quorate needs") as raised:
         check_fold_room(tmp_path / "folds", shutil.disk_usage(tmp_path).total)
     assert (raised.value.advice.format_command(), list(tmp_path.iterdir())) == (f"df -h {tmp_path}", [])
 
@@ -117,7 +117,7 @@ def test_backup_that_is_larger_than_the_disk_is_refused_at_its_first_chunk(open_
 
 def test_directory_that_cannot_be_made_is_named(tmp_path) -> None:
     (tmp_path / "file").touch()
-    with pytest.raises(Failed, match=f"cannot write a temporary file for folding in {tmp_path}/file/folds"):
+    with pytest.raises(Failed, match=f"cannot write a temporary file in {tmp_path}/file/folds"):
         copy_backup([BACKUP], tmp_path / "file" / "folds")
 
 

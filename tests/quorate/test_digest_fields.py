@@ -24,6 +24,7 @@ FIRST_FIELDS = {
     "ClientFirewall": "unit ports firewall",
     "EtcdRelease": "version source programs image",
     "EtcdTarget": "name url ca cert key dial",
+    "FileLocation": "path member",
     "FormerAddress": "member peer_urls client_url",
     "JoinFile": "path text url",
     "JoinSettings": "api_port cri_socket kubelet_flags taints patches_dir",
@@ -35,6 +36,7 @@ FIRST_FIELDS = {
     "LeafRenewal": "uses cert key serial signer adds",
     "MemberReplacement": "member former joiner",
     "MemberSource": "member how scratch",
+    "ListedMember": "id name peer_urls client_urls learner own_name",
     "Moment": "backup chain revision chain_hash not_before not_after",
     "MomentSource": "moment manifest_key manifest_sha256",
     "Node": "name host ssh lock_dir cluster",
@@ -55,6 +57,7 @@ FIRST_FIELDS = {
         "etcd_version keys compressed"
     ),
     "Ssh": "user identity known_hosts port sudo connect_timeout_s proxy_command host_name host_key_alias",
+    "SnapshotFile": "location size_bytes sha256 db_sha256 revision version members auth",
     "StaticPod": "role manifest ports grace_s before",
     "Step": "key title verb place roles undo patience_s expected_s commits",
     "StepDetail": "serving member_id joiner restarts edit moved release authority urls",

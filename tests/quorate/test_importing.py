@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 import zstandard
 
-from activities.backup.snapshot_import import read_saved_snapshot
+from activities.backup.snapshot_files import decompress_file, open_local_file
 from quorate.backup.catalogue import SnapshotSource, find_newest_backup, parse_manifest
+from quorate.backup.snapshot_file import FileLocation
 from quorate.cluster.history import ClusterHistory, MemberData
 from quorate.errors import BadInput, Corrupt
 from tests.support.backup_steps import dump_snapshot, filled_cluster
@@ -74,9 +75,9 @@ def test_import_of_sound_snapshot_creates_degraded_backup_with_actor(
 @pytest.mark.parametrize(
     ("data", "message"),
     [
-        (SNAPSHOT[:-32], "cannot be a database followed by a sha256 of 32 bytes"),
+        (SNAPSHOT[:-32], "no checksum at its end, like a copy of member/snap/db"),
         (SNAPSHOT[:-1] + bytes([SNAPSHOT[-1] ^ 1]), "its trailer says"),
-        (SNAPSHOT[: len(SNAPSHOT) // 2 // 512 * 512 + 32], "its meta page says"),
+        (SNAPSHOT[: len(SNAPSHOT) // 2 // 512 * 512 + 32], "it is cut short"),
         (b"", "the snapshot is empty"),
         (b"apiVersion: v1 and not a database at all" * 300, "this is not a bbolt file"),
         (gzip.compress(SNAPSHOT)[:-400], "cannot be decompressed"),
@@ -101,18 +102,33 @@ def test_changed_byte_of_an_archive_is_no_internal_error(tmp_path: Path, packed:
         for mask in (0x01, 0x80):
             file.write_bytes(whole[:at] + bytes([whole[at] ^ mask]) + whole[at + 1 :])
             try:
-                b"".join(read_saved_snapshot(file))
+                with open_local_file(FileLocation(str(file))) as opened:
+                    b"".join(decompress_file(opened) or ())
             except (Corrupt, BadInput):
                 refused += 1
     assert refused > 0
 
 
-def test_import_without_reachable_member_needs_cluster_id_and_version(cli: InProcessCli) -> None:
+def test_import_without_reachable_member_calls_unknown_what_the_file_does_not_tell(cli: InProcessCli) -> None:
+    code, answer = cli.json("snapshots", "import", lay(cli, SNAPSHOT), "demo")
+    assert code == 3
+    assert answer["findings"][0].endswith("unknown: its time, its cluster id, its version of etcd")
+    assert cli.json("snapshots", "verify", answer["snapshot"])[0] == 0
+
+
+def test_second_import_of_one_file_gets_an_id_of_its_own(cli: InProcessCli) -> None:
     file = lay(cli, SNAPSHOT)
-    code, answer = cli.json("snapshots", "import", file, "demo")
-    assert (code, "--cluster-id" in answer["error"]["message"]) == (2, True)
-    code, answer = cli.json("snapshots", "import", file, "demo", "--cluster-id", "abc")
-    assert (code, "--etcd-version" in answer["error"]["message"]) == (2, True)
+    first, second = (cli.json("snapshots", "import", file, "demo", *WHOSE)[1] for _ in range(2))
+    assert (first["outcome"], second["outcome"]) == ("degraded", "degraded")
+    assert first["snapshot"] != second["snapshot"]
+
+
+@pytest.mark.parametrize(("words", "complete_at"), [((), 0), (("--at", "2026-01-01T00:00:00Z"), 1767225600)])
+def test_only_a_stated_time_bounds_the_loss(cli: InProcessCli, words: tuple[str, ...], complete_at: int) -> None:
+    cli("snapshots", "import", lay(cli, SNAPSHOT), "demo", *WHOSE, *words)
+    path = next((cli.root / "store").rglob("manifest.json"))
+    made = parse_manifest(path.read_bytes(), str(path.relative_to(cli.root / "store")))
+    assert made.complete_at == complete_at
 
 
 @pytest.mark.parametrize(

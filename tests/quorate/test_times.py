@@ -184,5 +184,5 @@ def test_ambiguous_abbreviation_of_the_own_zone_means_that_zone() -> None:
 
 
 @pytest.mark.parametrize("text", ["2024-03-01", "20240301", "2024-W09-5", "2024-03-01 00", "1 Mar 2024 01:00 CET"])
-def test_time_of_an_import_is_in_utc_and_may_be_a_date(text: str, tmp_path) -> None:
-    assert parse_snapshot_time(text, tmp_path) == datetime(2024, 3, 1, tzinfo=UTC)
+def test_time_of_an_import_is_in_utc_and_may_be_a_date(text: str) -> None:
+    assert parse_snapshot_time(text) == datetime(2024, 3, 1, tzinfo=UTC).timestamp()

@@ -18,7 +18,7 @@ from worker.cli.common.operation_options import (
     ReasonOption,
     ReplacedMemberArgument,
     SiteEndpointOption,
-    SnapshotOption,
+    SnapshotOrFileOption,
     WithoutOption,
     is_source_named,
     select_replaced_member,
@@ -54,7 +54,7 @@ def restore(
     ctx: typer.Context,
     cluster: ClusterName,
     *,
-    snapshot: SnapshotOption = "latest",
+    snapshot: SnapshotOrFileOption = "latest",
     at: AtOption = None,
     revision: RevisionOption = None,
     from_member: FromMemberOption = "",
@@ -78,6 +78,7 @@ def restore(
     with options such as --confirm.
     """
     from quorate.engine.options import RestoreOptions
+    from worker.service.backups.file_names import resolve_snapshot_option
     from worker.service.json.plans import RESTORE_FIELDS, plan_json
     from worker.service.operations.plan_and_run import make_plan
     from worker.service.operations.plans import choose_source_options, use_other_store
@@ -93,7 +94,7 @@ def restore(
             else choose_default_moment(wiring.settings, cluster)
         )
         options = RestoreOptions(
-            snapshot=snapshot,
+            snapshot=resolve_snapshot_option(snapshot, wiring.settings.get_cluster(cluster)),
             from_member=from_member,
             from_kept=from_kept,
             powered_off=tuple(powered_off or ()),

@@ -1,8 +1,10 @@
 """`quorate restore`: show the plan, ask for confirmation, start the restore, wait for its end."""
 
+from typing import TYPE_CHECKING
+
 import typer
 
-from worker.cli.common.context import get_cli_context
+from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.operation_options import (
     FromKeptOption,
@@ -11,12 +13,18 @@ from worker.cli.common.operation_options import (
     PoweredOffOption,
     SharedOptions,
     SiteEndpointOption,
-    SnapshotOption,
+    SnapshotOrFileOption,
     WithoutOption,
     add_shared_options,
     is_source_named,
 )
 from worker.cli.common.options import ClusterName, StoreName
+from worker.cli.common.output import OutputForm
+
+if TYPE_CHECKING:
+    from worker.service.operations.plan_and_run import PlannedRequest
+
+IMPORT_STEP = "import"
 
 
 @add_shared_options(after={"reason": ("powered_off", "without"), "incident": ("store",)})
@@ -24,7 +32,7 @@ def restore(
     ctx: typer.Context,
     cluster: ClusterName,
     *,
-    snapshot: SnapshotOption = "latest",
+    snapshot: SnapshotOrFileOption = "latest",
     at: AtOption = None,
     revision: RevisionOption = None,
     from_member: FromMemberOption = "",
@@ -36,10 +44,13 @@ def restore(
     store: StoreName = "",
     shared: SharedOptions,
 ) -> int:
-    """Restore a cluster from a backup, a moment or a member.
+    """Restore a cluster from a backup, a file, a moment or a member.
 
     Quorate shows the plan and asks before it changes anything. The present data is kept on the nodes. If a step fails
     before etcd starts, everything is undone.
+
+    `--snapshot ./snapshot.db` restores a file of `etcdctl snapshot save`, K3s or RKE2, and `--snapshot MEMBER:/PATH`
+    one that lies on a node. After you confirm, Quorate imports the file into the store.
 
     After the loss of a site, `--snapshot OLD/latest` puts a backup of the cluster OLD onto blank machines.
 
@@ -50,6 +61,7 @@ def restore(
     """
     from quorate.engine.options import RestoreOptions
     from worker.cli.common.planned_command import run_planned_command
+    from worker.service.backups.file_names import resolve_snapshot_option
     from worker.service.operations.requests import choose_default_moment
 
     def read_options() -> RestoreOptions:
@@ -59,7 +71,7 @@ def restore(
             read_moment_choice(at, revision) if is_source_named(ctx) else choose_default_moment(settings, cluster)
         )
         return RestoreOptions(
-            snapshot=snapshot,
+            snapshot=resolve_snapshot_option(snapshot, settings.get_cluster(cluster)),
             from_member=from_member,
             from_kept=from_kept,
             powered_off=tuple(powered_off or ()),
@@ -69,4 +81,25 @@ def restore(
             with_old_token=with_old_token,
         )
 
-    return run_planned_command(ctx, "restore", cluster, shared, read_options, store=store)
+    def import_file(planned: "PlannedRequest") -> "PlannedRequest":
+        return (
+            import_confirmed_file(get_cli_context(ctx), planned, shared.output)
+            if planned.plan.chosen.file
+            else planned
+        )
+
+    return run_planned_command(ctx, "restore", cluster, shared, read_options, store=store, before_start=import_file)
+
+
+def import_confirmed_file(cli: CliContext, planned: "PlannedRequest", output: OutputForm) -> "PlannedRequest":
+    """Import the file of the plan, and show that as one step."""
+    from worker.cli.common.local_progress import open_local_progress
+    from worker.service.operations.file_restore import import_planned_file
+
+    wiring, store = cli.build_wiring(settings=cli.settings), planned.request.store.place
+    titles = {IMPORT_STEP: "Import the file into the store"}
+    with (
+        open_local_progress(output, heading="IMPORT", titles=titles, place=store) as progress,
+        progress.track_step(IMPORT_STEP),
+    ):
+        return import_planned_file(wiring, planned, progress.report_activity)

@@ -13,14 +13,17 @@ from worker.service.inputs import get_actor
 
 SnapshotFile = Annotated[
     Path,
-    typer.Argument(metavar="FILE", help="This is the snapshot file. It may be compressed with zstd, gzip or zip."),
+    typer.Argument(
+        metavar="FILE",
+        help="This is the snapshot file, or MEMBER:/PATH. It may be compressed with zstd, gzip or zip.",
+    ),
 ]
 ClusterIdOption = Annotated[
     str,
     typer.Option(
         "--cluster-id",
         metavar="HEX",
-        help="Record this cluster id. The default is the id that the members report.",
+        help="Record this cluster id. The default is the id that the members have, or else unknown.",
     ),
 ]
 EtcdVersionOption = Annotated[
@@ -28,7 +31,7 @@ EtcdVersionOption = Annotated[
     typer.Option(
         "--etcd-version",
         metavar="X.Y.Z",
-        help="Record this version of etcd. The default is the version that the members report.",
+        help="Record this version of etcd. The default is the version in the file.",
     ),
 ]
 TimeOption = Annotated[
@@ -37,7 +40,7 @@ TimeOption = Annotated[
         "--at",
         metavar="TIME",
         help="Record that the snapshot was taken at this time, which is in UTC unless it names a zone. "
-        "The default is the modification time of the file.",
+        "Without it, the loss of a restore is unknown.",
     ),
 ]
 
@@ -60,22 +63,20 @@ def import_snapshot(
     After a successful import the exit code is 3, because a finding names who imported it. The exit code is 7 if the
     file is damaged or incomplete, and then nothing is stored.
     """
+    from activities.backup.snapshot_import import IMPORT_TITLES
     from worker.cli.common.local_progress import open_local_progress
-    from worker.service.backups.snapshot_import import prepare_import, store_import
+    from worker.service.backups.file_names import locate_file
+    from worker.service.backups.requests import prepare_backup
+    from worker.service.backups.snapshot_import import import_file, parse_import_claims
 
     cli = get_cli_context(ctx)
     with json_errors(cli, output, {}, runbook="backup") as fields:
         wiring = cli.build_wiring()
-        source = prepare_import(
-            wiring,
-            file,
-            cluster,
-            get_actor(actor_option),
-            cluster_id=cluster_id,
-            etcd_version=etcd_version,
-            time_text=at,
-        )
-        heading, store = f"IMPORT {file.name} into {cluster}", wiring.settings.get_cluster(cluster).backup.stores[0]
-        with open_local_progress(output, heading=heading, titles=source.step_titles, place=store) as progress:
-            result = store_import(wiring, source, progress, fields)
+        request = prepare_backup(wiring.settings, cluster, get_actor(actor_option), kind="import")
+        claims = parse_import_claims(cluster_id=cluster_id, etcd_version=etcd_version, time_text=at)
+        settings = wiring.settings.get_cluster(cluster)
+        location = locate_file(str(file), settings)
+        heading, store = f"IMPORT {file.name} into {cluster}", settings.backup.stores[0]
+        with open_local_progress(output, heading=heading, titles=IMPORT_TITLES, place=store) as progress:
+            result = import_file(wiring, request, location, claims, progress=progress, fields=fields)
     return print_result(result, cli, output)

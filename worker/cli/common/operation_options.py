@@ -65,6 +65,16 @@ SnapshotOption = Annotated[
         autocompletion=completion.complete_snapshots,
     ),
 ]
+SnapshotOrFileOption = Annotated[
+    str,
+    typer.Option(
+        "--snapshot",
+        metavar="ID|FILE",
+        help="Use this backup or file. Give an id from `quorate snapshots ls`, `latest`, a snapshot file of this "
+        "machine, or MEMBER:/PATH.",
+        autocompletion=completion.complete_snapshots,
+    ),
+]
 FromMemberOption = Annotated[
     str,
     typer.Option(

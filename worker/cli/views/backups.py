@@ -23,17 +23,19 @@ STRAY_REASON = "no snapshot: left by a dead attempt or an interrupted removal; c
 
 
 def render_backup_list(backup_list: "BackupList") -> str:
+    from quorate.backup.catalogue import format_cluster_id  # `quorate backup` loads this module, and no catalogue
+
     now, untrusted_ids = datetime.now(UTC), backup_list.untrusted_ids
     heading = ["SNAPSHOT", "AGE", "REVISION", "SIZE", "STORED", "ETCD", "CLUSTER ID", "OUTCOME", "PROVED"]
     rows = [
         [
             manifest.id,
-            format_seconds((now - manifest.created_at).total_seconds()),
+            "unknown" if manifest.is_time_guessed else format_seconds((now - manifest.created_at).total_seconds()),
             str(manifest.revision),
             format_size(manifest.size_bytes),
             format_size(manifest.stored_bytes),
-            manifest.source.version,
-            manifest.cluster_id,
+            manifest.source.version or "unknown",
+            format_cluster_id(manifest.cluster_id),
             "UNTRUSTED" if manifest.id in untrusted_ids else manifest.outcome,
             format_proof(manifest, marks, now),
         ]

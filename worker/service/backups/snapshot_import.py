@@ -1,91 +1,112 @@
 """Make a backup from a snapshot that another program has made: `etcdctl snapshot save`, k3s or a cron job."""
 
 import re
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import asdict, dataclass
-from datetime import UTC, datetime
-from pathlib import Path
+from datetime import UTC
 from typing import Any
 
-from activities.backup.snapshot_import import IMPORT_TITLES
+from activities.backup.snapshot_files import SnapshotFiles, check_snapshot_file
+from activities.engine.step_tracker import StepTracker, track_nothing
+from quorate.backup.catalogue import Manifest
 from quorate.backup.request import BackupRequest
+from quorate.backup.snapshot_file import FileLocation, SnapshotFile
+from quorate.converge import Heartbeat
 from quorate.errors import BadInput
-from quorate.remote.command import Ticket
-from quorate.runbooks.backup import BackupResult, ImportedSnapshot, build_backup_result, build_import_input
+from quorate.etcd.members import get_minor_version
+from quorate.restore.file_source import find_file_cluster_id
+from quorate.runbooks.backup import BackupResult, ImportedSnapshot, build_backup_result
 from quorate.text.times import format_utc_time, parse_past_time
 from worker.runtime.wiring import Wiring
 from worker.service.backups.progress import Progress
-from worker.service.backups.requests import prepare_backup
 from worker.service.records.record_lookup import record_outcome
 
 
 @dataclass(frozen=True, slots=True)
-class PreparedImport:
-    """A snapshot file, what is claimed about it, and the backup that it becomes."""
+class ImportClaims:
+    """What a person says about a file. Each value is empty if it was not given."""
 
-    file: Path
-    taken_at: datetime
-    origin: ImportedSnapshot
-    request: BackupRequest
-    live_revision: int = 0  # if the file is only assumed to be from this cluster
-
-    @property
-    def step_titles(self) -> dict[str, str]:
-        return dict(IMPORT_TITLES)
+    cluster_id: str
+    version: str
+    taken_at: float | None
 
 
-def prepare_import(
-    wiring: Wiring, file: Path, cluster: str, actor: str, *, cluster_id: str, etcd_version: str, time_text: str
-) -> PreparedImport:
-    """Check what a person claims about the file. The members are asked only for what is left empty."""
-    settings = wiring.settings
-    request = prepare_backup(settings, cluster, actor, kind="import")
-    if not file.is_file():
-        raise BadInput(f"{file} does not exist, or is not a file")
-    taken_at, version = parse_snapshot_time(time_text, file), parse_etcd_version(etcd_version)
+def parse_import_claims(*, cluster_id: str, etcd_version: str, time_text: str) -> ImportClaims:
     if not re.fullmatch("[0-9a-f]{0,16}", cluster_id):
         raise BadInput(
             f"--cluster-id {cluster_id!r}: expected up to 16 hexadecimal digits, as `cluster-id` in etcd's log"
         )
-    live_revision = 0
-    if not (cluster_id and version):
-        state = wiring.surveyor.survey(cluster, settings.get_cluster(cluster), settings.get_store(cluster))
-        live_revision = 0 if cluster_id else max((each.revision for each in state.answering.values()), default=0)
-        cluster_id = cluster_id or state.cluster_id
-        version = version or min((each.version for each in state.answering.values()), default="")
-    if not (cluster_id and version):
-        option = "--etcd-version" if cluster_id else "--cluster-id"
-        raise BadInput(f"no member of {cluster} answers, so the value is unknown: add {option}; nothing was stored")
-    remark = f"its time, cluster and version are unverified; the file was {file.name}"
-    return PreparedImport(file, taken_at, ImportedSnapshot(cluster_id, version, remark), request, live_revision)
+    return ImportClaims(cluster_id, parse_etcd_version(etcd_version), parse_snapshot_time(time_text))
 
 
-def store_import(wiring: Wiring, source: PreparedImport, progress: Progress, fields: dict[str, Any]) -> BackupResult:
-    """Verify, encrypt and store the snapshot, and publish it with a manifest."""
-    request = source.request
-    fields["operation"] = request.operation
-    with record_outcome(wiring, request.operation, "degraded", fields):
-        manifest = wiring.snapshot_import.store(
-            build_import_input(request, source.origin),
-            source.file,
-            int(source.taken_at.timestamp()),
-            Ticket(request.operation, 1, 1, "import", request.actor),
-            progress.report_activity,
-            track_step=progress.track_step,
-            live_revision=source.live_revision,
+def import_file(
+    wiring: Wiring,
+    request: BackupRequest,
+    location: FileLocation,
+    claims: ImportClaims,
+    *,
+    progress: Progress,
+    fields: dict[str, Any],
+) -> BackupResult:
+    """Import a file with what a person says about it, and with what the file and the cluster tell."""
+
+    def describe(file: SnapshotFile) -> ImportedSnapshot:
+        return complete_claims(wiring, request.cluster, file, claims)
+
+    return build_backup_result(
+        store_file(
+            wiring, request, location, describe, fields, tick=progress.report_activity, track_step=progress.track_step
         )
-        result = build_backup_result(manifest)
-        fields.update(asdict(result), cluster=request.cluster)
-    return result
+    )
 
 
-def parse_snapshot_time(text: str, file: Path) -> datetime:
-    """Parse the time; without one, take that of the file. BadInput if it is invalid or in the future."""
-    now = datetime.now(UTC).timestamp()
-    if text:
-        taken_at = parse_past_time(text, option="--at", now=now, zone=UTC, date_is_midnight=True)
-    elif (taken_at := file.stat().st_mtime) > now:
-        raise BadInput(f"the time of {file}, {format_utc_time(taken_at)}, is in the future; name one with --at")
-    return datetime.fromtimestamp(taken_at, UTC)
+def store_file(
+    wiring: Wiring,
+    request: BackupRequest,
+    location: FileLocation,
+    describe: Callable[[SnapshotFile], ImportedSnapshot],
+    fields: dict[str, Any],
+    *,
+    tick: Heartbeat,
+    track_step: StepTracker = track_nothing,
+) -> Manifest:
+    """Check, encrypt and store the snapshot, and publish it with a manifest. `describe` may refuse the file."""
+    cluster, files = wiring.settings.get_cluster(request.cluster), SnapshotFiles(wiring.hosts, wiring.fold_directory)
+    fields["operation"] = request.operation
+    with record_outcome(wiring, request.operation, "degraded", fields), ExitStack() as stack:
+        with track_step("check"):
+            opened = stack.enter_context(files.open_snapshot(location, request.cluster, cluster, tick))
+            origin = describe(check_snapshot_file(opened, tick))
+        manifest = wiring.snapshot_import.store(request, opened, origin, tick, track_step)
+        fields.update(asdict(build_backup_result(manifest)), cluster=request.cluster)
+    return manifest
+
+
+def complete_claims(wiring: Wiring, cluster: str, file: SnapshotFile, claims: ImportClaims) -> ImportedSnapshot:
+    """Ask the cluster only for what the person has left empty. What nobody tells stays unknown."""
+    settings, cluster_id, version = wiring.settings, claims.cluster_id, claims.version
+    if claims.taken_at is None and file.modified_at > time.time():
+        modified = format_utc_time(file.modified_at)
+        raise BadInput(f"the time of {file.location}, {modified}, is in the future; name one with --at")
+    if not (cluster_id and version):
+        seen = wiring.surveyor.survey(cluster, settings.get_cluster(cluster), settings.get_store(cluster))
+        live_revision = max((each.revision for each in seen.answering.values()), default=0)
+        if not cluster_id and 0 < live_revision < file.revision:
+            raise BadInput(
+                f"{file.location} has revision {file.revision}, and {cluster} is only at revision {live_revision}: "
+                "name the cluster that the file is from with --cluster-id; nothing was stored"
+            )
+        cluster_id = cluster_id or seen.cluster_id or find_file_cluster_id(file, seen)
+        running = min((each.version for each in seen.answering.values()), default="")
+        version = version or (running if file.version in {"", get_minor_version(running)} else file.version)
+    return ImportedSnapshot(file, cluster_id, version, claims.taken_at)
+
+
+def parse_snapshot_time(text: str) -> float | None:
+    """Parse the time of `--at`; BadInput if it is invalid or in the future."""
+    return parse_past_time(text, option="--at", now=time.time(), zone=UTC, date_is_midnight=True) if text else None
 
 
 def parse_etcd_version(text: str) -> str:

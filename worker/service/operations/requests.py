@@ -153,6 +153,13 @@ def check_restore_options(options: RestoreOptions, cluster: str, entry: Cluster)
         flag = "--from-kept" if options.from_kept else "--from-member"
         other = ("--revision" if options.moment.revision else "--at") if options.moment else "--snapshot"
         raise BadInput(f"use either {other} or {flag}: a restore has one source")
+    if options.file_location and options.moment:
+        raise BadInput("a snapshot file has only one revision: omit --at and --revision")
+    if options.file_location and options.with_old_token:
+        raise BadInput(
+            "a snapshot file has no token: omit --with-old-token, and give the servers the token of that time",
+            next=advise("page", "token-differs"),
+        )
     if other_cluster := options.get_other_cluster(cluster):
         check_site_options(options, cluster, other_cluster)
     elif options.endpoint:

@@ -141,6 +141,8 @@ def estimate_losses(wiring: Wiring, record: OperationRecord, plan: Plan | None, 
         return DataLoss(loss.least_s, loss.most_s), LOSS_CAPTION
     if plan.chosen.source:
         return DataLoss(), "unknown: a member's own data was restored, and the data of the others is unknown"
+    if plan.snapshot.is_time_guessed or (plan.loss and not plan.loss.began_after):
+        return DataLoss(), "unknown: the snapshot is from a file, which does not tell when it was saved"
     return estimate_restore_loss(wiring, record, plan, cluster)
 
 
