@@ -22,7 +22,9 @@ from quorate.discovery.node_survey import (
     is_etcd_running,
     list_client_credentials,
     list_client_urls,
+    list_servers_as_members,
     list_unvisited_members,
+    may_lack_members,
 )
 from quorate.distributions.server_state import read_server_state
 from quorate.errors import NoAnswer
@@ -34,6 +36,8 @@ from quorate.remote.command import Command, Node, Ticket, format_root_ssh
 
 # Called before the login to these hosts, each with the member that is expected there; raises if one is not trusted.
 TrustHosts = Callable[[Mapping[str, str]], None]
+# Called with the members that are known so far; returns the hosts of further ones, or None if nobody can be asked.
+AskForHosts = Callable[[tuple[str, ...]], tuple[str, ...] | None]
 CertificateFiles = tuple[str, str, str]  # references to a CA, a certificate and its key
 NODE_PREFIX = "node:"
 
@@ -81,7 +85,12 @@ class ClusterDiscovery:
     own: CertificateFiles | None = None
 
     def walk(
-        self, first: str, elsewhere: Mapping[str, str], trust: TrustHosts, chosen: str = ""
+        self,
+        first: str,
+        elsewhere: Mapping[str, str],
+        trust: TrustHosts,
+        chosen: str = "",
+        ask_for_hosts: AskForHosts = lambda _: None,
     ) -> tuple[VisitedNode, ...]:
         """Visit every node that a visited one knows.
 
@@ -90,7 +99,21 @@ class ClusterDiscovery:
         `chosen` is the unit or manifest of this cluster's etcd, if nodes run several.
         """
         trust({first: ""})
-        met: tuple[VisitedNode, ...] = (self._introduced(first, "", None, chosen),)
+        met = self._visit_known((self._introduced(first, "", None, chosen),), elsewhere, trust, chosen)
+        if not may_lack_members(met):
+            return met
+        hosts = () if elsewhere else ask_for_hosts(tuple(each.name for each in met))
+        if hosts is None:
+            return met
+        if new_hosts := dict.fromkeys((host for host in hosts if host not in {each.host for each in met}), ""):
+            trust(new_hosts)
+            named = (self._introduced(host, "", None, chosen) for host in new_hosts)
+            met += tuple(replace(each, expected=each.name) for each in named)
+        return list_servers_as_members(self._visit_known(met, elsewhere, trust, chosen))
+
+    def _visit_known(
+        self, met: tuple[VisitedNode, ...], elsewhere: Mapping[str, str], trust: TrustHosts, chosen: str
+    ) -> tuple[VisitedNode, ...]:
         while waiting := list_unvisited_members(met, elsewhere):
             trust({host: member for member, host in waiting.items()})
             opened = next((each.credential for each in met if each.credential), None)
@@ -111,7 +134,7 @@ class ClusterDiscovery:
             met = replace(met, installed=self._read_installation(node, chosen))
         met = replace(met, seen=self.hosts.survey(node, build_second_probe(met)))
         met = self._asked(node, met, opened)
-        return met if isinstance(met.etcd, EtcdStatus) else replace(met, recorded=self._recorded(node, met))
+        return met if isinstance(met.etcd, EtcdStatus) else self._add_recorded_members(node, met)
 
     def _read_installation(self, node: Node, chosen: str) -> installation.Installation | None:
         """Read the unit of a distribution's server, and its settings; None if the node has no such unit."""
@@ -127,13 +150,23 @@ class ClusterDiscovery:
             return installation.read_server_installation(usual, unit.unit, server)
         return None
 
-    def _recorded(self, node: Node, met: VisitedNode) -> StoredMembers | None:
-        """Read the member list from the node's database; None if that is impossible."""
-        unit, own = met.unit(ETCD_PROGRAM), find_distribution(met)
-        data_dir = own.data_dir if own else unit.data_dir if unit else ""
-        if not data_dir:
-            return None
-        db = f"{data_dir}/member/snap/db"
+    def _add_recorded_members(self, node: Node, met: VisitedNode) -> VisitedNode:
+        """Add the member list of the node's database, else that of the newest snapshot of its distribution."""
+        unit, own = met.unit(ETCD_PROGRAM), find_installation(met)
+        data_dir = own.distribution.data_dir if own else unit.data_dir if unit else ""
+        if data_dir and (recorded := self._read_members(node, met, f"{data_dir}/member/snap/db")):
+            return replace(met, recorded=recorded)
+        if not (own and own.is_etcd_member):
+            return met
+        query = installation.build_newest_snapshot_query(own.snapshot_dir)
+        name = b"".join(self.hosts.read(node, query)).decode(errors="replace").strip()
+        if name and (recorded := self._read_members(node, met, f"{own.snapshot_dir}/{name}")):
+            return replace(
+                met, recorded=replace(recorded, index=0), recorded_in="a snapshot"
+            )  # any database is newer
+        return met
+
+    def _read_members(self, node: Node, met: VisitedNode, db: str) -> StoredMembers | None:
         found = try_asking(
             read_stored_members,
             lambda at, size: b"".join(self.hosts.read(node, build_file_part_command(db, at, size))),

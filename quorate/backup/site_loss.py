@@ -36,6 +36,10 @@ def explain_left_out_keys(settings: Cluster) -> str:
     return f"backup.bundle.ca_keys is false, {lacks}" if needs_ca_keys(settings) and not bundle.ca_keys else ""
 
 
+def has_ca_keys(manifest: Manifest) -> bool:
+    return bool(manifest.bundle and any(map(CA_KEY_FILE.search, manifest.bundle.files)))
+
+
 def explain_missing_keys(settings: Cluster, manifest: Manifest) -> str:
     """Say why a backup cannot be restored onto new machines; "" if its list of files shows no reason."""
     if manifest.bundle is None:
@@ -43,7 +47,7 @@ def explain_missing_keys(settings: Cluster, manifest: Manifest) -> str:
     paths, token = manifest.bundle.files, get_token_path(settings)
     if token and token not in paths:
         return f"the bundle of {manifest.id} does not have the server token, {token}"
-    if needs_ca_keys(settings) and not any(map(CA_KEY_FILE.search, paths)):
+    if needs_ca_keys(settings) and not has_ca_keys(manifest):
         return f"the bundle of {manifest.id} has no key of a certificate authority"
     return ""
 

@@ -40,6 +40,7 @@ class Protection:
     checks_signatures: bool = True  # False if unsigned backups have to count
     has_backups: bool = False  # the store had backups under this name before
     why_unscheduled: str = ""  # why a backup of the cluster as it is now must not become the newest one
+    has_stored_tool: bool = False  # the store has a restore tool for every node
 
 
 def build_store_entry(protection: Protection | None, directory: str) -> InventoryEntry:

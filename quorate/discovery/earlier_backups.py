@@ -5,6 +5,8 @@ from dataclasses import dataclass
 
 from quorate.backup.catalogue import MANIFEST_FILE, Manifest, find_snapshot_directory
 from quorate.backup.manifest_signature import find_signature_problem
+from quorate.backup.restore_tools import find_tool_key
+from quorate.discovery.etcd_settings import get_etcd_version
 from quorate.discovery.node_survey import VisitedNode
 from quorate.errors import NotApproved
 from quorate.etcd.members import EtcdStatus
@@ -70,5 +72,12 @@ def explain_lost_data(newest: Manifest, met: Sequence[VisitedNode], restored_ids
     return ""
 
 
-def has_leader(met: Sequence[VisitedNode]) -> bool:
-    return any(isinstance(each.etcd, EtcdStatus) and each.etcd.leader for each in met)
+def has_stored_tool(keys: Collection[str], newest: Manifest, met: Sequence[VisitedNode]) -> bool:
+    """Tell whether these keys of a store include a restore tool for each node. A gate checks its signature."""
+    version = get_etcd_version(tuple(met)) or newest.source.version
+    return all(find_tool_key(keys, version, each.there.architecture) for each in met if each.there)
+
+
+def is_broken(met: Sequence[VisitedNode]) -> bool:
+    """Tell whether a member is silent or has no leader."""
+    return not all(isinstance(each.etcd, EtcdStatus) and each.etcd.leader for each in met)

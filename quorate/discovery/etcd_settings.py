@@ -23,6 +23,9 @@ from quorate.node.supervision.supervised_processes import get_process
 
 TlsValues = tuple[DraftValue, DraftValue, DraftValue]  # ca, cert, key
 DEFAULT_TOOL = "/usr/local/bin/etcdutl"
+STORED_TOOL_ENTRY = InventoryEntry(
+    "restore_tool", DEFAULT_TOOL, source="It is not installed. A restore takes it from the store."
+)
 
 
 def build_managed_etcd_entries(
@@ -44,7 +47,9 @@ def build_managed_etcd_entries(
     )
 
 
-def build_etcd_entries(files: TlsValues, known: tuple[VisitedNode, ...]) -> tuple[InventoryEntry, ...]:
+def build_etcd_entries(
+    files: TlsValues, known: tuple[VisitedNode, ...], *, has_stored_tool: bool
+) -> tuple[InventoryEntry, ...]:
     keeper = require_one_value(
         "the unit or manifest of etcd", known, lambda each: find_supervisor(each, ETCD_PROGRAM)
     )
@@ -65,7 +70,7 @@ def build_etcd_entries(files: TlsValues, known: tuple[VisitedNode, ...]) -> tupl
             if (wal := require_one_value("wal_dir", known, find_wal_dir))
             else ()
         ),
-        find_own_restore_tool(known) or build_missing_tool_entry(known),
+        find_own_restore_tool(known) or (STORED_TOOL_ENTRY if has_stored_tool else build_missing_tool_entry(known)),
         *((InventoryEntry("tls", fields=tls),) if scheme == "https" else ()),
     )
 

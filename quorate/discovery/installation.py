@@ -13,6 +13,7 @@ from quorate.inventory.distribution_files import DistributionFiles, locate_files
 from quorate.inventory.distributions import API_PORT, DISTRIBUTIONS, Distribution, find_unit_distribution
 from quorate.node.facts.effective_flags import parse_arguments
 from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.remote.command import Command
 
 # A node has one of these even if the distribution's `data-dir` was moved.
 HINT_PATHS = ("/etc/rancher", "/etc/k0s", "/run/k0s")
@@ -29,6 +30,9 @@ class Installation:
     api_port: int = API_PORT  # 0 on a server that runs no API server
     node_name: str = ""  # "" if it is unknown
     restore_obstacles: tuple[str, ...] = ()
+    snapshot_dir: str = ""  # of the distribution's own snapshots
+    is_etcd_member: bool = False  # its settings make it a member of an embedded etcd
+    node_ip: str = ""  # "" if the settings name none
 
     @property
     def files(self) -> DistributionFiles:
@@ -95,4 +99,13 @@ def read_server_installation(usual: Distribution, unit: str, server: ServerState
         api_port=0 if settings.is_enabled("disable-apiserver") else int(port) if port.isdecimal() else API_PORT,
         node_name=server.node_name,
         restore_obstacles=tuple(list_restore_obstacles(server)),
+        snapshot_dir=settings.get_path("etcd-snapshot-dir") or f"{found.distribution.mark}/snapshots",
+        is_etcd_member=bool(settings.is_enabled("cluster-init") or settings.get_value("server"))
+        and not (settings.get_value("datastore-endpoint") or settings.is_enabled("disable-etcd")),
+        node_ip=settings.get_value("node-ip").partition(",")[0],
     )
+
+
+def build_newest_snapshot_query(directory: str) -> Command:
+    """Print the name of the newest snapshot that is not compressed; nothing if there is none."""
+    return Command(("sh", "-c", 'ls -t -- "$0" 2>/dev/null | grep -v "[.]zip$" | head -n 1', directory))

@@ -44,6 +44,8 @@ from quorate.inventory.machines import OwnSsh, Ssh
 from quorate.inventory.writer import InventoryEntry, build_entry
 from quorate.node.facts.processes import API_SERVER_PROGRAM, CLUSTER_PROGRAMS, ETCD_PROGRAM
 
+ALL_SERVERS_HINT = "If all servers are dead, name each with --host NODE_NAME=ADDRESS."
+
 
 @dataclass(frozen=True, slots=True)
 class DraftInput:
@@ -68,6 +70,7 @@ class InventoryDraft:
 
     entries: tuple[InventoryEntry, ...]
     findings: tuple[str, ...] = ()
+    silences: tuple[str, ...] = ()  # findings about members that do not answer, which the diagnosis reports too
 
     def get_only_entry(self, section: str) -> InventoryEntry:
         """Return the entry below `stores` or `clusters`."""
@@ -78,7 +81,7 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
     """Draft every value with its source. A value that cannot be read is marked and gets a harmless default."""
     own = find_distribution(met[0])
     if own:
-        check_has_etcd(met[0], own)
+        check_has_etcd(met[0], own, has_list=any(each.members or each.recorded for each in met))
     who = build_roster(met)
     met = met if own else select_current_members(met, who)
     known = {each.name: each for each in met if each.there}
@@ -86,6 +89,7 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
     control = () if own else build_control_plane_entries(tuple(known.values()))
     has_api_servers = bool(control or (own and get_kubeconfig_path(met[0]) and any(map(build_api_url, rows))))
     backup = build_backup_entries(given.protection)
+    has_stored_tool = bool(given.protection and given.protection.has_stored_tool)
     # A protected cluster needs no edit, so its defaults are explained and not marked.
     explain = explain_default if given.protection else mark_default
     settings = (
@@ -102,7 +106,7 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
                 given.tls, own, tuple(known.values()), f"{given.state_dir}/programs/{given.cluster.value}"
             )
             if own
-            else build_etcd_entries(given.tls, tuple(known.values())),
+            else build_etcd_entries(given.tls, tuple(known.values()), has_stored_tool=has_stored_tool),
         ),
         InventoryEntry(
             "members",
@@ -132,7 +136,7 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
         store_directory=given.store,
     )
     limits = (describe_distribution_support(own),) if own and "restore" not in own.runbooks else ()
-    return InventoryDraft(entries, (*limits, *list_draft_findings(met, who)))
+    return InventoryDraft(entries, (*limits, *list_draft_findings(met, who)), tuple(describe_silences(met)))
 
 
 def build_inventory_entries(
@@ -168,8 +172,8 @@ def mark_default(entry: InventoryEntry, comment: str) -> InventoryEntry:
     return replace(entry, decide=comment)
 
 
-def check_has_etcd(met: VisitedNode, own: Distribution) -> None:
-    """Raise Refusal if the server has no data of etcd, or if its members cannot be read."""
+def check_has_etcd(met: VisitedNode, own: Distribution, *, has_list: bool) -> None:
+    """Raise Refusal if the server keeps its objects elsewhere, or if no server has a list of the members."""
     if met.there and not met.members and own.member_dir not in met.there.paths:
         if own.sqlite_file in met.there.paths:
             move = (
@@ -182,18 +186,20 @@ def check_has_etcd(met: VisitedNode, own: Distribution) -> None:
                 f"only etcd{move if own.id == 'k3s' else ''}",
                 next=advise("page", "distributions"),
             )
+        if has_list:
+            return
         raise Refusal(
             f"{met.host} has {own.title}, but no data of etcd in {own.data_dir}. If this server has lost its data or "
-            f"runs no etcd, name another server. If {own.title} keeps its objects in an external database, "
-            "Quorate cannot back it up",
+            f"runs no etcd, name another server. {ALL_SERVERS_HINT} If {own.title} keeps its objects in an "
+            "external database, Quorate cannot back it up",
             next=advise("page", "distributions"),
         )
-    if not met.members and not met.recorded:
+    if not has_list:
         why = met.etcd.reason if isinstance(met.etcd, NoAnswer) else ""
         keys = "" if own.files else "; set --ca, --cert and --key, `quorate page distributions` shows their paths"
         raise Refusal(
-            f"{met.host}: the etcd of {own.title} does not answer: {why}{keys}. Name a server whose etcd answers. If "
-            f"there is none and you have no earlier inventory, restore with its own command: `{own.restore}`",
+            f"{met.host}: the etcd of {own.title} does not answer: {why}{keys}. Name a server whose etcd answers. "
+            f"{ALL_SERVERS_HINT} Or restore with its own command: `{own.restore}`",
             next=advise("page", "distributions"),
         )
 
@@ -234,12 +240,16 @@ def explain_missing_etcd(met: VisitedNode) -> NoAnswer:
     return met.seen if isinstance(met.seen, NoAnswer) else no_etcd
 
 
-def list_draft_findings(met: tuple[VisitedNode, ...], who: MemberRoster) -> Iterator[str]:
+def describe_silences(met: tuple[VisitedNode, ...]) -> Iterator[str]:
     for each in met:
         if isinstance(each.seen, NoAnswer):
             yield f"{each.expected} ({each.host}) could not be inspected: {each.seen.reason}"
         elif isinstance(each.etcd, NoAnswer):
             yield f"{each.name} ({each.host}): etcd does not answer: {each.etcd.reason}"
+
+
+def list_draft_findings(met: tuple[VisitedNode, ...], who: MemberRoster) -> Iterator[str]:
+    for each in met:
         if installation := find_installation(each):
             yield from (f"{each.name} {obstacle}" for obstacle in installation.restore_obstacles)
     if not who.proven:

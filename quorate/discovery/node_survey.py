@@ -1,7 +1,7 @@
 """Survey a cluster without an inventory: read from one node its own settings and the other members."""
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from quorate.advice import NO_ADVICE, Advice, advise
@@ -30,7 +30,8 @@ KUBEADM_CREDENTIALS = (
 )
 LOOPBACK_HOSTS = {"127.0.0.1", "::1", "localhost"}
 WILDCARD_HOSTS = {*WILDCARD_ADDRESSES, ""}
-CLIENT_PORT = 2379
+CLIENT_PORT, PEER_PORT = 2379, 2380
+USUAL_MEMBER_COUNT = 3
 LOCAL_ETCD_URL = f"https://127.0.0.1:{CLIENT_PORT}"  # where a distribution's etcd listens for its own node
 KEY_PAIR_FLAGS = (("client-cert-file", "client-key-file"), ("cert-file", "key-file"))
 NO_SUPERVISOR, USUAL_UNIT = "none", "etcd.service"  # with `--etcd none`, the inventory is for backups only
@@ -66,6 +67,7 @@ class VisitedNode:
     chosen: str = ""  # the unit or manifest that a person chose, if several run an etcd
     shell: str = ""  # the beginning of a command that runs as root there
     installed: Installation | None = None  # read from the unit of a distribution, if the node has one
+    recorded_in: str = "the database"  # where `recorded` was read
 
     @property
     def there(self) -> NodeState | None:
@@ -288,15 +290,38 @@ def build_roster(met: tuple[VisitedNode, ...]) -> MemberRoster:
         return MemberRoster(
             tuple(name_member(each, met) for each in members), f"etcd's member list, from {name}", proven=True
         )
-    if written := [(each.recorded, each.name) for each in met if each.recorded]:
-        last, name = max(written, key=lambda each: each[0].index)
-        return MemberRoster(last.members, f"the member list in the database of {name}", proven=False)
+    if written := [(each.recorded, each) for each in met if each.recorded]:
+        last, node = max(written, key=lambda each: each[0].index)
+        return MemberRoster(last.members, f"the member list in {node.recorded_in} of {node.name}", proven=False)
     begun: dict[str, dict[str, None]] = {}
     for each in met:
         for name, url in parse_initial_cluster(each):
             begun.setdefault(name, {})[url] = None
     rows = tuple(ListedMember("", name, tuple(urls), ()) for name, urls in begun.items())
     return MemberRoster(rows, "--initial-cluster", proven=False)
+
+
+def may_lack_members(met: tuple[VisitedNode, ...]) -> bool:
+    """Whether only flags name the members, and so few that others may have joined later."""
+    has_list = any(each.members or each.recorded for each in met)
+    installation = find_installation(met[0])
+    has_etcd = installation.is_etcd_member if installation else bool(find_supervisor(met[0], ETCD_PROGRAM))
+    return has_etcd and not has_list and len(build_roster(met).members) < USUAL_MEMBER_COUNT
+
+
+def list_servers_as_members(met: tuple[VisitedNode, ...]) -> tuple[VisitedNode, ...]:
+    """Take the servers that a person has named as the members, if they belong to a distribution and have no list."""
+    first, *others = met
+    if not (find_installation(first) and may_lack_members(met)):
+        return met
+
+    def describe_server(node: VisitedNode) -> ListedMember:
+        installation = find_installation(node)
+        address = (installation.node_ip if installation else "") or node.host
+        return ListedMember("", node.name, (f"https://{bracket_ipv6(address)}:{PEER_PORT}",), ())
+
+    servers = {each.name: describe_server(each) for each in met}
+    return replace(first, recorded=StoredMembers(tuple(servers.values()), 0), recorded_in="the settings"), *others
 
 
 def advise_etcdctl(met: tuple[VisitedNode, ...], *words: str) -> Advice:

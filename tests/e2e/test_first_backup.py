@@ -11,6 +11,7 @@ from tests.support.e2e.quorate_cli import QuorateCli, install_for_one_member
 from tests.support.etcd_processes import EtcdCluster
 from tests.support.signing import SIGNING_KEY
 from tests.support.waiting import wait_until
+from worker.service.setup.keys import make_age_key
 
 pytestmark = pytest.mark.server
 RARELY = {"cron": "0 0 29 2 *"}
@@ -64,17 +65,28 @@ def test_store_with_backup_gets_no_first_backup(quorate: QuorateCli) -> None:
 
 
 @pytest.mark.long
-def test_failed_first_backup_is_not_repeated_and_is_reported_until_a_backup_exists(
-    quorate: QuorateCli, etcd: EtcdCluster
-) -> None:
+def test_up_waits_for_no_backup_of_a_dead_cluster_and_takes_it_later(quorate: QuorateCli, etcd: EtcdCluster) -> None:
     etcd.kill()
+    (backup,) = quorate.json("up", "--detach")["first_backups"]
+    assert (backup["outcome"], list_outcomes(quorate)) == ("not-started", [])
+    assert quorate.run("up", "--detach").stdout.endswith(quorate.run().stdout.rpartition("next: ")[2])
+    etcd.start()
+    wait_until(lambda: list_outcomes(quorate) == ["verified"], 90, 3.0)
+
+
+@pytest.mark.long
+def test_failed_first_backup_is_not_repeated_and_is_reported_until_a_backup_exists(quorate: QuorateCli) -> None:
+    key = make_age_key(quorate.config.parent / "age.key")
+    policy = {"store": "here", "schedule": RARELY, "first_at_once": True}
+    edit_cluster(quorate, backup=policy | {"recipients": list(key.recipients), "identities": [key.reference]})
+    key.path.write_text(make_age_key(key.path).text)
     quorate.up()
     wait_until(lambda: list_outcomes(quorate) == ["failed"], 300, 1.0)
     (backup,) = restart(quorate)["first_backups"]
     assert (backup["outcome"], backup["earlier"]) == ("failed", True)
-    assert "schedule run-now demo" in quorate.run("up", "--detach").stdout
+    assert "The last scheduled run ended as failed" in quorate.run("up", "--detach").stdout
     assert list_outcomes(quorate) == ["failed"]
-    etcd.start()
+    key.path.write_text(key.text)
     quorate.backup()
     wait_until(lambda: quorate.json("up", "--detach")["first_backups"] == [], 90, 3.0)
 
@@ -102,9 +114,9 @@ def test_daemon_with_untrusted_key_names_line_that_ends_warning(quorate: Quorate
     done = quorate.run("up", "--detach")
     assert done.returncode == 0
     assert "untrusted signing key" in (quorate.state / "daemon.log").read_text()
-    *_, trust_line, next_line, _comment = done.stdout.splitlines()
-    assert next_line.startswith("next: quorate ")
-    line = yaml.safe_load(trust_line)
+    before_next, _, next_line = done.stdout.rpartition("next: ")
+    assert next_line.startswith("quorate ")
+    line = yaml.safe_load(before_next.splitlines()[-1])
     assert line["trust"][0] == SIGNING_KEY.public_key
     edit_cluster(quorate, **line)
     assert restart(quorate)["warnings"] == []

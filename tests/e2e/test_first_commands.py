@@ -24,11 +24,9 @@ def quorate(tmp_path: Path, temporal_binary: Path) -> Iterator[QuorateCli]:
 
 @pytest.mark.long
 def test_next_lines_lead_from_new_inventory_to_backup(quorate: QuorateCli) -> None:
-    trail = follow_next_lines(quorate, steps=4)
+    trail = follow_next_lines(quorate, steps=3)
     typed = [each.command.partition("  #")[0] for each in trail]
-    assert typed[:4] == ["quorate", "quorate up --detach", "quorate status", "quorate backup demo"], format_session(
-        trail
-    )
-    assert [each.exit_code for each in trail[1:4:2]] == [0, 0], format_session(trail)
+    assert typed[:3] == ["quorate", "quorate up --detach", "quorate backup demo"], format_session(trail)
+    assert [each.exit_code for each in trail[1:3]] == [0, 0], format_session(trail)
     (backup,) = quorate.json("snapshots", "ls", "demo")["snapshots"]
     assert backup["outcome"] == "verified"

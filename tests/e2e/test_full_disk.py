@@ -121,7 +121,7 @@ def test_state_disk_filled_during_backup_fails_at_most_that_backup(
         running = start_backup(quorate)
         wait_until(lambda: has_begun_act(quorate, known, "store put"), 60, 0.005)
         disk.fill()
-        wait_until(lambda: "is full" in quorate.run("doctor", "demo").stdout, 60)
+        wait_until(lambda: "is full" in quorate.run("doctor", "--verbose", "demo").stdout, 60)
         assert running.poll() is None
         assert len(read_manifests(quorate)) == 1
         disk.clear()

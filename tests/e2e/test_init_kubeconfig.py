@@ -39,4 +39,6 @@ def test_init_on_terminal_copies_the_kubeconfig_of_this_cluster(lab: Lab, tmp_pa
         assert (code, "DECIDE" in machine.cli.config.read_text()) == (0, False), screen
         assert "\n        ca_keys: true" in machine.cli.config.read_text()
         assert (machine.home / "pki/admin.kubeconfig").stat().st_mode & 0o777 == 0o600
-        assert "the kubeconfig has the permissions to verify a restore" in machine.cli.run("doctor").stdout
+        assert (
+            "the kubeconfig has the permissions to verify a restore" in machine.cli.run("doctor", "--verbose").stdout
+        )

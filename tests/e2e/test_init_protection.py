@@ -13,6 +13,7 @@ from deploy.lab.lab import Lab, digest, load, wreck
 from quorate.backup.catalogue import load_manifests
 from tests.support.e2e.labs import run_lab
 from tests.support.e2e.new_machine import NewMachine, set_up_machine
+from tests.support.e2e.next_commands import NEXT_LINE
 from tests.support.s3_stores import open_s3_store
 from tests.support.terminal_session import run_on_terminal
 from tests.support.waiting import wait_until
@@ -100,8 +101,7 @@ def test_output_leads_to_restore_after_machine_is_lost_but_for_key(
     asked = other.type(asked.next.replace("FILE", "from-safe.key").replace(" --trust SIGNER", ""), exit_code=2)
     written = other.type(asked.next, exit_code=3)
     assert load_settings(other.cli.config).get_cluster("prod").backup.retention is None
-    other.type(written.next)
-    assert restore(other, other.type(written.next.rpartition(": ")[2], exit_code=3).next) == backup
+    assert restore(other, written.next.partition("  #")[0]) == backup  # it starts the daemon
     assert digest(other.lab).sha256 == before.sha256
     assert other.cli.json("backup", "prod")["outcome"] == "verified"
 
@@ -128,7 +128,7 @@ def test_init_on_emptied_cluster_asks_on_terminal_and_displaces_no_backup(
     assert load_settings(other.cli.config).get_cluster("prod").backup.schedule is None
     other.type("quorate up --detach")
     assert [each["snapshot"] for each in other.cli.json("snapshots", "ls", "prod")["snapshots"]] == [backup]
-    refused = other.type(screen.strip().rpartition(": ")[2] + " --confirm prod", exit_code=4)
+    refused = other.type(f"{NEXT_LINE.findall(screen)[-1][0]} --confirm prod", exit_code=4)
     gates = re.findall(r"--override-gate [\w-]+", refused.said)
     assert restore(other, f"quorate restore prod --snapshot {backup} {' '.join(gates)} --reason empty") == backup
 
@@ -180,7 +180,7 @@ def test_cluster_that_is_added_in_a_file_of_its_own_is_backed_up(machine: NewMac
     assert str(own_file) in added.said
     assert machine.wait_for_backup("stage")["outcome"] == "verified"
     assert machine.cli.json("config", "show")["clusters"]["stage"]["approval"]["people"] == 2
-    assert f"Add these lines to {own_file}." in machine.cli.run("doctor", "stage").stdout
+    assert f"Add these lines to {own_file}." in machine.cli.run("doctor", "--verbose", "stage").stdout
 
 
 def test_backup_of_second_lost_machine_is_named_and_restored_once_trusted(
@@ -191,7 +191,7 @@ def test_backup_of_second_lost_machine_is_named_and_restored_once_trusted(
     init = f"quorate init {other.node} --store {store} --cluster prod --age-key safe.key"
     shutil.copy(machine.home / "prod-age.key", other.home / "safe.key")
     assert "to your safe place again" in other.type(other.type(init, exit_code=2).next).said
-    assert other.type("quorate up --detach").next.startswith("quorate status")
+    assert "first backup" not in other.type("quorate up --detach").said
     newer = other.cli.json("backup", "prod")["snapshot"]
     other.type("quorate down")
     wreck(machine.lab, "wipe")
@@ -201,10 +201,13 @@ def test_backup_of_second_lost_machine_is_named_and_restored_once_trusted(
         (third.home / "safe.key").chmod(0o644)
         written = third.type(third.type(init, exit_code=2).next, exit_code=3)
         assert (f"The NEWER backup {newer}" in written.said, "chmod 600" in written.said) == (True, True)
-        third.type(written.next)
-        for screen in (third.type("quorate", exit_code=3), third.type("quorate restore prod --dry-run")):
+        third.type("quorate up --detach")
+        for screen in (
+            third.type("quorate --verbose", exit_code=3),
+            third.type("quorate restore prod --dry-run --verbose"),
+        ):
             assert (f"restore {older}" in screen.said, f"NEWER backup: {newer}" in screen.said) == (True, True)
-        assert f"the newer backup {newer}" in third.cli.run("doctor").stdout
+        assert f"the newer backup {newer}" in third.cli.run("doctor", "--verbose").stdout
         line = third.type(f"quorate snapshots show {newer}").said.strip().splitlines()[-1].strip()
         third.cli.config.write_text(re.sub(r"(?m)^( +)trust: .*$", rf"\g<1>{line}", third.cli.config.read_text()))
         third.type("quorate reload")

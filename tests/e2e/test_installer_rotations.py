@@ -93,7 +93,7 @@ def test_kubespray_unit_that_starts_a_container_is_refused_by_doctor_and_plans(s
     on_node(sprayed, node, f"mkdir -p {folder}; printf '{unit}' >{folder}/docker.conf; printf '{script}' >/run/etcd")
     on_node(sprayed, node, "chmod +x /run/etcd; systemctl daemon-reload")
     try:
-        doctor = sprayed.run("doctor", sprayed.cluster)
+        doctor = sprayed.run("doctor", "--verbose", sprayed.cluster)
         assert doctor.returncode
         assert "etcd.service starts etcd in a container of docker" in doctor.stdout
         for words in (("plan", "restore", sprayed.cluster), ("maintain", sprayed.cluster, "--dry-run")):

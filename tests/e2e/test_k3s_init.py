@@ -73,7 +73,7 @@ def test_init_finds_unit_and_directory_and_the_first_backup_has_the_token(machin
     shown = machine.type("quorate snapshots show prod/latest").said
     assert (f"{MOVED_ROOT}/server/token" in shown, f"/etc/systemd/system/{UNIT}" in shown) == (True, True)
     assert (AUDIT_POLICY in shown, AUDIT_LOG in shown) == (True, False)
-    checked = machine.cli.run("doctor")
+    checked = machine.cli.run("doctor", "--verbose")
     assert "would come back only if the new ones have etcdutl" in checked.stdout  # and nothing else is missing
     assert checked.stderr == ""
     files = (each for each in machine.home.rglob("*") if each.is_file())

@@ -43,7 +43,7 @@ def test_old_token_comes_with_the_restore_and_goes_with_a_rollback(machine):
     restore = ("restore", "prod", "--snapshot", cli.json("backup", "prod")["snapshot"], "--confirm", "prod", *HEALTHY)
     cli.down()  # its follower would take a backup with the new token at once
     run_on_node(lab, f"k3s token rotate --token {old_token} --new-token {NEW_TOKEN}")
-    assert "is newer than that of" in cli.run("doctor", "prod").stdout
+    assert "is newer than that of" in cli.run("doctor", "--verbose", "prod").stdout
     cli.up()
     run_on_node(lab, f"sed -i s/{old_token}/{NEW_TOKEN}/ {CONFIG} && {RESTART}")
     assert "--with-old-token" in str(cli.json(*restore, exit_code=4)["refusals"])
@@ -76,7 +76,7 @@ def test_own_certificates_follow_those_of_the_server(machine, monkeypatch):
     after = wiring.credential_expiry.read_expiries(wiring.settings.get_cluster("prod"))
     assert {kind for kind in before if after[kind] > before[kind]} == {"etcd-client", "kubeconfig"}
     machine.type("quorate backup prod")
-    assert "is newer than" not in machine.type("quorate doctor prod").said
+    assert "is newer than" not in machine.type("quorate doctor prod --verbose").said
 
 
 def test_doctor_calls_a_token_unknown_that_it_cannot_read(machine):
@@ -84,7 +84,7 @@ def test_doctor_calls_a_token_unknown_that_it_cannot_read(machine):
     run_on_node(machine.lab, f"mv {token} {token}.away")
     try:
         assert "it is unknown whether the token was rotated" in " ".join(
-            machine.cli.run("doctor", "prod").stdout.split()
+            machine.cli.run("doctor", "--verbose", "prod").stdout.split()
         )
     finally:
         run_on_node(machine.lab, f"mv {token}.away {token}")
@@ -93,6 +93,6 @@ def test_doctor_calls_a_token_unknown_that_it_cannot_read(machine):
 def test_doctor_names_the_agent_of_rancher(machine):
     run_on_node(machine.lab, "systemd-run --unit=rancher-system-agent sleep 600")
     try:
-        assert "the gate rancher-agent" in machine.type("quorate doctor prod", exit_code=3).said
+        assert "the gate rancher-agent" in machine.type("quorate doctor prod --verbose", exit_code=3).said
     finally:
         run_on_node(machine.lab, "systemctl stop rancher-system-agent")

@@ -52,7 +52,10 @@ def back_up_old_site(lab: Lab) -> None:
         run_checked(lab, node, "sh", "-ec", f"{script}; systemctl daemon-reload")
     for quorate in run_daemon(lab):
         quorate.backup()
-        assert "this cluster would survive the loss of all its machines" in quorate.run("doctor", lab.name).stdout
+        assert (
+            "this cluster would survive the loss of all its machines"
+            in quorate.run("doctor", "--verbose", lab.name).stdout
+        )
 
 
 def list_nodes(lab: Lab) -> set[str]:

@@ -72,7 +72,7 @@ def test_daemon_of_the_page_about_systemd_backs_up_and_restores(lab, installed, 
     type_on(lab, installed, "quorate restore prod --confirm prod")
     assert journal.take_lost_writes() == []
     type_on(lab, installed, "chown root /etc/quorate/id_ed25519")
-    assert "Permission denied" in type_on(lab, installed, "! quorate doctor")
+    assert "Permission denied" in type_on(lab, installed, "! quorate doctor --verbose")
     type_on(lab, installed, "chown quorate /etc/quorate/id_ed25519")
 
 

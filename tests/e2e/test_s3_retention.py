@@ -48,7 +48,7 @@ def test_locked_backup_can_be_neither_deleted_nor_pruned(s3_cluster: ClusterWith
     assert pruned["removed"] == []
     assert "locked until" in pruned["notes"][0]
     assert sorted(s3_cluster.versions(first["snapshot"])) == sorted(locked)
-    checks = s3_cluster.product.run("doctor", "demo").stdout
+    checks = s3_cluster.product.run("doctor", "--verbose", "demo").stdout
     assert any(" lock " in line and "could not be removed" in line for line in checks.splitlines())
 
 

@@ -101,7 +101,7 @@ def test_read_only_store_restores_a_moment_and_a_member_and_gets_the_records_lat
     member = f"--from-member {user.lab.nodes[0].name} --override-gate quorum-healthy --reason test"
     user.type(f"quorate restore prod {member} --confirm prod")
     assert user.journal.take_lost_writes() == []
-    assert "HTTP 403" in user.machine.cli.run("doctor", "prod").stdout
+    assert "HTTP 403" in user.machine.cli.run("doctor", "--verbose", "prod").stdout
     with set_up_machine(user.lab, tmp_path / "other") as other:
         init = f"{other.init_command} --cluster prod --age-key {user.machine.home}/prod-age.key"
         assert "new backups will fail" in other.type(other.type(init, exit_code=2).next, exit_code=3).said
@@ -115,7 +115,7 @@ def test_read_only_store_restores_a_moment_and_a_member_and_gets_the_records_lat
 def test_store_without_deletes_keeps_every_backup_that_a_prune_wanted_to_remove(user, traffic):
     traffic.faults = lambda asked: DENIED if asked.verb == "DELETE" or asked.query.startswith("delete") else None
     user.protect()
-    assert "retention cannot remove backups" in user.machine.cli.run("doctor", "prod").stdout
+    assert "retention cannot remove backups" in user.machine.cli.run("doctor", "--verbose", "prod").stdout
     restore_moment_and_backup(user, doctor_exit_code=3)
     for _ in range(3):
         user.back_up()
@@ -159,7 +159,7 @@ def test_limit_on_bodies_is_named_by_init_and_doctor(user, traffic):
     traffic.faults = lambda _: None
     user.protect()
     traffic.faults = limit_bodies
-    assert "HTTP 413" in user.machine.cli.run("doctor", "prod").stdout
+    assert "HTTP 413" in user.machine.cli.run("doctor", "--verbose", "prod").stdout
 
 
 @pytest.mark.long

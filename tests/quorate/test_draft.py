@@ -98,7 +98,7 @@ def test_draft_of_healthy_cluster_leaves_only_decisions() -> None:
     assert cluster.kubernetes is not None
     assert cluster.kubernetes.api_urls == tuple(f"https://10.0.0.{n}:6443" for n in (1, 2, 3))
     assert marks(found) == {"etcd.tls.ca", "etcd.tls.cert", "etcd.tls.key", "kubernetes.kubeconfig"}
-    assert found.findings == ()
+    assert found.findings + found.silences == ()
 
 
 def test_draft_decision_names_field_and_value() -> None:
@@ -151,7 +151,7 @@ def test_draft_marks_silent_node() -> None:
     found = drafted(visited_node("a", answers="abc"), visited_node("b", answers="abc"), unreachable_node("c"))
     assert read(found).members[2].host == "10.0.0.3"
     assert "members.2.host" in marks(found)
-    assert found.findings == ("c (10.0.0.3) could not be inspected: 10.0.0.3 does not answer",)
+    assert found.silences == ("c (10.0.0.3) could not be inspected: 10.0.0.3 does not answer",)
 
 
 def test_draft_marks_guessed_client_url() -> None:
@@ -208,7 +208,7 @@ def test_draft_marks_member_node_without_etcd() -> None:
         replace(bare(), expected="c"),
     )
     assert "members.2.host" in marks(found)
-    assert found.findings[0].startswith("c (10.0.0.3) could not be inspected: it has no etcd process")
+    assert found.silences[0].startswith("c (10.0.0.3) could not be inspected: it has no etcd process")
 
 
 def bare() -> VisitedNode:
@@ -218,7 +218,7 @@ def bare() -> VisitedNode:
 def test_draft_leaves_out_former_member() -> None:
     found = drafted(visited_node("a"), visited_node("b", answers="ab", expected="b"), unreachable_node("c"))
     assert [each.name for each in read(found).members] == ["a", "b"]
-    assert all("10.0.0.3" not in finding for finding in found.findings)
+    assert all("10.0.0.3" not in finding for finding in found.findings + found.silences)
 
 
 def test_draft_marks_learner() -> None:

@@ -241,7 +241,7 @@ class TestCommandsWithoutDaemon:
         assert {check["next"].split()[0] for check in output["checks"] if check["next"]} <= {"quorate", "ssh"}
 
     def test_doctor_asks_whether_silent_machine_is_powered_on(self, cli: InProcessCli) -> None:
-        text = "".join(cli("doctor", "demo")[1:])
+        text = "".join(cli("doctor", "demo", "--verbose")[1:])
         last = [line for line in text.splitlines() if "next: " in line][-1]
         assert last.startswith("next: ssh ")
         assert f"{last}\n      # is the machine switched on and connected to the network?" in text

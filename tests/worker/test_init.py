@@ -131,7 +131,7 @@ def test_ctrl_c_during_init_states_that_nothing_was_written(monkeypatch: pytest.
 
     monkeypatch.setattr("builtins.input", interrupted)
     with pytest.raises(Detached, match="^nothing was written$"):
-        ask_about_host_keys("10.0.0.1", (HostKey(KEY.get_name(), KEY.get_base64()),), TerminalDialog(may_ask=True))
+        ask_about_host_keys({"10.0.0.1": (HostKey(KEY.get_name(), KEY.get_base64()),)}, TerminalDialog(may_ask=True))
     assert "10.0.0.1 has the host key" in capsys.readouterr().err
 
 

@@ -17,7 +17,7 @@ from quorate.site.new_entry import move_urls
 from tests.support.lost_site import NEW, build_entry
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.state_changes import change_state
-from worker.cli.views.daemon import render_next_steps
+from worker.cli.views.terminal import format_next
 from worker.service.setup.lost_site import format_setting
 
 BLANK = ClusterState(nodes=dict.fromkeys(NEW, NodeState()), etcd=dict.fromkeys(NEW, NoAnswer("refused")))
@@ -47,8 +47,7 @@ def diagnose_new_cluster(seen: ClusterState, **backup: str) -> tuple[Finding, ..
 
 def test_blank_machines_lead_to_the_restore_of_the_lost_cluster() -> None:
     (finding,) = diagnose_new_cluster(BLANK, restore_from="prod")
-    steps = render_next_steps((), (finding,), ("prod-new",), str)
-    *_, command, comment = steps.splitlines()
+    command, comment = format_next(str(finding.advice)).splitlines()
     assert command == "next: quorate restore prod-new --snapshot prod/latest"
     assert "add --endpoint HOST now" in comment
 

@@ -1,4 +1,4 @@
-"""`quorate doctor`: one line for each check, and a remedy for each that fails."""
+"""`quorate doctor`: check the set-up, and show what fails."""
 
 from enum import StrEnum
 from typing import Annotated
@@ -30,7 +30,7 @@ def doctor(ctx: typer.Context, cluster: OptionalCluster = "", output: DoctorOutp
     """Check whether a backup and a restore would work now.
 
     The command leaves nothing behind. The exit code is 3 if a check fails, and 6 if something does not answer.
-    Warnings do not change the exit code.
+    Warnings do not change the exit code. --verbose shows every check.
 
     To learn what is wrong with a cluster, use `quorate status` or `quorate inspect`. To measure the speed of disks
     and network, use `quorate preflight`.
@@ -44,11 +44,11 @@ def doctor(ctx: typer.Context, cluster: OptionalCluster = "", output: DoctorOutp
 
     cli = get_cli_context(ctx)
     wiring = cli.build_wiring()
-    checks = asyncio.run(run_doctor(wiring, cluster))
+    checks, advice = asyncio.run(run_doctor(wiring, cluster))
     if output is DoctorOutput.JUNIT:
         print_text(render_junit(checks, cli.format_advice))
     elif output is DoctorOutput.JSON:
         print_json(doctor_json(checks, cli.format_advice))
     else:
-        print_text(render_doctor_checks(checks, wiring.settings, cli.style))
+        print_text(render_doctor_checks(checks, advice, wiring.settings, cli.style))
     return get_doctor_exit_code(checks)

@@ -272,8 +272,9 @@ def init(
 ) -> int:
     """Read a cluster's nodes and write its inventory.
 
-    With --store, backups are scheduled, encrypted, signed and pruned as soon as the daemon runs. Nothing is changed
-    on the nodes. The exit code is 0, or 3 with findings.
+    With --store, backups are scheduled, encrypted, signed and pruned as soon as the daemon runs. A broken cluster
+    needs no store, and the command ends with the ways to recover it. Nothing is changed on the nodes. The exit code
+    is 0, or 3 with findings.
     """
     from worker.service.setup.options import InitFlags
     from worker.service.setup.store import StoreFlags
@@ -306,10 +307,13 @@ def init(
 
 def run_setup(cli: CliContext, flags: "InitFlags", ssh: "SshFlags", actor: str, output: OutputForm) -> int:
     """Write the inventory, print the result, and return the exit code."""
+    import asyncio
+
     from worker.cli.views.init import render_init_result
+    from worker.inventory_file import Settings
     from worker.service.json.init import init_result_json
-    from worker.service.setup.cluster_setup import set_up_cluster
-    from worker.service.setup.findings import list_findings
+    from worker.service.setup.cluster_setup import diagnose_new_cluster, set_up_cluster
+    from worker.service.setup.findings import advise_after_init, is_default_inventory, list_findings
 
     operation = make_operation_id("init")
     # The questions go to stderr. If that is a file, nobody sees them.
@@ -319,10 +323,13 @@ def run_setup(cli: CliContext, flags: "InitFlags", ssh: "SshFlags", actor: str, 
     except QuorateError as error:
         error.advice = complete_repeat(error.advice, cli)
         raise
+    overview = asyncio.run(diagnose_new_cluster(options, result, cli.timeout_s))
+    cli.config = None if is_default_inventory(options.inventory_path) else options.inventory_path
+    cli.settings = Settings(options.inventory_path, result.content.inventory)
     if output is OutputForm.JSON:
-        print_json(init_result_json(options, result))
+        print_json(init_result_json(options, result, cli.format_advice(advise_after_init(overview))))
     else:
-        print_text(render_init_result(options, result, operation))
+        print_text(render_init_result(options, result, overview, operation, cli.style))
     return FINDINGS if any(list_findings(options, result)) else 0
 
 

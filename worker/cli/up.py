@@ -5,16 +5,16 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from quorate.advice import Advice
+from quorate.advice import NO_ADVICE, advise
 from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
-from worker.cli.views.terminal import format_next, join_lines
+from worker.cli.views.terminal import join_lines
 
 if TYPE_CHECKING:
-    from quorate.diagnosis.finding import Finding
     from worker.inventory_file import Settings
     from worker.runtime.first_backup_status import FirstBackup
+    from worker.service.doctor.check import DoctorCheck
 
 DetachOption = Annotated[
     bool,
@@ -59,7 +59,7 @@ def up(
 
 def print_running_daemon(cli: CliContext, settings: "Settings", output: OutputForm, summary: str) -> None:
     """Print the daemon's state, a warning if its key is not trusted, and the results of first backups."""
-    from worker.cli.views.daemon import format_daemon_state, render_next_steps
+    from worker.cli.views.daemon import describe_first_backup, format_daemon_state
     from worker.key_checks import list_trust_warnings
     from worker.runtime.daemon_status import read_daemon_state
     from worker.service.daemon.start import wait_for_first_backups
@@ -68,27 +68,42 @@ def print_running_daemon(cli: CliContext, settings: "Settings", output: OutputFo
     warnings = list_trust_warnings(settings)
     if output is OutputForm.JSON:
         first_backups = wait_for_first_backups(settings, print_warning)
-        warnings += tuple(message for message, _ in check_scheduled_clusters(cli, settings, first_backups))
+        warnings += tuple(each.evidence for each in check_scheduled_clusters(cli, settings, first_backups))
         print_json(running_daemon_json(read_daemon_state(settings, summary), warnings, first_backups))
         return
     print_text(format_daemon_state(read_daemon_state(settings, summary)))
     for warning in warnings:
         print_text(f"warning: {warning}")
     first_backups = wait_for_first_backups(settings, print_text)
-    clusters, restores = settings.inventory.clusters, list["Finding"]()
-    if any(each.backup.restore_from for each in clusters.values()):
-        from worker.service.health.cluster_health import find_awaited_restores  # it loads the adapters
+    for backup in first_backups:
+        print_text(describe_first_backup(backup))
+    print_diagnosis(cli, settings, first_backups)
 
-        restores += find_awaited_restores(cli.build_wiring())
-    print_text(render_next_steps(first_backups, restores, list(clusters), cli.format_advice))
-    for message, advice in check_scheduled_clusters(cli, settings, first_backups):
-        print_text(join_lines([f"warning: {message}"]))
-        print_text(format_next(cli.format_advice(advice)))
+
+def print_diagnosis(cli: CliContext, settings: "Settings", first_backups: Sequence["FirstBackup"]) -> None:
+    """Print the overview if a cluster is down. Otherwise print what would refuse a restore, and the next command."""
+    import asyncio
+
+    from worker.cli.views.status import render_overview
+    from worker.service.doctor.diagnosis import choose_next_command, diagnose_clusters, has_outage
+    from worker.service.health.fleet import FEW_CLUSTERS
+
+    names = sorted(settings.inventory.clusters)
+    overview = asyncio.run(diagnose_clusters(cli.build_wiring(), names)) if len(names) <= FEW_CLUSTERS else None
+    if overview and has_outage(overview):
+        print_text(f"\n{render_overview(overview, cli.style)}")
+        return
+    checks = check_scheduled_clusters(cli, settings, first_backups)
+    for check in checks:
+        print_text(join_lines([f"warning: {check.evidence}"]))
+    advice = choose_next_command(overview, checks) if overview else NO_ADVICE
+    doctor = advise("doctor", comment="checks the rest of the set-up")
+    print_text(cli.style.format_next(advice or (doctor if first_backups or checks else advise("status")), 0))
 
 
 def check_scheduled_clusters(
     cli: CliContext, settings: "Settings", first_backups: Sequence["FirstBackup"]
-) -> list[tuple[str, Advice]]:
+) -> list["DoctorCheck"]:
     """Warn of clusters that could not be restored. One without its first backup has a message already."""
     reported = {each.cluster for each in first_backups if not each.snapshot}
     clusters = settings.inventory.clusters

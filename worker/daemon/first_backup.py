@@ -1,7 +1,7 @@
 """Start the first run of a backup schedule immediately, for clusters with `backup.first_at_once`.
 
 The server remembers that a schedule has run. So neither a restart nor another daemon repeats a first backup that
-has failed.
+has failed. For that reason, it does not start while the cluster is down.
 """
 
 import asyncio
@@ -13,11 +13,14 @@ from dataclasses import replace
 import structlog
 from temporalio.service import RPCError
 
+from activities.cluster.queries import ask_all
+from activities.cluster.survey import has_leader
 from activities.engine.store_wrappers import TimeLimitedStore
 from quorate.backup.catalogue import select_manifests
 from quorate.backup.cluster_listing import list_cluster_objects
 from quorate.engine.runbook import get_lock
-from quorate.errors import QuorateError, Unreachable
+from quorate.errors import Busy, QuorateError, Unreachable
+from quorate.etcd.members import EtcdStatus, build_etcd_target
 from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
 from quorate.schedule.due_runs import FAILED_OUTCOME, FOLLOWER_ACTOR, SKIPPED_OUTCOME
 from worker.daemon.monitoring.pacing import Pacing, get_pacing
@@ -135,8 +138,24 @@ class FirstBackups(ExitStack):
             return None
         if last_run:
             return replace(describe_run(cluster, last_run), earlier=last_run.state != RUNNING)
+        if not self.pacing.first_backup_pause_s:  # nobody waits for the turns of a large fleet
+            await self._require_serving_cluster(cluster)
         await self.client.get_schedule_handle(schedule_id).trigger(rpc_timeout=ANSWER_TIMEOUT)
         return FirstBackup(cluster, RUNNING)
+
+    async def _require_serving_cluster(self, name: str) -> None:
+        """Raise an error if the backup could only fail or be skipped, since a first run is not repeated."""
+        for run in await self.operations.list_indexed_open_runs():
+            if run.cluster == name and run.changes_nodes:
+                raise Busy(f"{run.operation} runs")
+        cluster = self.wiring.settings.get_cluster(name)
+
+        def read_status(member: str) -> EtcdStatus:
+            with self.wiring.surveyor.etcds.at(build_etcd_target(cluster, cluster.member(member, name))) as etcd:
+                return etcd.look()
+
+        if not has_leader(await asyncio.to_thread(ask_all, [each.name for each in cluster.members], read_status)):
+            raise Unreachable("no member that answers has a leader")
 
     async def _read_schedule(self, schedule_id: str) -> ScheduleStatus:
         if schedule := await read_schedule_status(self.client, schedule_id):

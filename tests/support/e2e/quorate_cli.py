@@ -43,7 +43,7 @@ class QuorateCli:
         return answer
 
     def up(self) -> None:
-        done = self.run("up", "--detach")
+        done = self.run("up", "--detach", "-o", "json")  # only the text ends with a diagnosis
         assert done.returncode == 0, done.stdout + done.stderr
 
     def down(self) -> None:

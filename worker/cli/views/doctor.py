@@ -1,16 +1,77 @@
 """Render the checks of `quorate doctor` for people."""
 
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import filterfalse
 from pathlib import Path
 
+from quorate.advice import Advice
+from quorate.inventory.fields import join_some
+from quorate.text.control_characters import show_on_one_line
 from worker.cli.views.findings import format_page_hint
-from worker.cli.views.format import ViewStyle, format_table
+from worker.cli.views.format import ViewStyle, format_table, wrap_text
 from worker.cli.views.terminal import format_next
 from worker.inventory_file import Settings
 from worker.service.doctor.check import DoctorCheck, InventoryLine
 
+SEPARATE_CHECKS = ("usable", "restorable", "config")
+EVIDENCE_ROWS = 2  # of one check, unless --verbose is given
+UNWRAPPED_COLUMNS = 100  # limits the evidence if there is no terminal
 
-def render_doctor_checks(checks: Sequence[DoctorCheck], settings: Settings, style: ViewStyle) -> str:
+
+def render_doctor_checks(checks: Sequence[DoctorCheck], advice: Advice, settings: Settings, style: ViewStyle) -> str:
+    """Render the failed checks, or the warnings if none has failed. The summary and the next command come last."""
+    if style.is_verbose:
+        return render_all_checks(checks, advice, settings, style)
+    failed, warnings = [each for each in checks if not each.ok], [each for each in checks if each.is_warning]
+    causes, consequences = split_consequences(failed or warnings)
+    lines = [format_check_group(group, style) for group in group_by_id(causes)]
+    if consequences:
+        lines.append(wrap_text(f"These fail too: {join_ids(consequences)}.", style.columns))
+    if failed and warnings:
+        lines.append(wrap_text(f"{style.paint.colour_state('WARN')} {join_ids(warnings)}", style.columns))
+    lines += format_additions((line for each in failed for line in each.additions), settings)
+    rest = "all, and the lines to add to the inventory" if any(each.additions for each in warnings) else "all"
+    lines.append(f"{len(checks) - len(failed)} of {len(checks)} checks passed. --verbose shows {rest}.")
+    lines += [format_page_hint("check", each.id) for each in causes[:1]]
+    return "\n".join([*lines, *([style.format_next(advice, 0)] if advice else [])])
+
+
+def split_consequences(checks: Sequence[DoctorCheck]) -> tuple[list[DoctorCheck], list[DoctorCheck]]:
+    """Split off the failures that follow from another one: a cluster that is down, or a node without a login."""
+    failed_ids = {each.id for each in checks if not each.ok}
+    silent_nodes = {each.subject for each in checks if each.id == "ssh" and not each.ok}
+
+    def is_consequence(check: DoctorCheck) -> bool:
+        return (check.id == "etcd" and "usable" in failed_ids) or (
+            check.id != "ssh" and check.subject in silent_nodes
+        )
+
+    return list(filterfalse(is_consequence, checks)), list(filter(is_consequence, checks))
+
+
+def group_by_id(checks: Sequence[DoctorCheck]) -> Iterator[list[DoctorCheck]]:
+    """Group the checks that say the same of several subjects. Each gate and each outage stays apart."""
+    groups: dict[tuple[str, str], list[DoctorCheck]] = {}
+    for each in checks:
+        groups.setdefault((each.id, each.evidence if each.id in SEPARATE_CHECKS else ""), []).append(each)
+    yield from groups.values()
+
+
+def format_check_group(group: Sequence[DoctorCheck], style: ViewStyle) -> str:
+    """Name the subjects, and begin the evidence of the first one."""
+    first, subjects = group[0], list(dict.fromkeys(each.subject for each in group))
+    text = show_on_one_line(f"{first.id} {join_some(subjects)}: {first.evidence}")
+    columns = style.columns or UNWRAPPED_COLUMNS
+    rows = wrap_text(f"{style.paint.colour_state(first.state)} {text}", columns - len(" …"), "     ").split("\n")
+    shown = "\n".join(rows[:EVIDENCE_ROWS]) + (" …" if len(rows) > EVIDENCE_ROWS else "")
+    return shown if style.columns else shown.replace("\n     ", " ")
+
+
+def join_ids(checks: Iterable[DoctorCheck]) -> str:
+    return ", ".join(dict.fromkeys(each.id for each in checks))
+
+
+def render_all_checks(checks: Sequence[DoctorCheck], advice: Advice, settings: Settings, style: ViewStyle) -> str:
     """Render one line for each check, a summary, the lines to add to the inventory, and the remedies."""
     lines = format_table(
         [[style.paint.colour_state(each.state), each.id, each.subject, each.evidence] for each in checks]
@@ -21,10 +82,9 @@ def render_doctor_checks(checks: Sequence[DoctorCheck], settings: Settings, styl
     if remarks := [f"{number} with {what}" for what, number in counts if number]:
         summary += f", of these {' and '.join(remarks)}"
     additions = format_additions((line for each in checks for line in each.additions), settings)
-    # The remedies for failures come last, where the reader looks first.
-    remedies = dict.fromkeys(
-        format_next(style.format_advice(each.advice)) for each in (*warnings, *failed) if each.advice
-    )
+    # The most urgent command comes last, where the reader looks first.
+    others = (each.advice for each in (*warnings, *failed) if each.advice != advice)
+    remedies = dict.fromkeys(format_next(style.format_advice(each)) for each in (*others, advice) if each)
     hints = [format_page_hint("check", each.id) for each in (*failed, *warnings)[:1]]
     return "\n".join([lines, "", summary, *hints, *additions, *remedies]).rstrip()
 

@@ -5,30 +5,69 @@ from pathlib import Path
 
 from quorate.discovery.backup_settings import RETENTION_TEXT, Protection
 from quorate.ssh_signatures import format_fingerprint
-from worker.cli.views.format import format_table
-from worker.cli.views.terminal import format_next, join_lines
+from worker.cli.views.format import ViewStyle, format_table
+from worker.cli.views.status import render_overview
+from worker.cli.views.tables import format_terminal_table
+from worker.cli.views.terminal import join_lines
+from worker.service.doctor.diagnosis import has_outage
+from worker.service.health.overview import Overview
 from worker.service.setup.ca_keys import describe_ca_keys
 from worker.service.setup.discovery import InitOptions, InitResult
-from worker.service.setup.findings import advise_after_init, list_findings, list_notes
+from worker.service.setup.findings import advise_after_init, list_findings, list_notes, list_setup_findings
 from worker.service.setup.protection import ProtectionPlan
 
 CONSOLE_TEXT = "on, only for this machine; `quorate console` opens it while the daemon runs"
 
 
-def render_init_result(options: InitOptions, result: InitResult, operation: str) -> str:
-    name, plan = options.cluster.value, options.plan
-    cluster = result.content.inventory.clusters[name]
+def render_init_result(
+    options: InitOptions, result: InitResult, overview: Overview | None, operation: str, style: ViewStyle
+) -> str:
+    """Render what was written. In an incident that is short, and the diagnosis ends the screen."""
+    is_incident = overview is not None and (result.is_incident or has_outage(overview))
+    is_short = is_incident and not (style.is_verbose or options.is_lost_site)
+    setup = render_short_setup(options, result, style) if is_short else render_setup(options, result, operation)
+    if overview and is_incident:
+        return f"{setup}\n\n{render_overview(overview, style)}"
+    return f"{setup}\n\n{style.format_next(advise_after_init(overview), 0)}"
+
+
+def render_short_setup(options: InitOptions, result: InitResult, style: ViewStyle) -> str:
+    plan = options.plan
+    assert plan
+    key = format_path(plan.keys[0].path)
+    key_advice = f"Copy {key} to a safe place outside this machine. Only that key decrypts the backups."
+    lines = ", ".join(str(each.line) for each in result.content.decisions)
+    rows = [
+        ("cluster", describe_cluster(options, result)),
+        ("store", describe_store(plan)),
+        *([("key", key_advice)] if plan.keys[0].is_new else []),
+        *([("key", result.key_advice)] if result.key_advice else []),
+        *([("check", f"The lines that are marked DECIDE could not be confirmed: {lines}.")] if lines else []),
+        *(("finding", each) for each in list_setup_findings(options, result)),
+        *(("note", each) for each in list_notes(options, result)),
+    ]
+    return f"{format_heading(options)}\n{format_terminal_table(rows, '  ', style.columns)}"
+
+
+def format_heading(options: InitOptions) -> str:
+    return join_lines([f"{'written' if options.existing is None else 'extended'}  {options.inventory_path}"])
+
+
+def describe_cluster(options: InitOptions, result: InitResult) -> str:
+    cluster = result.content.inventory.clusters[options.cluster.value]
     distribution = cluster.own_distribution
     roles = ", ".join(each.role for each in cluster.control_plane) or "no control plane on these nodes"
     control_plane = f"servers of {distribution.title}" if distribution else roles
+    return f"{options.cluster.value}: {', '.join(each.name for each in cluster.members)}; {control_plane}"
+
+
+def render_setup(options: InitOptions, result: InitResult, operation: str) -> str:
+    plan, cluster = options.plan, result.content.inventory.clusters[options.cluster.value]
     describe_backups = describe_lost_cluster if options.is_lost_site else describe_protection
     if result.content.has_defaults and not options.is_lost_site:
         describe_backups = describe_shared_protection
     rows = [
-        (
-            "cluster",
-            f"{name}: {', '.join(each.name for each in cluster.members)}; {control_plane}",
-        ),
+        ("cluster", describe_cluster(options, result)),
         *([("file", result.content.cluster_file[0])] if result.content.cluster_file else []),
         *(describe_backups(plan, result.protection) if plan and result.protection else ()),
         *(("CA keys", each) for each in describe_ca_keys(cluster) if plan),
@@ -38,23 +77,23 @@ def render_init_result(options: InitOptions, result: InitResult, operation: str)
         *(("note", each) for each in list_notes(options, result)),
         ("record", operation),
     ]
-    verb = "written" if options.existing is None else "extended"
-    parts = [join_lines([f"{verb}  {options.inventory_path}"]) + "\n" + format_table(rows, "  ")]
+    parts = [f"{format_heading(options)}\n{format_table(rows, '  ')}"]
     if decisions := result.content.decisions:
         table = [[f"line {each.line}", each.field.removeprefix("clusters."), each.what] for each in decisions]
         parts.append(f"Decide the lines that are marked DECIDE:\n{format_table(table, '  ')}")
     if plan:
         parts.append(join_lines(filter(None, (*describe_age_key(plan), result.key_advice))))
-    return "\n\n".join([*parts, format_next(str(advise_after_init(options, result)))])
+    return "\n\n".join(parts)
+
+
+def describe_store(plan: ProtectionPlan) -> str:
+    count, newest = len(plan.earlier.manifests), plan.newest
+    backups_text = f"; backups of {plan.cluster}: {count}" if plan.has_backups else ""
+    return plan.store.settings.url + backups_text + (f"; the newest that counts is {newest.id}" if newest else "")
 
 
 def describe_protection(plan: ProtectionPlan, protection: Protection) -> Iterator[tuple[str, str]]:
-    count, newest = len(plan.earlier.manifests), plan.newest
-    backups_text = f"; backups of {plan.cluster}: {count}" if plan.has_backups else ""
-    yield (
-        "store",
-        plan.store.settings.url + backups_text + (f"; the newest that counts is {newest.id}" if newest else ""),
-    )
+    yield "store", describe_store(plan)
     yield "backups", ("not scheduled" if protection.why_unscheduled else "every hour") + ", encrypted and signed"
     if not protection.why_unscheduled:
         yield (

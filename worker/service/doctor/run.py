@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from functools import partial
 
 from activities.cluster.survey import get_running_version
-from quorate.advice import NO_ADVICE, advise
+from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup.untrusted_backups import format_trust_line
 from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.inventory.machines import Member
@@ -23,6 +23,7 @@ from worker.service.doctor.change_log import check_change_log
 from worker.service.doctor.check import DoctorCheck, InventoryLine, advise_editing_inventory, build_warning, run_check
 from worker.service.doctor.credentials import check_certificates
 from worker.service.doctor.daemon_rehearsal import ClusterChecks, DaemonRehearsals
+from worker.service.doctor.diagnosis import check_usable, choose_next_command, diagnose_clusters
 from worker.service.doctor.kubernetes import check_api_machine
 from worker.service.doctor.link import check_link
 from worker.service.doctor.machine import check_own_machine
@@ -51,8 +52,8 @@ GATES_BY_CHECK = {
 }
 
 
-async def run_doctor(wiring: Wiring, cluster: str = "") -> list[DoctorCheck]:
-    """Check this machine and one cluster, or all clusters, at the same time."""
+async def run_doctor(wiring: Wiring, cluster: str = "") -> tuple[list[DoctorCheck], Advice]:
+    """Check this machine and one cluster, or all clusters, at the same time. Return the next command too."""
     settings = wiring.settings
     names = [cluster] if cluster else sorted(settings.inventory.clusters)
     for name in names:
@@ -65,12 +66,16 @@ async def run_doctor(wiring: Wiring, cluster: str = "") -> list[DoctorCheck]:
         cluster_ids[name] = result.cluster_id
         return [*daemon.describe_rehearsal(name), *result.checks]
 
+    diagnosis = asyncio.ensure_future(diagnose_clusters(wiring, names))
     checks = await collect_checks(check_own_machine(settings), *map(rehearse_cluster, names))
-    return [
+    overview = await diagnosis
+    checks = [
         DoctorCheck("config", str(settings.path), ok=True, evidence=f"clusters: {', '.join(names)}"),
+        *check_usable(overview),
         *checks,
         *check_inventory(settings, cluster_ids),
     ]
+    return checks, choose_next_command(overview, checks)
 
 
 async def collect_checks(*groups: Awaitable[list[DoctorCheck]]) -> list[DoctorCheck]:

@@ -4,10 +4,10 @@ from typing import Any
 
 from worker.service.json.values import to_json_value
 from worker.service.setup.discovery import InitOptions, InitResult
-from worker.service.setup.findings import advise_after_init, list_findings, list_notes
+from worker.service.setup.findings import list_findings, list_notes
 
 
-def init_result_json(options: InitOptions, result: InitResult) -> dict[str, Any]:
+def init_result_json(options: InitOptions, result: InitResult, next_command: str) -> dict[str, Any]:
     name, plan = options.cluster.value, options.plan
     cluster = result.content.inventory.clusters[name]
     return {
@@ -23,5 +23,5 @@ def init_result_json(options: InitOptions, result: InitResult) -> dict[str, Any]
         "age_key": str(plan.keys[0].path) if plan else None,
         "trust": list(cluster.trust),
         "earlier_backups": len(plan.earlier.manifests) if plan else None,
-        "next": str(advise_after_init(options, result)),
+        "next": next_command,
     }

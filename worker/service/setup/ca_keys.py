@@ -2,7 +2,8 @@
 
 from collections.abc import Iterator
 
-from quorate.backup.site_loss import get_token_path, needs_ca_keys
+from quorate.backup.catalogue import Manifest
+from quorate.backup.site_loss import get_token_path, has_ca_keys, needs_ca_keys
 from quorate.discovery.backup_settings import has_ca_key_choice, has_server_token
 from quorate.discovery.node_survey import VisitedNode
 from quorate.errors import BadInput
@@ -18,15 +19,25 @@ QUESTION = "Put the keys of the authorities into the encrypted backups?"
 
 
 def choose_ca_keys(
-    nodes: tuple[VisitedNode, ...], dialog: SetupDialog, *, flag: bool | None, has_store: bool
+    nodes: tuple[VisitedNode, ...],
+    dialog: SetupDialog,
+    *,
+    flag: bool | None,
+    has_store: bool,
+    newest: Manifest | None = None,
 ) -> bool:
-    """Take the answer from the flag, else from the terminal. Without an answer the keys stay out."""
+    """Take the answer from the flag, else from the newest backup if it has the keys, else from the terminal.
+
+    Without an answer the keys stay out.
+    """
     if flag is False and has_server_token(nodes):
         raise BadInput(
             "--no-ca-keys is impossible on this distribution: its snapshot has those keys, and the bundle has the "
             "token that opens them. To keep the token out of the backups, run init without this option, and write "
             "`bundle: off` into the inventory; no inventory was written"
         )
+    if flag is None and newest and has_ca_keys(newest):
+        return True
     if flag is not None or not (has_store and dialog.may_ask and has_ca_key_choice(nodes)):
         return bool(flag)
     dialog.show_notice(EXPLANATION)

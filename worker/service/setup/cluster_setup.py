@@ -9,8 +9,10 @@ from quorate.remote.known_hosts import format_known_host_name
 from quorate.remote.ssh_destination import SshDestination
 from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
+from worker.service.doctor.diagnosis import diagnose_clusters
 from worker.service.doctor.restore import SILENCE_GATES, check_restore_gates
 from worker.service.health.cluster_health import survey_cluster
+from worker.service.health.overview import Overview
 from worker.service.setup.destinations import Destinations, SshFlags
 from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.discovery import InitOptions, InitResult, create_inventory
@@ -26,13 +28,26 @@ def set_up_cluster(
     destinations = Destinations(ssh)
     destinations.check_first()
     options = settle_options(flags, dialog)
-    create = create_site_inventory if options.is_lost_site else create_inventory
     try:
-        result = create(options, destinations, dialog, operation, actor)
+        if options.is_lost_site:
+            result = create_site_inventory(options, destinations, dialog, operation, actor)
+        else:
+            options, result = create_inventory(options, destinations, dialog, operation, actor)
     except QuorateError as error:
         error.advice = advise_on_node_error(error, destinations.first, options)
         raise
     return options, add_refusing_gates(options, provide_restore_tool(options, result, flags.release, dialog, actor))
+
+
+async def diagnose_new_cluster(options: InitOptions, result: InitResult, timeout_s: float) -> Overview | None:
+    """Diagnose the cluster with the inventory that was written; None for a draft."""
+    if options.plan is None:
+        return None
+    wiring = Wiring(Settings(options.inventory_path, result.content.inventory), "cli", timeout_s=timeout_s)
+    try:
+        return await diagnose_clusters(wiring, [options.cluster.value])
+    finally:
+        wiring.hosts.close()
 
 
 def add_refusing_gates(options: InitOptions, result: InitResult) -> InitResult:

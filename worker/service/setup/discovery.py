@@ -22,7 +22,7 @@ from quorate.discovery.credential_files import (
     list_kubeconfig_copies,
     list_tls_copies,
 )
-from quorate.discovery.earlier_backups import explain_lost_data
+from quorate.discovery.earlier_backups import explain_lost_data, has_stored_tool, is_broken
 from quorate.discovery.inventory_addition import InventoryContent, add_cluster
 from quorate.discovery.inventory_draft import DraftInput, InventoryDraft, draft_inventory
 from quorate.discovery.node_survey import VisitedNode, find_supervisor
@@ -45,10 +45,12 @@ from worker.service.setup.ca_keys import choose_ca_keys
 from worker.service.setup.destinations import Destinations
 from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.files import SecretFiles, create_file, replace_inventory, write_secret_files
+from worker.service.setup.further_members import ask_for_member_hosts
 from worker.service.setup.host_keys import HostKeyPins
 from worker.service.setup.keys import create_signing_key, record_signer
 from worker.service.setup.kubeconfig import ask_for_kubeconfig, read_cluster_authority
-from worker.service.setup.protection import ProtectionPlan
+from worker.service.setup.protection import ProtectionPlan, ProtectionQuestions
+from worker.service.setup.store import LOCAL_DIRECTORY, build_local_store
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +89,12 @@ class InitResult:
     protection: Protection | None = None
     lacks_kubeconfig: bool = False
     key_advice: str = ""  # what to do so that the copy of the age key names the signer of this machine
+    silences: tuple[str, ...] = ()  # findings about members that do not answer
+
+    @property
+    def is_incident(self) -> bool:
+        """Whether the cluster is broken, or has less data than its backups."""
+        return is_broken(self.nodes) or bool(self.protection and self.protection.why_unscheduled)
 
 
 def check_new_files(inventory_path: Path | None, fetch_pki: Path | None) -> None:
@@ -105,12 +113,16 @@ def check_new_files(inventory_path: Path | None, fetch_pki: Path | None) -> None
 
 def create_inventory(
     options: InitOptions, destinations: Destinations, dialog: SetupDialog, operation: str, actor: str
-) -> InitResult:
+) -> tuple[InitOptions, InitResult]:
     """Write the inventory. After an error there are at most pinned host keys, a record and the signing key."""
     wiring, access = open_node_access(options, destinations, dialog, operation, actor)
     with record_init(wiring, options), write_secret_files() as files:
         hosts_by_member = access.locate_named_hosts(options.addresses_by_member)
-        nodes = wiring.discovery.walk(access.first_host, hosts_by_member, access.open_hosts, options.etcd)
+        nodes = wiring.discovery.walk(
+            access.first_host, hosts_by_member, access.open_hosts, options.etcd, partial(ask_for_member_hosts, dialog)
+        )
+        if options.plan is None and is_broken(nodes):
+            options = add_local_store(options, dialog)
         draft_input = replace(
             build_draft_input(options, access.shared_ssh, nodes),
             own_ssh=access.list_own_ssh(),
@@ -123,7 +135,9 @@ def create_inventory(
             copy = DraftValue(draft_input.kubeconfig.value, "Copied from the current context of your kubeconfig.")
             draft_input, is_lacking = replace(draft_input, kubeconfig=copy), False
             content = format_content(draft_inventory(draft_input, nodes), options)
-        if choose_ca_keys(nodes, dialog, flag=options.ca_keys, has_store=options.plan is not None):
+        has_store = options.plan is not None and not options.plan.store.is_default
+        newest = options.plan.newest if options.plan else None
+        if choose_ca_keys(nodes, dialog, flag=options.ca_keys, has_store=has_store, newest=newest):
             draft_input = replace(draft_input, ca_keys=True)
             content = format_content(draft_inventory(draft_input, nodes), options)
         if options.plan and draft_input.protection:
@@ -136,11 +150,26 @@ def create_inventory(
         copied_paths = copy_node_files(options, wiring, nodes, files) if options.copies_from_node else ()
         save_inventory(options, content, files)
     result = InitResult(
-        content, nodes, copied_paths, draft.findings, access.list_notes(), draft_input.protection, is_lacking
+        content,
+        nodes,
+        copied_paths,
+        draft.findings,
+        access.list_notes(),
+        draft_input.protection,
+        is_lacking,
+        silences=draft.silences,
     )
     if options.plan and draft_input.protection:  # last, so that an init that fails leaves the key file as it was
-        return replace(result, key_advice=record_signer(options.plan.keys[0], draft_input.protection.trust[0]))
-    return result
+        result = replace(result, key_advice=record_signer(options.plan.keys[0], draft_input.protection.trust[0]))
+    return options, result
+
+
+def add_local_store(options: InitOptions, dialog: SetupDialog) -> InitOptions:
+    """Complete the options of a draft, so that a restore needs no edit of the inventory."""
+    folder = options.inventory_path.parent
+    questions = ProtectionQuestions(build_local_store(folder), folder, options.state_dir, (), dialog)
+    plan = questions.settle_plan("" if options.cluster.decide else options.cluster.value, (), ())
+    return replace(options, cluster=DraftValue(plan.cluster), plan=plan, copies_from_node=True)
 
 
 def open_node_access(
@@ -204,7 +233,7 @@ def build_draft_input(options: InitOptions, ssh: Ssh, nodes: tuple[VisitedNode, 
     return DraftInput(
         cluster=options.cluster,
         state_dir=str(options.state_dir),
-        store=str(options.inventory_path.parent / "backups"),
+        store=str(options.inventory_path.parent / LOCAL_DIRECTORY),
         ssh=ssh,
         tls=(DraftValue(own[0]), DraftValue(own[1]), DraftValue(own[2]))
         if own
@@ -226,6 +255,7 @@ def build_protection(plan: ProtectionPlan, pki: Path, nodes: tuple[VisitedNode, 
         trust=tuple(each.key for each in plan.trusted_signers if each.key),
         checks_signatures=plan.checks_signatures,
         has_backups=plan.has_backups,
+        has_stored_tool=bool(newest and has_stored_tool([each.key for each in plan.store.listing], newest, nodes)),
         why_unscheduled=explain_lost_data(newest, nodes, plan.store.list_restored_ids(plan.cluster))
         if newest
         else "",

@@ -4,18 +4,24 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from quorate.advice import Advice, advise
-from quorate.discovery.earlier_backups import has_leader
+from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.errors import BadInput
-from worker.inventory_file import Settings, find_inventory_path
+from worker.inventory_file import find_inventory_path
 from worker.key_checks import advise_chmod, describe_readable_key
-from worker.runtime.daemon_status import is_daemon_running
+from worker.service.health.next_command import advise_next
+from worker.service.health.overview import Overview
 from worker.service.setup.discovery import InitOptions, InitResult
 from worker.service.setup.protection import ProtectionPlan, is_decryptable, list_newer_backups
 
 
 def list_findings(options: InitOptions, result: InitResult) -> Iterator[str]:
     """List what keeps the cluster from being protected. Any finding gives exit code 3."""
+    yield from result.silences
+    yield from list_setup_findings(options, result)
+
+
+def list_setup_findings(options: InitOptions, result: InitResult) -> Iterator[str]:
+    """List the findings that the diagnosis does not repeat."""
     yield from result.findings
     if result.protection and result.protection.why_unscheduled:
         yield (
@@ -70,25 +76,9 @@ def describe_newer_backups(plan: ProtectionPlan, trust: tuple[str, ...]) -> Iter
         yield f"{subject} {each.describe(time.time())}. {each.format_trust_advice(trust)}".rstrip()
 
 
-def advise_after_init(options: InitOptions, result: InitResult) -> Advice:
-    plan, name, path = options.plan, options.cluster.value, options.inventory_path
-    if plan is None or result.protection is None:
-        return advise("--config", str(path), "doctor")
-
-    def advise_on_inventory(*words: str) -> Advice:
-        return advise(*words) if is_default_inventory(path) else advise("--config", str(path), *words)
-
-    is_running = is_daemon_running(Settings(path, result.content.inventory))
-    start = advise_on_inventory("reload") if is_running else advise_on_inventory("up", "--detach")
-    if plan.newest and (result.protection.why_unscheduled or options.is_lost_site):
-        moment = ("--at", "latest") if plan.store.has_change_log(plan.newest) else ()
-        restore = advise_on_inventory("restore", name, "--snapshot", plan.newest.id, *moment)
-        return start.with_comment("then, to bring the data back", restore)
-    if not has_leader(result.nodes):
-        return start.with_comment("then, to see the ways to recover", advise_on_inventory("inspect", name))
-    if plan.has_backups:
-        return start.with_comment("then, to see the backups", advise_on_inventory("snapshots", "ls", name))
-    return start
+def advise_after_init(overview: Overview | None) -> Advice:
+    """Return the advice of the diagnosis. A draft has none, because it may lack the certificates."""
+    return (advise_next(overview) if overview else NO_ADVICE) or advise("doctor")
 
 
 def is_default_inventory(path: Path) -> bool:

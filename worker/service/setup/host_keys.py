@@ -110,15 +110,18 @@ def accept_host_keys(offered: KeysByHost, fingerprints: frozenset[str], dialog: 
             f"a host key has to be confirmed, but there is no terminal to ask on: use --fingerprint\n{lines}",
             next=advise_repeat(*flags, comment=f"if the console of each host shows the same: {HOST_KEY_COMMAND}"),
         )
-    return confirmed | {host: ask_about_host_keys(host, keys, dialog) for host, keys in unknown.items()}
+    return confirmed | (ask_about_host_keys(unknown, dialog) if unknown else {})
 
 
-def ask_about_host_keys(host: str, keys: tuple[HostKey, ...], dialog: SetupDialog) -> tuple[HostKey, ...]:
-    dialog.show_notice("\n".join([f"{host} has the host key", *(f"  {key}" for key in keys)]))
+def ask_about_host_keys(offered: KeysByHost, dialog: SetupDialog) -> dict[str, tuple[HostKey, ...]]:
+    """Show the keys of all these hosts, and ask once."""
+    for host, keys in offered.items():
+        dialog.show_notice("\n".join([f"{host} has the host key", *(f"  {key}" for key in keys)]))
     dialog.show_notice(f"Compare it on the console of the host: {HOST_KEY_COMMAND}")
-    if not dialog.ask_yes("Is it the same?"):
-        raise NotApproved(f"the host key of {host} was not confirmed; no login was tried, and nothing was written")
-    return keys
+    if not dialog.ask_yes("Is it the same?" if len(offered) == 1 else "Is it the same on each host?"):
+        hosts = ", ".join(offered)
+        raise NotApproved(f"the host key of {hosts} was not confirmed; no login was tried, and nothing was written")
+    return dict(offered)
 
 
 def read_user_pins(path: str, name: str) -> PinnedKeys:

@@ -22,7 +22,7 @@ from worker.service.setup.protection import (
     check_cluster_name,
     is_decryptable,
 )
-from worker.service.setup.store import ChosenStore, StoreFlags, choose_store
+from worker.service.setup.store import LOCAL_DIRECTORY, ChosenStore, StoreFlags, build_local_store, choose_store
 from worker.state.state_directory import enter_state_directory
 
 NEW_NAME_SUFFIX = "-new"  # of the cluster on new machines, if no flag names it
@@ -66,12 +66,9 @@ def settle_options(flags: InitFlags, dialog: SetupDialog) -> InitOptions:
         check_cluster_name(name, taken_names)
     state_dir = choose_state_dir(flags, inventory_path, inventory)
     store = choose_store(flags.store, inventory.stores if inventory else {}, dialog)
-    if store is None and (flags.age_keys or flags.trust):
-        raise BadInput("--age-key and --trust need --store; nothing was done")
-    if flags.release and store is None:
-        raise BadInput("etcd's release is fetched only with --store; nothing was done")
     if flags.lost_cluster:
         check_lost_cluster(store, old=flags.lost_cluster, new=name)
+    store = store or choose_local_store(flags, inventory_path.parent, dialog)
     if existing and store and store.is_new:
         check_extensible(existing, str(inventory_path), "stores")
     plan = None
@@ -100,6 +97,14 @@ def settle_options(flags: InitFlags, dialog: SetupDialog) -> InitOptions:
         is_lost_site=bool(flags.lost_cluster),
         unnamed_addresses=flags.unnamed_addresses,
     )
+
+
+def choose_local_store(flags: InitFlags, folder: Path, dialog: SetupDialog) -> ChosenStore | None:
+    """Choose the directory beside the inventory. None if that depends on whether the cluster is broken."""
+    has_earlier_keys = bool(flags.age_keys or flags.trust)
+    if has_earlier_keys and not (folder / LOCAL_DIRECTORY).is_dir():
+        raise BadInput("--age-key and --trust need --store; nothing was done")
+    return build_local_store(folder) if dialog.may_ask or flags.release or has_earlier_keys else None
 
 
 def check_lost_site_flags(flags: InitFlags) -> None:

@@ -46,6 +46,7 @@ S3_RETRY_CONDITION = (
     "after you checked the bucket, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or AWS_PROFILE, --s3-region, "
     "--s3-endpoint, and AWS_CA_BUNDLE for an authority of your own"
 )
+LOCAL_STORE_NAME, LOCAL_DIRECTORY = "local", "backups"
 AZURE_RETRY_CONDITION = f"after you checked the container, {' or '.join(SECRET_VARIABLES.values())}, and the flags"
 
 
@@ -79,7 +80,8 @@ class ChosenStore:
     is_new: bool  # the inventory does not have it yet
     keys: Mapping[str, str] = field(default_factory=dict, repr=False)  # lasting keys of the environment, by field
     note: str = ""  # what the daemon needs to use the store, beside the inventory
-    finding: str = ""  # why the daemon cannot use the store for long
+    finding: str = ""  # why the store does not protect the cluster for long
+    is_default: bool = False  # nobody has named a store, so it is the directory beside the inventory
     retry_condition: str = "after you corrected the store"  # if its first use fails
 
     @cached_property
@@ -160,9 +162,20 @@ def ask_for_store(flags: StoreFlags, stores: Mapping[str, Store], dialog: SetupD
             raise BadInput(f"type {ADDRESS_FORMS}, or the path of a directory such as /mnt/backups")
         return build_store(replace(flags, address=answer), stores)
 
-    otherwise = f"The inventory has these stores: {', '.join(stores)}." if stores else "Press Enter to decide later."
+    otherwise = (
+        f"The inventory has these stores: {', '.join(stores)}."
+        if stores
+        else "Press Enter for a directory beside the inventory."
+    )
     dialog.show_notice(f"Where do the backups go? Type {ADDRESS_FORMS} or the path of a directory. {otherwise}")
     return dialog.ask_value("Store:", parse_answer)
+
+
+def build_local_store(folder: Path) -> ChosenStore:
+    """Build the store for an inventory in `folder`, if nobody has named one."""
+    finding = "The store is not off site: its backups are lost with this machine. Later, see `quorate page offsite`."
+    settings = Store(directory=str(folder / LOCAL_DIRECTORY))
+    return ChosenStore(LOCAL_STORE_NAME, settings, is_new=True, finding=finding, is_default=True)
 
 
 def build_store(flags: StoreFlags, stores: Mapping[str, Store]) -> ChosenStore:

@@ -1,0 +1,54 @@
+"""The diagnosis as `init`, `up` and `doctor` use it: for named clusters, and together with their own checks."""
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+
+from quorate.advice import NO_ADVICE, Advice, advise
+from worker.runtime.wiring import Wiring
+from worker.service.doctor.check import DoctorCheck
+from worker.service.health.fresh_overview import build_overview, read_server_state, survey_clusters
+from worker.service.health.next_command import advise_next
+from worker.service.health.overview import Overview
+from worker.service.server_query import ignore
+from worker.service.threads import start_thread
+
+# The findings with which clients cannot use a cluster, or get the wrong data from it.
+OUTAGE_FINDINGS = frozenset(
+    {"quorum-lost", "majority-unreachable", "not-restored", "nospace", "impostor", "mixed-ids", "data-differs"}
+    | {"webhook-blocks", "kubeconfig-refused", "leader-stale", "api-unreachable"}
+)
+
+
+async def diagnose_clusters(wiring: Wiring, names: Sequence[str]) -> Overview:
+    """Build the overview of an inventory that has only these clusters."""
+    surveys = start_thread(partial(survey_clusters, wiring, names))
+    healths, server = await asyncio.gather(surveys, read_server_state(wiring.settings, names, ignore))
+    return replace(await asyncio.to_thread(build_overview, wiring.settings, healths, server), hidden_count=0)
+
+
+def check_usable(overview: Overview) -> Iterator[DoctorCheck]:
+    """Fail for each cluster that cannot be used."""
+    for cluster in overview.clusters:
+        if finding := next((each for each in cluster.findings if each.id in OUTAGE_FINDINGS), None):
+            yield DoctorCheck("usable", cluster.name, ok=False, evidence=finding.message, advice=finding.advice)
+
+
+def has_outage(overview: Overview) -> bool:
+    return any(check_usable(overview))
+
+
+def choose_next_command(overview: Overview, checks: Sequence[DoctorCheck]) -> Advice:
+    """Take the advice of the diagnosis. A failed check sees what the diagnosis does not, so its remedy comes first.
+
+    That does not hold while a cluster or a member is down: then the failed checks are consequences. The diagnosis may
+    advise `doctor` to find a cause, which the failed checks have found already.
+    """
+    failed, advice = [each for each in checks if not each.ok], advise_next(overview)
+    if failed and advice.command == advise("doctor").command:
+        advice = NO_ADVICE
+    is_down = has_outage(overview) or any(each.id == "etcd" for each in failed)
+    remedies = [each.advice for each in failed if each.id != "usable"]
+    candidates = (advice, *remedies) if is_down else (*remedies, advice)
+    return next(filter(None, (*candidates, *(each.advice for each in checks if each.is_warning))), NO_ADVICE)
