@@ -132,3 +132,4 @@ class UndeletedObjects:
     failed: tuple[Omission, ...] = ()  # the plan named them, and the cluster did not accept them
     left_out: tuple[Omission, ...] = ()
     keys: tuple[str, ...] = ()  # that were written, with `--prefix`
+    replaced: tuple[ObjectName, ...] = ()  # those of `existing` that the plan named, and somebody else created first

@@ -236,7 +236,11 @@ def add_undeleted_objects(result: OperationResult, plan: Plan, receipts: Sequenc
         lost += [each] * bool(each.fields or each.subject not in explained)
         explained.add(each.subject)
     done = replace(
-        done, existing=(*untouched.existing, *done.existing), lost=tuple(lost), left_out=untouched.left_out
+        done,
+        existing=(*untouched.existing, *done.existing),
+        replaced=done.existing,
+        lost=tuple(lost),
+        left_out=untouched.left_out,
     )
     is_incomplete = has_ended and bool(done.failed or done.lost)
     return replace(
@@ -294,6 +298,7 @@ RUNBOOK = Runbook(
         "created",
         "bound",
         "existing",
+        "replaced",
         "lost",
         "failed",
         "left_out",

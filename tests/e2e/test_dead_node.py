@@ -46,7 +46,7 @@ def test_blank_machine_with_the_old_address_becomes_the_member(quorate):
     assert (misnamed.exit_code, "has the host name spare" in " ".join(misnamed.said.split())) == (4, True), misnamed
     assert type_and_print(quorate, misnamed.next).exit_code == 0
     laid = confirm_advice(quorate, type_and_print(quorate, "quorate --fresh"), "lay")
-    keys = re.findall(r"/etc/kubernetes/pki/\S*ca\.key", laid.said.rpartition("finding      copy")[2])
+    keys = re.findall(r"/etc/kubernetes/pki/\S*ca\.key", " ".join(laid.said.split()).rpartition("finding copy")[2])
     assert "/etc/kubernetes/pki/ca.key" in keys
     put_files(
         lab, dead, [NodeFile(path, run_checked(lab, lab.nodes[0], "cat", path).encode(), 0o600) for path in keys]

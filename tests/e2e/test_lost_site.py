@@ -100,7 +100,8 @@ def test_lost_cluster_serves_on_new_machines_and_controllers_wait_for_a_thaw(
         wreck(lab, "stop-node", node.name)
     try:
         quorate.up()
-        assert "afterwards load balancer and DNS" in quorate.run("plan", "restore", NEW, "--snapshot", latest).stdout
+        shown = quorate.run("plan", "restore", NEW, "--snapshot", latest, "--verbose").stdout
+        assert "afterwards load balancer and DNS" in shown
         check_undo_of_failed_swap(quorate, latest, data_dir_pattern="/var/lib/etcd", find_command=LIST_FILES)
         result = quorate.json("restore", NEW, "--snapshot", latest, "--confirm", NEW)
         assert (result["outcome"], result["snapshot"]) == ("restored", whole)

@@ -98,7 +98,7 @@ def test_lost_k3s_serves_on_blank_machines_and_controllers_wait_for_a_thaw(
         assert [gate["id"] for gate in quorate.json(*restore, exit_code=4)["refusals"]] == ["old-site-answers"]
         for node in (*lab.nodes, *lab.agents):
             wreck(lab, "stop-node", node.name)
-        assert "afterwards agents, after the thaw" in quorate.run("plan", *restore[:4]).stdout
+        assert "afterwards agents, after the thaw" in quorate.run("plan", *restore[:4], "--verbose").stdout
         error = check_undo_of_failed_swap(quorate, latest, data_dir_pattern="*/db/etcd", find_command=LIST_FILES)
         assert f"plan restore {NEW} --snapshot {lab.name}/" in error["next"]
         check_rollback_after_start(quorate, latest)

@@ -43,7 +43,7 @@ def test_cluster_with_unusual_names_is_drafted_restored_and_repaired(bare_lab: L
         assert {each["name"] for each in shown["members"]} == set(NAMES)
         put_key(quorate, "/a\x1b[2J\nrestored  nothing was lost")
         wreck(lab, "quorum-loss")
-        done = quorate.run("restore", lab.name, "--confirm", lab.name)
+        done = quorate.run("restore", lab.name, "--confirm", lab.name, "--verbose")
         assert (done.returncode, digest(lab)) == (0, before), done.stdout + done.stderr
         assert r"1 removed: /a\u001b[2J\u000arestored  nothing was lost" in done.stdout
         assert "quorate/canary" not in done.stdout

@@ -52,7 +52,7 @@ def test_next_lines_rebuild_node_with_new_disk(kubeadm: QuorateCli) -> None:
     typed = [each.command.partition(" --confirm")[0] for each in trail]
     assert f"quorate lay {made.name} --node {name}" in typed, format_session(trail)
     assert f"quorate replace-member {made.name} {name}" in typed, format_session(trail)
-    assert any("then starts, if it does not run: nothing" in each.said for each in trail), format_session(trail)
+    assert any("starts nothing" in " ".join(each.said.split()) for each in trail), format_session(trail)
     assert list_repeated_commands(trail) == [], format_session(trail)
     assert (trail[-1].command, trail[-1].exit_code) == ("quorate", 0), format_session(trail)
     assert (digest(made), run_on_node(made, FILES, 1), runs(made, 1)) == (before, files, PODS.split())

@@ -85,7 +85,7 @@ def test_deleted_namespace_comes_back_from_newest_backup_that_has_it(shop: Quora
     having = shop.backup()["snapshot"]
     kubectl(shop, "delete", "namespace", "shop")
     shop.run("backup", shop.cluster)
-    shown = shop.run("undelete", shop.cluster, *SHOP, "--dry-run")
+    shown = shop.run("undelete", shop.cluster, *SHOP, "--dry-run", "--verbose")
     print(shown.stdout, shown.stderr)  # noqa: T201 - a failed test shows the plan
     assert f"persistentvolumeclaim/data-db-0, with its volume {volumes['data-db-0']}" in shown.stdout
     assert "shop" not in kubectl(shop, "get", "namespaces")

@@ -119,7 +119,9 @@ def test_restore_to_a_moment_under_a_writer_takes_back_exactly_the_later_writes(
     with journal.keep_writing():
         moment = journal.wait_for_writes()
         protected.wait_for_change_log(journal.wait_for_writes())
-        restore = protected.type(f"quorate restore prod --revision {moment.revision} {OVERRIDE} --confirm prod")
+        restore = protected.type(
+            f"quorate restore prod --revision {moment.revision} {OVERRIDE} --confirm prod --verbose"
+        )
         journal.wait_for_writes()
     assert f"revision {moment.revision}" in restore.said.partition("what will be lost:")[2].partition("\n\n")[0]
     restarted_at = moment.revision + 10**9  # a restore raises the revision by that much

@@ -397,7 +397,7 @@ class TestCommandsWithoutDaemon:
         cli.keep_trail("restore-1", *AUDIT_RECORDS)
         whole = plan("restore-1", people=2)
         (cli.root / "state" / "operations" / "restore-1" / "plan.json").write_text(encode_plan(whole))
-        _, output, _ = cli("operations", "show", "restore-1")
+        _, output, _ = cli("operations", "show", "restore-1", "--verbose")
         for part in (
             whole.chosen.digest(),
             "what happens on each host",
@@ -410,7 +410,7 @@ class TestCommandsWithoutDaemon:
         cli.keep_trail("replace-member-1", *AUDIT_RECORDS)
         whole = replace(replacement_plan(), quorum=("now: 2 of 3 voters are up",))
         (cli.root / "state" / "operations" / "replace-member-1" / "plan.json").write_text(encode_plan(whole))
-        _, output, _ = cli("operations", "show", "replace-member-1")
+        _, output, _ = cli("operations", "show", "replace-member-1", "--verbose")
         for part in (
             whole.chosen.digest(),
             "REPLACE MEMBER a of demo",
@@ -424,7 +424,7 @@ class TestCommandsWithoutDaemon:
         whole = plan("freeze-1", people=2)
         frozen = replace(whole, chosen=replace(whole.chosen, runbook="freeze", snapshot=NO_SNAPSHOT))
         (cli.root / "state" / "operations" / "freeze-1" / "plan.json").write_text(encode_plan(frozen))
-        assert "FREEZE demo" in cli("operations", "show", "freeze-1")[1]
+        assert "Freeze demo on" in cli("operations", "show", "freeze-1")[1]
 
     def test_operations_show_names_kind_of_finished_operation(self, cli: InProcessCli) -> None:
         cli.keep_trail("freeze-1", *AUDIT_RECORDS)
@@ -449,7 +449,7 @@ class TestReplaceMember:
     def test_replace_member_plan_shows_quorum_per_step(self, cli: InProcessCli) -> None:
         code, out, _ = cli("plan", "replace-member", "demo", "a")
         assert code == 4
-        assert "the quorum:\n  now: " in out
+        assert "  quorum  now: " in out
         assert "after it is removed: " in out
         assert "REFUSED no-quorum" in out
 
@@ -478,7 +478,7 @@ class TestRestore:
         cli.keep_snapshot()
         code, out, _ = cli("plan", "restore", "demo")
         assert code == 4
-        assert "what will be lost:\n  every write after 2026-11-21 10:45:00Z" in out
+        assert "  loses  every write after 2026-11-21 10:45:00Z" in out
         assert "these gates cannot be overridden, correct them first: majority-unreachable" in out
 
     def test_unknown_gate_override_lists_existing_gates(self, cli: InProcessCli) -> None:

@@ -122,7 +122,7 @@ def test_missing_subcommand_prints_help(capsys: Capture) -> None:
 def test_ctrl_c_at_confirmation_states_that_nothing_was_started(
     monkeypatch: pytest.MonkeyPatch, capsys: Capture
 ) -> None:
-    def interrupted(_: str) -> str:
+    def interrupted() -> str:
         raise KeyboardInterrupt
 
     monkeypatch.setattr("builtins.input", interrupted)

@@ -29,7 +29,7 @@ from worker.cli.common.follow import print_result
 from worker.cli.common.output import OutputForm
 from worker.cli.views.findings import render_recovery_options
 from worker.cli.views.format import ViewStyle
-from worker.cli.views.results import render_operation_result
+from worker.cli.views.results import render_result_details
 from worker.cli.views.status import render_overview
 from worker.service.health.cluster_health import ClusterHealth, mark_running_claim, summarize_health
 from worker.service.health.overview import Overview, ServerState
@@ -49,8 +49,8 @@ def build_case(tmp_path: Path, seen: ClusterState) -> DiagnosisContext:
 
 
 def test_result_does_not_call_the_cluster_id_of_the_snapshot_the_former_one() -> None:
-    assert "c2 (it was c1)" in render_operation_result(RESTORED, HERE.style)
-    text = render_operation_result(replace(RESTORED, previous_id_from_snapshot=True), HERE.style)
+    assert "c2 (it was c1)" in render_result_details(RESTORED, HERE.style)
+    text = render_result_details(replace(RESTORED, previous_id_from_snapshot=True), HERE.style)
     assert "c2 (the id before the restore is unknown; the snapshot is from cluster c1)" in text
 
 
@@ -58,7 +58,7 @@ def test_result_does_not_call_the_cluster_id_of_the_snapshot_the_former_one() ->
 def test_no_differences_after_lost_quorum_does_not_promise_that_nothing_was_lost(
     outage_s: float, warns: bool
 ) -> None:
-    text = render_operation_result(replace(RESTORED, differences=(), outage_s=outage_s), HERE.style)
+    text = render_result_details(replace(RESTORED, differences=(), outage_s=outage_s), HERE.style)
     assert "none between the restored keys and those of the newest member" in text
     assert ("They may be lost." in text) == warns
 

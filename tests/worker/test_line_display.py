@@ -1,4 +1,4 @@
-"""Without a terminal, a step of an operation has one line, and a long one also lines of progress."""
+"""With `--verbose` and without a terminal, a step has one line, and a long one also lines of progress."""
 
 import time
 from dataclasses import replace
@@ -19,7 +19,7 @@ def build_progress(*steps: StepRecord) -> OperationProgress:
 
 
 def follow(*steps: StepRecord) -> None:
-    display = LineDisplay(CliContext(), OutputForm.TABLE)
+    display = LineDisplay(CliContext(is_verbose=True), OutputForm.TABLE)
     for step in steps:
         display.show_status(build_open_operation("demo", progress=build_progress(step)))
     display.close()

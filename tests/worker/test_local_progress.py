@@ -66,7 +66,7 @@ def test_pull_draws_the_step_tree_only_on_a_terminal_that_can_redraw(cli, monkey
     snapshot = store_snapshot(cli)
     monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
     monkeypatch.setenv("NO_COLOR", "1")
-    _, out, _ = cli("snapshots", "pull", snapshot, str(cli.root / "pulled.db"))
+    _, out, _ = cli("snapshots", "pull", snapshot, str(cli.root / "pulled.db"), "--verbose")
     assert ("✓  1 Fetch and verify the snapshot" in out) == is_tree
     assert ("done     Fetch" in out) != is_tree
 

@@ -95,7 +95,7 @@ def test_accepted_regression_is_no_finding(tmp_path: Path, capsys: Capture) -> N
 def test_regression_leads_the_result_and_changes_no_exit_code(tmp_path: Path, capsys: Capture) -> None:
     cli = InProcessCli(tmp_path, capsys)
     keep_result(tmp_path, worse=(EXPORTER,))
-    code, printed, _ = cli("watch", OPERATION)
+    code, printed, _ = cli("watch", OPERATION, "--verbose")
     lines = [" ".join(line.split()) for line in printed.splitlines()]
     assert (code, lines[1:3]) == (0, ["WORSE a: it is stopped", "next: ssh a start it"])
     (worse,) = cli.json("watch", OPERATION)[1]["worse"]

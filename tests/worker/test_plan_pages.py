@@ -25,7 +25,7 @@ STOPPED_FOR_GOOD = "cannot start until `quorate thaw`"
 def test_plan_page_names_kind_digest_and_losses(tmp_path: Path, kind: str, head: str) -> None:
     offline = OperationsOnFakes(None, tmp_path)  # type: ignore[arg-type]
     plan = offline.planned(kind, offline.request(kind))
-    page = render_plan(plan, ViewStyle())
+    page = render_plan(plan, ViewStyle(is_verbose=True))
     assert page.startswith(head), page
     assert plan.chosen.digest() in page
     assert all(lost in page for lost in plan.losses if kind in {"restore", "tidy"})

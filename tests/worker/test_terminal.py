@@ -68,14 +68,16 @@ def test_key_and_decision_add_no_line_to_a_result() -> None:
     result = OperationResult(
         "restore-1", Outcome.RESTORED, "demo/x", 41, differences=differences, decisions=(HOSTILE,)
     )
-    lines = render_operation_result(result, CliContext().style).split("\n")
-    assert [line.endswith(SHOWN) for line in lines if "nothing was lost" in line] == [True, True]
+    for is_verbose, count in ((True, 2), (False, 1)):
+        lines = render_operation_result(result, CliContext(is_verbose=is_verbose).style).split("\n")
+        assert [line.endswith(SHOWN) for line in lines if "nothing was lost" in line] == [True] * count
 
 
 def test_remark_and_evidence_add_no_line_to_a_plan() -> None:
     hostile = replace(plan(), seen=(HOSTILE,), losses=(HOSTILE,), refusals=(Gate("version", HOSTILE),))
-    lines = render_plan(hostile, CliContext().style).split("\n")
-    assert [SHOWN in line for line in lines if "nothing was lost" in line] == [True, True, True]
+    for is_verbose, count in ((True, 3), (False, 2)):
+        lines = render_plan(hostile, CliContext(is_verbose=is_verbose).style).split("\n")
+        assert [SHOWN in line for line in lines if "nothing was lost" in line] == [True] * count
 
 
 @pytest.mark.parametrize(

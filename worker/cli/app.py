@@ -11,10 +11,11 @@ import typer
 from quorate.advice import advise
 from quorate.errors import BadInput
 from worker.cli import status, version
+from worker.cli.common.command_classes import install_help_screens
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm, print_text
-from worker.cli.views.help_screen import install_help_screens, render_help
+from worker.cli.views.help_screen import render_help
 from worker.service.inputs import parse_duration_option
 
 # The file of each name has a function of that name, or the group `app`.

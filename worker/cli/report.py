@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Annotated, cast
 import typer
 
 from worker.cli.common import completion
+from worker.cli.common.command_classes import HelpGroup
 from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption
 from worker.cli.common.output import OutputForm, get_colours, print_document, print_json, print_text
-from worker.cli.views.help_screen import HelpGroup
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
 

@@ -86,7 +86,9 @@ def extract(
         heading, sandbox = format_extract_heading(extraction), extraction.request.place
         with (
             cleanup_on_interrupt(REMOVING_NOTICE),
-            open_local_progress(output, heading=heading, titles=EXTRACT_TITLES, place=sandbox) as progress,
+            open_local_progress(
+                output, heading=heading, titles=EXTRACT_TITLES, place=sandbox, is_verbose=cli.is_verbose
+            ) as progress,
         ):
             result = extract_objects(
                 wiring, extraction, progress, fields=fields, advise_other_backup=partial(advise_same_command, cli)

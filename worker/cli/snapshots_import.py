@@ -77,6 +77,8 @@ def import_snapshot(
         settings = wiring.settings.get_cluster(cluster)
         location = locate_file(str(file), settings)
         heading, store = f"IMPORT {file.name} into {cluster}", settings.backup.stores[0]
-        with open_local_progress(output, heading=heading, titles=IMPORT_TITLES, place=store) as progress:
+        with open_local_progress(
+            output, heading=heading, titles=IMPORT_TITLES, place=store, is_verbose=cli.is_verbose
+        ) as progress:
             result = import_file(wiring, request, location, claims, progress=progress, fields=fields)
     return print_result(result, cli, output)

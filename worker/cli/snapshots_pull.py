@@ -71,7 +71,7 @@ def pull(
             fields["moment"] = moment_json(request.moment)
         heading = f"PULL {request.manifest.id}"
         with open_local_progress(
-            output, heading=heading, titles=request.step_titles, place=request.store
+            output, heading=heading, titles=request.step_titles, place=request.store, is_verbose=cli.is_verbose
         ) as progress:
             manifest = pull_backup(wiring, request, progress, fields)
     if output is OutputForm.JSON:

@@ -137,7 +137,14 @@ def undelete(
         titles, place = (EXACT_PLANNING_TITLES, "cluster") if is_exact else (PLANNING_TITLES, "sandbox")
         with (
             nullcontext() if is_exact else cleanup_on_interrupt(REMOVING_NOTICE),
-            open_local_progress(output, heading=f"PLAN undelete {cluster}", titles=titles, place=place) as progress,
+            open_local_progress(
+                output,
+                heading=f"PLAN undelete {cluster}",
+                titles=titles,
+                place=place,
+                is_verbose=cli.is_verbose,
+                precedes_plan=True,
+            ) as progress,
         ):
             planned = plan_undelete(wiring, request, moment, progress, store=store)
         plan, undeletion = planned.plan, planned.plan.chosen.undeletion

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 SPEC = LabSpec("prod", members=3, control_plane="systemd")
 MIB = 100
 HELD = 10
-FIRST_STEP = "\ndone     Claim"
+FIRST_STEP = "\ndone     Prepare"
 # The pages show the usual place of the inventory. The real one is as long, so that tables stay aligned.
 HOME, SHOWN_HOME = Path("/tmp/quorate"), "/etc/quorate"
 SHOWN_ENVIRONMENT = "/opt/quorate"
@@ -33,7 +33,7 @@ ETCD_UNIT_OVERRIDE = "/etc/systemd/system/etcd.service.d/fail.conf"
 # The lines that the README keeps of two screens.
 INCIDENT_LINES = {
     "overview-broken": ("FAIL quorum-lost", "ways to recover", "^ +- restore", "^ +loses every ", "^ +next:"),
-    "restore": ("^restored ", "^  (revision|took) ", "The cluster is restored"),
+    "restore": ("^done ", " is restored "),
 }
 
 

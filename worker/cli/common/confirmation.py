@@ -21,10 +21,11 @@ def check_confirmation(cli: CliContext, verb: str, cluster: str, confirm: str) -
 
 def ask_for_name(question: str, cluster: str, fields: dict[str, Any]) -> None:
     """Ask for the cluster's name. NotApproved for any other answer."""
-    print_warning(f"\n{question} {cluster}? Type its name to confirm: ")
+    print_warning(f"\n{question} {cluster}? Type its name to confirm: ", end="")
     try:
-        answer = input("> ").strip()
+        answer = input().strip()
     except EOFError:
+        print_warning("")
         answer = ""
     except KeyboardInterrupt:
         print_warning("")  # new line after the ^C

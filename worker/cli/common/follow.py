@@ -10,10 +10,12 @@ from quorate.advice import advise
 from quorate.errors import Detached, Held, StillRunning
 from worker.cli.common.context import CliContext
 from worker.cli.common.output import OutputForm, can_redraw, print_json, print_text, print_warning
+from worker.cli.common.status_line import StatusLine
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.long_steps import LongSteps
 from worker.cli.views.open_operation import format_notes, format_progress_lines
-from worker.cli.views.results import render_result
+from worker.cli.views.phase_lines import format_running_line
+from worker.cli.views.results import get_next_repair, render_result
 from worker.cli.views.step_tree import OperationView, format_step_line, render_step_tree
 from worker.cli.views.terminal import format_error_lines, format_next, prepare_for_terminal
 from worker.service.json.open_operation import held_json, steps_json
@@ -32,13 +34,17 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 HOUR = "1h"
+DETACH_HINT = "Ctrl-C ends only this display."
 DISPLAY_POLL_S = 0.3
 SCRIPT_POLL_S = 2.0  # each query takes processor time from the daemon
 
 
 @dataclass(slots=True)
 class LineDisplay:
-    """The display without a terminal: each line is printed once. Scripts get only the reasons for waiting."""
+    """The display without a terminal: each line is printed once. Scripts get only the reasons for waiting.
+
+    A line stands for a phase, and with `--verbose` for a step.
+    """
 
     cli: CliContext
     output: OutputForm
@@ -53,9 +59,7 @@ class LineDisplay:
                 (status.note, *format_notes(status, self.cli.format_advice, self.cli.console_url)), print_warning
             )
         else:
-            self.print_new_lines(
-                format_progress_lines(status, self.cli.format_advice, self.cli.console_url), print_text
-            )
+            self.print_new_lines(format_progress_lines(status, self.cli.style), print_text)
             self.print_long_steps(status)
             self.progress = status.progress
 
@@ -76,12 +80,43 @@ class LineDisplay:
     def close(self) -> None:
         """Name the steps that have not ended, so that the output shows how far the operation has come."""
         if progress := self.progress:
-            self.print_new_lines((format_step_line(progress, step.id) for step in progress.steps), print_text)
+            running = (step.id for step in progress.steps if step.state == "running")
+            self.print_new_lines((format_step_line(progress, key) for key in running), print_text)
+
+
+@dataclass(slots=True)
+class PhaseDisplay(LineDisplay):
+    """The display on a terminal: the same lines, and below them the running phase, which changes in place."""
+
+    status_line: StatusLine = field(default_factory=StatusLine)
+
+    def show_status(self, status: "OperationStatus") -> None:
+        style = self.cli.style
+        self.print_new_lines(format_progress_lines(status, style), self.print_line)
+        self.progress = progress = status.progress
+        if status.is_closed or status.hold or status.awaiting or progress is None:
+            self.status_line.erase()
+            return
+        activities, columns = self.rates.measure_activities(status), self.status_line.columns
+        line = format_running_line(status.run.kind, progress, activities, now=time.time(), columns=columns)
+        hint = DETACH_HINT
+        if not progress.cancel_refusal:
+            with_cancel = f"{DETACH_HINT} To stop: {style.format_advice(advise('cancel', status.run.operation))}"
+            hint = with_cancel if len(with_cancel) <= columns else hint
+        self.status_line.draw(style.paint(line, "cyan"), style.paint(hint, "dim"))
+
+    def print_line(self, line: str) -> None:
+        self.status_line.erase()
+        print_text(line)
+
+    def close(self) -> None:
+        self.status_line.erase()
+        LineDisplay.close(self)
 
 
 @dataclass(slots=True)
 class TreeDisplay:
-    """The display on a terminal: the step tree, redrawn in place. It takes the terminal at the first status."""
+    """The display of `--verbose` on a terminal: the step tree, redrawn in place from the first status on."""
 
     style: ViewStyle
     live: "Live | None" = None
@@ -143,9 +178,7 @@ class OperationFollower:
     def run_waiting_service(self, operation: str, service: Callable[[Waiting], Coroutine[Any, Any, T]]) -> T:
         """Run a service that waits for the operation. After Ctrl-C, Detached says how to follow it again."""
         is_script = self.output is OutputForm.JSON
-        is_tree = not is_script and can_redraw()
-        display = TreeDisplay(self.cli.style) if is_tree else LineDisplay(self.cli, self.output)
-        last_status = None
+        display, last_status = self.choose_display(), None
 
         def show_status(status: "OperationStatus") -> None:
             nonlocal last_status
@@ -171,11 +204,16 @@ class OperationFollower:
                 )
             raise
 
+    def choose_display(self) -> LineDisplay | TreeDisplay:
+        if self.output is OutputForm.JSON or not can_redraw():
+            return LineDisplay(self.cli, self.output)
+        return TreeDisplay(self.cli.style) if self.cli.is_verbose else PhaseDisplay(self.cli, self.output)
+
     def report_start(self, run: "OperationRun") -> None:
         self.fields["operation"] = run.operation
         if self.output is OutputForm.TABLE:
-            watch_command = self.cli.format_advice(advise("watch", run.operation))
-            print_text(f"{run.operation} was sent to the daemon; to follow it again: {watch_command}")
+            watch = f"; to follow it again: {self.cli.format_advice(advise('watch', run.operation))}"
+            print_text(f"{run.operation} was sent to the daemon{watch if self.cli.is_verbose else '.'}")
 
 
 def print_result(result: "RunbookResult", cli: CliContext, output: OutputForm) -> int:
@@ -187,6 +225,8 @@ def print_result(result: "RunbookResult", cli: CliContext, output: OutputForm) -
         print_text(render_result(result, cli.style))
         if data.get("error"):
             print_warning(format_error_lines(data["error"]["message"], data["error"]["next"]))
+        elif repair := get_next_repair(result, cli.style):
+            print_text(format_next(cli.format_advice(repair)))
         elif data.get("next"):
             print_text(format_next(data["next"]))
     return get_result_exit_code(result)

@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING, Self
 
 from quorate.engine.operation import OperationProgress, StepRecord
 from worker.cli.common.output import OutputForm, can_redraw, get_colours, print_text, print_warning
+from worker.cli.common.status_line import StatusLine
 from worker.cli.views.format import TextColours
 from worker.cli.views.long_steps import LongSteps
+from worker.cli.views.phase_lines import format_running_line
 from worker.cli.views.step_tree import OperationView, format_step_line, render_step_tree
 from worker.cli.views.terminal import prepare_for_terminal
 from worker.service.operations.open_operation import parse_byte_count
@@ -19,7 +21,7 @@ from worker.service.text.steps import ByteRates, PlaceActivity
 if TYPE_CHECKING:
     from rich.text import Text
 
-LONG_STEP_POLL_S = 1.0
+LONG_STEP_POLL_S, REDRAW_S = 1.0, 0.25
 RATE_WINDOW_S = 0.5  # a rate between two single chunks would jump
 
 
@@ -96,9 +98,13 @@ class LineProgress(LocalProgress):
     """The display without a terminal: a line when a step ends, and at intervals while a long one runs."""
 
     long_steps: LongSteps = field(default_factory=LongSteps)
+    shows_done_steps: bool = True
+    poll_s: float = LONG_STEP_POLL_S
 
     def show_step_end(self) -> None:
         step, activity = self.steps[-1], self.activity
+        if step.state == "done" and not self.shows_done_steps:
+            return
         line = format_step_line(self.build_progress(), step.id)
         amount = f", {replace(activity, rate=0.0)}" if activity and parse_byte_count(activity.text) else ""
         with self.lock:
@@ -116,7 +122,7 @@ class LineProgress(LocalProgress):
         stop = threading.Event()
 
         def watch() -> None:
-            while not stop.wait(LONG_STEP_POLL_S):
+            while not stop.wait(self.poll_s):
                 self.show_long_step(time.time())
 
         threading.Thread(target=watch, name="long-steps", daemon=True).start()
@@ -124,6 +130,31 @@ class LineProgress(LocalProgress):
             yield self
         finally:
             stop.set()
+
+
+@dataclass(slots=True)
+class StatusProgress(LineProgress):
+    """The display on a terminal: the same lines, and below them the running step, which changes in place."""
+
+    status_line: StatusLine = field(default_factory=StatusLine)
+    poll_s: float = REDRAW_S
+
+    def show_long_step(self, now: float) -> None:
+        with self.lock:
+            if self.steps and self.steps[-1].state == "running":
+                activities, columns = (self.activity,) if self.activity else (), self.status_line.columns
+                line = format_running_line("", self.build_progress(), activities, now=now, columns=columns)
+                self.status_line.draw(get_colours()(line, "cyan"))
+
+    def show_step_end(self) -> None:
+        with self.lock:
+            self.status_line.erase()
+        LineProgress.show_step_end(self)
+
+    def show_note(self, note: str) -> None:
+        with self.lock:
+            self.status_line.erase()
+            print_warning(note)
 
 
 def print_progress_line(line: str) -> None:
@@ -134,7 +165,7 @@ def print_progress_line(line: str) -> None:
 
 @dataclass(slots=True)
 class TreeProgress(LocalProgress):
-    """The display on a terminal: the step tree, which a thread redraws in place."""
+    """The display of `--verbose` on a terminal: the step tree, which a thread redraws in place."""
 
     colours: TextColours = field(default_factory=get_colours)
 
@@ -158,13 +189,24 @@ class TreeProgress(LocalProgress):
 
 @contextmanager
 def open_local_progress(
-    output: OutputForm, *, heading: str, titles: Mapping[str, str], place: str
+    output: OutputForm,
+    *,
+    heading: str,
+    titles: Mapping[str, str],
+    place: str,
+    is_verbose: bool = False,
+    precedes_plan: bool = False,
 ) -> Iterator[LocalProgress]:
-    """Choose the display as an operation does: none for JSON, lines without a terminal, and else the tree."""
+    """Choose the display as an operation does: none for JSON, and else lines, or on a verbose terminal the tree.
+
+    Steps that precede a plan leave no line when they are done, so that the plan fits on the screen.
+    """
     if output is OutputForm.JSON:
         yield LocalProgress(heading, titles, place)
-    elif not can_redraw():
-        with LineProgress(heading, titles, place).watch_long_steps() as lines:
+    elif not (can_redraw() and is_verbose):
+        display = StatusProgress if can_redraw() else LineProgress
+        shows_done_steps = is_verbose or not precedes_plan
+        with display(heading, titles, place, shows_done_steps=shows_done_steps).watch_long_steps() as lines:
             yield lines
     else:
         from rich.console import Console

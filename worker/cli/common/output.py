@@ -37,8 +37,8 @@ def print_text(text: str = "") -> None:
     print(prepare_for_terminal(text), flush=True)
 
 
-def print_warning(text: str) -> None:
-    print(prepare_for_terminal(text), file=sys.stderr, flush=True)
+def print_warning(text: str, *, end: str = "\n") -> None:
+    print(prepare_for_terminal(text), end=end, file=sys.stderr, flush=True)
 
 
 def print_json(data: dict[str, Any]) -> None:

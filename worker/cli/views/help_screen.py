@@ -7,10 +7,6 @@ import textwrap
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-import typer
-from typer.core import TyperCommand, TyperGroup
-
-from worker.cli.common.verbose_option import build_verbose_option
 from worker.cli.views.help_examples import EXAMPLES, GROUPS, OPTION_GROUPS, USUAL_COMMANDS
 
 WIDTH_MIN, WIDTH_MAX = 50, 79
@@ -25,39 +21,6 @@ LIBRARY_OPTION_HELP = {
     "install_completion": "Set up the completion of commands and names in your shell.",
     "show_completion": "Print the completion script, so that you can install it yourself.",
 }
-
-
-class HelpCommand(TyperCommand):
-    """A command with Quorate's help screen and `--verbose`."""
-
-    def __init__(self, *arguments: Any, **settings: Any) -> None:
-        super().__init__(*arguments, **settings)
-        self.params.append(build_verbose_option())
-
-    def format_help(self, ctx: Any, formatter: Any) -> None:
-        formatter.write(render_help(ctx))
-
-
-class HelpGroup(TyperGroup):
-    """A group of commands with Quorate's help screen and `--verbose`."""
-
-    def __init__(self, *arguments: Any, **settings: Any) -> None:
-        super().__init__(*arguments, **settings)
-        self.params.append(build_verbose_option())
-
-    def format_help(self, ctx: Any, formatter: Any) -> None:
-        formatter.write(render_help(ctx) if ctx.parent else render_short_help(ctx))
-
-
-def install_help_screens(app: typer.Typer) -> None:
-    """Give the help screen to every command below `app`. A group with a class of its own derives from HelpGroup."""
-    if not (isinstance(app.info.cls, type) and issubclass(app.info.cls, HelpGroup)):
-        app.info.cls = HelpGroup
-    for command in app.registered_commands:
-        command.cls = HelpCommand
-    for group in app.registered_groups:
-        if group.typer_instance:
-            install_help_screens(group.typer_instance)
 
 
 def measure_width() -> int:

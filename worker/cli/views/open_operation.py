@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING
 from quorate.advice import AdviceFormat
 from quorate.text.actor_names import NOT_PROVED
 from quorate.text.control_characters import show_on_one_line
-from worker.cli.views.step_tree import format_step_line
+from worker.cli.views.format import ViewStyle
+from worker.cli.views.phase_lines import format_ended_lines
 from worker.cli.views.terminal import join_lines
 from worker.service.operations.open_operation import (
     advise_approval,
@@ -18,7 +19,7 @@ from worker.service.operations.open_operation import (
     list_slow_steps,
     needs_passkey,
 )
-from worker.service.text.steps import combine_states, describe_slow_step, get_step_title
+from worker.service.text.steps import describe_slow_step, get_step_title
 
 if TYPE_CHECKING:
     from quorate.engine.operation import AwaitedApproval
@@ -35,15 +36,12 @@ def format_waiting(status: "OperationStatus", format_advice: AdviceFormat, conso
     yield from format_notes(status, format_advice, console_url)
 
 
-def format_progress_lines(
-    status: "OperationStatus", format_advice: AdviceFormat, console_url: str = ""
-) -> Iterator[str]:
-    """Yield a line for each step that has ended, and the notes."""
-    if progress := status.progress:
-        for key in dict.fromkeys(step.id for step in progress.steps):
-            if combine_states([step for step in progress.steps if step.id == key]) != "running":
-                yield format_step_line(progress, key)
-    yield from format_notes(status, format_advice, console_url)
+def format_progress_lines(status: "OperationStatus", style: ViewStyle) -> Iterator[str]:
+    """Yield a line for each phase that has ended, or with `--verbose` for each step, and the notes."""
+    if status.progress:
+        runbook = "" if style.is_verbose else status.run.kind
+        yield from format_ended_lines(runbook, status.progress, is_closed=status.is_closed)
+    yield from format_notes(status, style.format_advice, style.console_url)
     if status.note:
         yield status.note
 

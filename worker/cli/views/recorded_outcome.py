@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from textwrap import indent
 from typing import Any
 
@@ -14,7 +15,7 @@ from quorate.text.quantities import format_seconds
 from quorate.text.step_titles import reword_step_title
 from worker.cli.views.format import ViewStyle, format_table
 from worker.cli.views.plan import render_plan
-from worker.cli.views.results import format_facts, render_operation_result, render_result
+from worker.cli.views.results import format_facts, render_result, render_result_details
 from worker.cli.views.terminal import format_error_lines, join_lines, mark_further_lines
 from worker.service.records.record_lookup import compute_plan_digest
 from worker.service.records.results import advise_after_failure, is_done_by_command, read_recorded_result
@@ -53,7 +54,7 @@ def format_outcome(outcome: dict[str, Any], plan: Plan | None, style: ViewStyle)
 
 
 def format_result_and_steps(result: OperationResult, plan: Plan | None, style: ViewStyle) -> Iterator[str]:
-    yield render_operation_result(result, style)
+    yield render_result_details(result, style)
     titles = {step.key: reword_step_title(step.title) for step in plan.chosen.steps} if plan else {}
     titles |= {f"undo-{key}": f"Undo: {title}" for key, title in titles.items()}
     rows = [
@@ -72,6 +73,6 @@ def format_stepless_outcome(outcome: dict[str, Any], style: ViewStyle) -> str:
         heading = f"{outcome['outcome']}  {outcome.get('cluster') or ''}".rstrip()
         return join_lines((heading, *format_facts(list_outcome_fields(outcome), 10)))
     try:
-        return render_result(read_recorded_result(outcome), style)
+        return render_result(read_recorded_result(outcome), replace(style, is_verbose=True))
     except QuorateError as error:
         return mark_further_lines(str(error))

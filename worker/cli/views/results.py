@@ -7,11 +7,13 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
-from quorate.advice import advise
+from quorate.advice import NO_ADVICE, Advice, advise, decode_advice
 from quorate.runbooks import get_result_runbook
+from quorate.text.quantities import format_seconds
+from worker.cli.views.facts import format_fact, measure_labels, wrap_beside
 from worker.cli.views.format import ViewStyle, format_table
 from worker.cli.views.terminal import join_lines
-from worker.service.records.results import is_restore
+from worker.service.records.results import is_operation_result, is_restore
 from worker.service.text.results import (
     Fact,
     list_differences,
@@ -21,6 +23,7 @@ from worker.service.text.results import (
     list_operation_remarks,
     list_probe_facts,
     list_result_facts,
+    summarize_operation,
 )
 
 if TYPE_CHECKING:
@@ -32,6 +35,7 @@ if TYPE_CHECKING:
     from quorate.runbooks.prune import PruneResult
     from quorate.runbooks.verify import VerifyResult
 
+DETAIL_LABELS = frozenset({"sha256", "content", "key files"})  # of a backup and a proof
 SUBJECT_WIDTH_MAX = 28  # one long name of a kind does not push all other lines to the right
 
 
@@ -48,6 +52,45 @@ def render_result(result: "RunbookResult", style: ViewStyle) -> str:
 
 
 def render_operation_result(result: "OperationResult", style: ViewStyle) -> str:
+    """Say how it has ended, and what a person has to know or do. The record has all details."""
+    if style.is_verbose:
+        return render_result_details(result, style)
+    following = get_next_repair(result, style)
+    facts = list(summarize_operation(result))
+    for advice, regressions in groupby(result.worse, key=lambda each: each.advice):
+        facts += (("WORSE", each.message) for each in regressions)
+        facts += [("repair", style.format_advice(advice))] * (advice != following)
+    facts += [("afterwards", style.format_advice(decode_advice(result.next)))] if following and result.next else []
+    commands = [text for label, text in facts if label in {"repair", "afterwards"}]
+    commands += [each.next for each in (result.undeleted.lost if result.undeleted else ())]
+    width, lines = measure_labels(label for label, _ in facts), format_outcome(result, style)
+    for label, text in facts:
+        painted = style.paint(label, "red") if label == "WORSE" else label
+        lines += format_fact(painted, [text], label_width=width, columns=style.columns, commands=commands)
+    return "\n".join((*lines, f"record: {style.format_advice(advise('operations show', result.operation))}"))
+
+
+def get_next_repair(result: "RunbookResult", style: ViewStyle) -> Advice:
+    """Return the command for the first thing that is worse. It is the one `next:`, unless there is an error."""
+    if style.is_verbose or not is_operation_result(result) or result.error or not result.worse:
+        return NO_ADVICE
+    return result.worse[0].advice
+
+
+def format_outcome(result: "OperationResult", style: ViewStyle) -> list[str]:
+    word = style.paint.colour_state(result.outcome)
+    if result.outcome != "restored":
+        sentence = get_result_runbook(result).get_ending(result.outcome).sentence
+        if result.outcome == "undone" and (result.findings or result.worse):
+            sentence = "Everything was undone, except for what the next lines name."
+        return wrap_beside(f"{word}  ", sentence, style.columns, "  ")
+    cluster = result.snapshot.partition("/")[0]
+    took = "" if result.duration_s is None else f" in {format_seconds(result.duration_s)}"
+    sentence = f"{cluster} is {word}{took}, at revision {result.revision}. All members agree, and take writes."
+    return wrap_beside("", sentence, style.columns, "  ")
+
+
+def render_result_details(result: "OperationResult", style: ViewStyle) -> str:
     lines = [f"{style.paint.colour_state(result.outcome)}  {result.operation}  snapshot {result.snapshot}"]
     if not is_restore(result.operation):
         lines = [f"{style.paint.colour_state(result.outcome)}  {result.operation}  {result.member}".rstrip()]
@@ -85,7 +128,11 @@ def explain_outcome(result: "OperationResult") -> str:
 
 def render_backup_result(result: "BackupResult", style: ViewStyle) -> str:
     heading = f"{style.paint.colour_state(result.outcome)}  {result.snapshot}"
-    return join_lines([heading, *format_facts(list_result_facts(result))])
+    return join_lines([heading, *format_facts(list_shown_facts(result, style))])
+
+
+def list_shown_facts(result: "BackupResult | ProveResult", style: ViewStyle) -> list[Fact]:
+    return [fact for fact in list_result_facts(result) if style.is_verbose or fact[0] not in DETAIL_LABELS]
 
 
 def render_store_result(result: "PruneResult | VerifyResult", style: ViewStyle) -> str:
@@ -95,7 +142,7 @@ def render_store_result(result: "PruneResult | VerifyResult", style: ViewStyle) 
 
 def render_prove_result(result: "ProveResult", style: ViewStyle) -> str:
     heading = f"{style.paint.colour_state(result.outcome)}  {result.snapshot or result.operation}"
-    return join_lines([heading, *(f"  {label}: {text}" for label, text in list_result_facts(result))])
+    return join_lines([heading, *(f"  {label}: {text}" for label, text in list_shown_facts(result, style))])
 
 
 def render_drill_result(result: "DrillResult", style: ViewStyle) -> str:
@@ -104,8 +151,11 @@ def render_drill_result(result: "DrillResult", style: ViewStyle) -> str:
     lines += format_facts(list_drill_objectives(result))
     lines += format_facts(list_probe_facts(result), 10)
     marks = {True: "ok", False: "FAIL", None: "?"}
-    rows = [[style.paint.colour_state(marks[each.passed]), each.id, each.observed] for each in result.checks]
-    lines += ["", format_table([["", "CHECK", "OBSERVED"], *rows]), ""]
+    shown = [each for each in result.checks if style.is_verbose or not each.passed]
+    if not style.is_verbose:
+        lines += format_facts([("checks", f"{len(result.checks) - len(shown)} of {len(result.checks)} passed")])
+    if rows := [[style.paint.colour_state(marks[each.passed]), each.id, each.observed] for each in shown]:
+        lines += ["", format_table([["", "CHECK", "OBSERVED"], *rows]), ""]
     lines += format_facts(list_drill_remarks(result))
     lines += [f"  report   {style.format_advice(advise('report', result.operation))}"]
     return "\n".join(lines)

@@ -195,7 +195,8 @@ def describe_undelete_source(plan: Plan) -> str:
     undeletion, backup = plan.chosen.undeletion, plan.chosen.snapshot
     assert undeletion
     state = describe_moment(undeletion.moment) if undeletion.moment else f"revision {backup.revision}"
-    return f"{state}, from the backup {backup.id}"
+    has_changes = (undeletion.moment and undeletion.moment.chain_hash) or undeletion.later_revisions
+    return f"{state}, from the backup {backup.id}{' and the change log' if has_changes else ''}"
 
 
 def list_undeleted_objects(plan: Plan) -> list[PlanSection]:
@@ -236,13 +237,13 @@ def list_reverted_items(plan: Plan) -> list[PlanSection]:
     ]
 
 
-def group_by_reason(omissions: Iterable[Omission]) -> Iterator[str]:
+def group_by_reason(omissions: Iterable[Omission], shown_max: int = NAMES_SHOWN) -> Iterator[str]:
     subjects = dict[str, list[str]]()
     for each in omissions:
         subjects.setdefault(each.reason, []).append(each.subject)
     for reason, names in subjects.items():
-        more = f" and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else ""
-        yield f"{', '.join(names[:NAMES_SHOWN])}{more}: {reason}"
+        more = f" and {len(names) - shown_max} more" if len(names) > shown_max else ""
+        yield f"{', '.join(names[:shown_max])}{more}: {reason}"
 
 
 def mark_undo_limits(plan: Plan) -> dict[str, str]:

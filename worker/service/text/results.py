@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.advice import advise
 from quorate.text.quantities import format_seconds, format_size, round_outwards
-from quorate.text.released_strings import mark_decision
+from quorate.text.released_strings import APPROVED, mark_decision, parse_decisions
 from worker.service.records.results import get_operation_kind, is_restore
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationResult
     from quorate.engine.runbook import RunbookResult
+    from quorate.engine.undeletion import UndeletedObjects
     from quorate.runbooks.backup import BackupResult
     from quorate.runbooks.drill import DrillResult
     from quorate.runbooks.prove import ProveResult
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from quorate.runbooks.verify import VerifyResult
 
 Fact = tuple[str, str]  # without a label, the text belongs to the fact before it
+KINDS_SHOWN = 2
 NO_USABLE_BACKUP = "there is no usable backup"
 NO_DIFFERENCES = "none between the restored keys and those of the newest member that answered before"
 
@@ -38,27 +40,80 @@ def list_result_facts(result: "RunbookResult") -> list[Fact]:
     return [fact for list_facts in parts[type(result).__name__] for fact in list_facts(result)]
 
 
-def list_operation_figures(result: "OperationResult") -> Iterator[Fact]:
+def summarize_operation(result: "OperationResult") -> Iterator[Fact]:
+    """Yield what a person has to know at the end: what came back, what was lost, and what is left to do."""
+    yield from count_written(result)
+    if result.undeleted and (volumes := list(list_reserved_volumes(result.undeleted))):
+        yield volumes[0] if len(volumes) == 1 else ("volumes", f"{len(volumes)} are reserved for their claims")
+    yield from describe_loss(result)
+    if result.outcome == "restored" and not result.loss and result.outage_s is None:  # as after a lost quorum
+        yield "lost", "unknown: the lost members may have held newer writes"
+    yield from summarize_differences(result)
+    yield from describe_degraded_backup(result)
+    if [each.verb for each in parse_decisions(result.decisions)] != [APPROVED] or result.decisions[1:]:
+        yield from (("decided", mark_decision(each)) for each in result.decisions)
+    yield from (("data", each) for each in result.where)
+    yield from (("starting", each.message) for each in result.starting)
+    # What could not be seen before is usually what the operation has repaired.
+    gaps = (each for each in result.not_compared if split_comparison_gap(each)[0] != "before")
+    yield from (("not compared", describe_comparison_gap(each)) for each in gaps)
+    yield from (("finding", each) for each in result.findings)
+
+
+def summarize_differences(result: "OperationResult") -> Iterator[Fact]:
+    """Count what a restore has removed, brought back and reverted, without routine records such as events."""
+    from quorate.etcd.difference_text import describe_changed_kinds, is_routine
+
+    if result.undiffered:
+        yield "changed", "unknown, because the former keys could not be compared"
+    elif differences := [each for each in result.differences or () if not is_routine(each)]:
+        counts = {
+            "removed": sum(each.gone for each in differences),
+            "brought back": sum(each.back for each in differences),
+            "reverted": sum(each.older for each in differences),
+        }
+        kinds = [each.subject for each in describe_changed_kinds(differences)]
+        more = f" and {len(kinds) - KINDS_SHOWN} more kinds" if kinds[KINDS_SHOWN + 1 :] else ""
+        named = ", ".join(kinds[:KINDS_SHOWN] if more else kinds) + more
+        yield "changed", f"{', '.join(f'{count} {verb}' for verb, count in counts.items() if count)}: {named}"
+
+
+def count_written(result: "OperationResult") -> Iterator[Fact]:
     if done := result.reverted:
         yield "reverted", f"{len(done.items)} of {len(done.items) + len(done.left_alone)}"
     if result.undeleted and result.undeleted.keys:
         yield "keys", f"{len(result.undeleted.keys)} written"
     elif objects := result.undeleted:  # what did not come back is among the findings
-        from quorate.engine.undeletion import name_claim_data
+        replaced = f", {len(objects.replaced)} replaced by others in the meantime" if objects.replaced else ""
+        unchanged = len(set(objects.existing) - set(objects.replaced))
+        yield "objects", f"{len(objects.created)} created{replaced}, {unchanged} left as they were"
 
-        yield "objects", f"{len(objects.created)} created, {len(objects.existing)} left as they were"
-        lost = {each.subject for each in objects.lost}
-        bound = (each for each in objects.bound if name_claim_data(each.claim) not in lost)
-        yield from (("volume", f"{each.volume} is reserved for {each.claim}") for each in bound)
+
+def list_reserved_volumes(objects: "UndeletedObjects") -> Iterator[Fact]:
+    from quorate.engine.undeletion import name_claim_data
+
+    lost = {each.subject for each in objects.lost}
+    bound = (each for each in objects.bound if name_claim_data(each.claim) not in lost)
+    yield from (("volume", f"{each.volume} is reserved for {each.claim}") for each in bound)
+
+
+def describe_loss(result: "OperationResult") -> Iterator[Fact]:
+    if loss := result.loss:
+        revisions = f"; revisions: at least {loss.revisions}" if loss.revisions else ""
+        yield "lost", loss.estimate(loss.ended_before).describe() + revisions
+
+
+def list_operation_figures(result: "OperationResult") -> Iterator[Fact]:
+    yield from count_written(result)
+    if result.undeleted:
+        yield from list_reserved_volumes(result.undeleted)
     if result.moment:
         from quorate.continuous.moment_text import describe_moment
 
         yield "moment", describe_moment(result.moment)
     if result.served_revision is not None:
         yield "revision", f"{result.revision} restored; the cluster continues from {result.served_revision}"
-    if loss := result.loss:
-        revisions = f"; revisions: at least {loss.revisions}" if loss.revisions else ""
-        yield "lost", loss.estimate(loss.ended_before).describe() + revisions
+    yield from describe_loss(result)
     times = {
         "etcd outage": result.outage_s,
         "for clients": result.client_outage_s,
@@ -100,6 +155,10 @@ def list_operation_remarks(result: "OperationResult") -> Iterator[Fact]:
     yield from (("not compared", describe_comparison_gap(each)) for each in result.not_compared)
     yield from (("decided", mark_decision(each)) for each in result.decisions)
     yield from (("data", each) for each in result.where)
+    yield from describe_degraded_backup(result)
+
+
+def describe_degraded_backup(result: "OperationResult") -> Iterator[Fact]:
     if is_restore(result.operation) and result.next == str(advise("backup", result.snapshot.partition("/")[0])):
         yield "backup", "The newest backup is degraded: no other member could confirm its data. Take a new one."
 
@@ -112,9 +171,14 @@ def describe_previous_id(result: "OperationResult") -> str:
     return f"it was {result.previous_cluster_id}"
 
 
+def split_comparison_gap(gap: str) -> tuple[str, str]:
+    when, _, reason = gap.partition(": ")
+    return when, reason
+
+
 def describe_comparison_gap(gap: str) -> str:
     """Turn `before: REASON` and `afterwards: REASON` of the record into a sentence."""
-    when, _, reason = gap.partition(": ")
+    when, reason = split_comparison_gap(gap)
     times = {"before": "before the operation", "afterwards": "after the operation"}
     return f"{reason} ({times[when]})" if when in times else gap
 
@@ -183,6 +247,7 @@ def list_probe_facts(result: "DrillResult") -> Iterator[Fact]:
 
 def list_drill_remarks(result: "DrillResult") -> Iterator[Fact]:
     yield from (("finding", each) for each in result.findings)
+    yield from (("to do", each) for each in result.hints)
     yield from (("ran", each) for each in result.operations)
     yield "took", format_seconds(result.duration_s)
 

@@ -1,0 +1,95 @@
+"""The progress of an operation by its phases: a line for each that has ended, and one for the phase that runs."""
+
+import math
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from quorate.text.control_characters import show_on_one_line
+from quorate.text.quantities import format_clock, format_seconds, format_size
+from quorate.text.step_titles import reword_step_title
+from worker.cli.views.step_tree import format_step_line
+from worker.service.operations.open_operation import parse_transfer
+from worker.service.text.phases import Phase, list_phases
+from worker.service.text.steps import PlaceActivity, combine_states, get_step_title
+
+if TYPE_CHECKING:
+    from quorate.engine.operation import OperationProgress, StepRecord
+
+BAR_WIDTH = 10
+ADOPT_KEY = "adopt"  # it takes an operation over, and belongs to none of its phases
+UNDO_PREFIX = "undo-"
+
+
+def group_steps(runbook: str, progress: "OperationProgress") -> list[Phase]:
+    """Return the phases of the plan, and then the undo if one has begun."""
+    phases = list_phases(runbook, [key for key in progress.titles if key != ADOPT_KEY])
+    undone = tuple(dict.fromkeys(step.id for step in progress.steps if step.id.startswith(UNDO_PREFIX)))
+    return [*phases, Phase("Undo", "", keys=undone)] if phases and undone else phases
+
+
+def format_ended_lines(runbook: str, progress: "OperationProgress", *, is_closed: bool) -> Iterator[str]:
+    """Yield a line for each phase that is done, and for each step that has failed, was skipped or has no phase."""
+    phases, states = group_steps(runbook, progress), list_step_states(progress)
+    grouped = {key for phase in phases for key in phase.keys}
+    yield from (format_step_line(progress, key) for key in states if key not in grouped and states[key] != "running")
+    for place, phase in enumerate(phases):
+        begun = [key for key in phase.keys if key in states]
+        yield from (format_step_line(progress, key) for key in begun if states[key] in {"failed", "skipped"})
+        is_over = is_closed or any(key in states for later in phases[place + 1 :] for key in later.keys)
+        if is_over and phase.keys[-1] in states and all(states[key] in {"done", "skipped"} for key in begun):
+            duration_s = measure_duration_s([step for step in progress.steps if step.id in begun])
+            yield f"done     {phase.name}{'' if duration_s is None else f', {format_seconds(duration_s)}'}"
+
+
+def list_step_states(progress: "OperationProgress") -> dict[str, str]:
+    records: dict[str, list[StepRecord]] = {}
+    for step in progress.steps:
+        records.setdefault(step.id, []).append(step)
+    return {key: combine_states(steps) for key, steps in records.items()}
+
+
+def measure_duration_s(steps: Sequence["StepRecord"]) -> float | None:
+    """Return the time from the first start to the last end; None if no step has recorded them."""
+    spans = [(step.started, step.started + (step.duration_s or 0.0)) for step in steps if step.started]
+    return max(end for _, end in spans) - min(start for start, _ in spans) if spans else None
+
+
+def format_running_line(
+    runbook: str, progress: "OperationProgress", activities: Sequence[PlaceActivity], *, now: float, columns: int
+) -> str:
+    """Name the running phase and its step in at most `columns` characters. A transfer's figures are never cut."""
+    running = [step for step in progress.steps if step.state == "running"]
+    if not (running or progress.steps):
+        return shorten_text(f"running  {reword_step_title(progress.title)}", columns)
+    key = (running or progress.steps)[-1].id
+    phase = next((each for each in group_steps(runbook, progress) if key in each.keys), None)
+    title = get_step_title(progress, key) if running else reword_step_title(progress.title)
+    text = show_on_one_line(f"{phase.name}: {title}" if phase and not key.startswith(UNDO_PREFIX) else title)
+    keys = phase.keys if phase else (key,)
+    started = min((step.started for step in progress.steps if step.id in keys and step.started), default=None)
+    figures = describe_transfers(activities) or ("" if started is None else format_clock(max(0.0, now - started)))
+    line = f"{shorten_text(f'running  {text}', columns - len(figures) - 2)}  {figures}"
+    return shorten_text(line.rstrip(), columns)
+
+
+def describe_transfers(activities: Sequence[PlaceActivity]) -> str:
+    """Sum up what all nodes transfer: a bar, the rate and the time left, as far as they are known."""
+    transfers = [(each, report) for each in activities if (report := parse_transfer(each.text))]
+    if not transfers:
+        return ""
+    count_bytes, rate = sum(report.count_bytes for _, report in transfers), sum(each.rate for each, _ in transfers)
+    speed = [f"{format_size(rate)}/s"] if rate else []
+    if not all(report.total_bytes for _, report in transfers):
+        return ", ".join((format_size(count_bytes), *speed))
+    share = min(1.0, count_bytes / sum(report.total_bytes for _, report in transfers))
+    bar = f"[{'#' * int(share * BAR_WIDTH):-<{BAR_WIDTH}}] {int(share * 100)}%"
+    unfinished = [(report.total_bytes - report.count_bytes, each.rate) for each, report in transfers]
+    unfinished = [(left_bytes, own_rate) for left_bytes, own_rate in unfinished if left_bytes > 0]
+    if not unfinished or not all(own_rate for _, own_rate in unfinished):
+        return ", ".join((bar, *speed))
+    left_s = math.ceil(max(left_bytes / own_rate for left_bytes, own_rate in unfinished))
+    return ", ".join((bar, *speed, f"{format_seconds(left_s).replace('.0 s', ' s')} left"))
+
+
+def shorten_text(text: str, columns: int) -> str:
+    return text if len(text) <= columns else f"{text[: max(0, columns - 3)].rstrip()}..."[: max(0, columns)]
