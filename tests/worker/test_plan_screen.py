@@ -112,6 +112,14 @@ def test_last_line_says_whether_another_source_loses_less() -> None:
     assert render_words(replace(plan, ways=(start,))).endswith("loses nothing: ssh a systemctl start etcd")
 
 
+@pytest.mark.parametrize("is_verbose", [False, True])
+def test_snapshot_without_a_known_time_has_no_age(is_verbose: bool) -> None:
+    plan = plan_after_lost_quorum()
+    snapshot = replace(plan.snapshot, id="./snapshot.db", created_at="", is_time_guessed=True)
+    plan = replace(plan, chosen=replace(plan.chosen, snapshot=snapshot))
+    assert "./snapshot.db, age unknown, revision 41" in render_plan(plan, ViewStyle(is_verbose=is_verbose))
+
+
 def test_gates_overrides_and_absent_nodes_are_shown() -> None:
     plan = plan_after_lost_quorum()
     chosen = replace(plan.chosen, without=("c",), powered_off=("c=seen in the rack",), people=2)

@@ -99,7 +99,9 @@ def import_confirmed_file(cli: CliContext, planned: "PlannedRequest", output: Ou
     wiring, store = cli.build_wiring(settings=cli.settings), planned.request.store.place
     titles = {IMPORT_STEP: "Import the file into the store"}
     with (
-        open_local_progress(output, heading="IMPORT", titles=titles, place=store) as progress,
+        open_local_progress(
+            output, heading="IMPORT", titles=titles, place=store, is_verbose=cli.is_verbose
+        ) as progress,
         progress.track_step(IMPORT_STEP),
     ):
         return import_planned_file(wiring, planned, progress.report_activity)

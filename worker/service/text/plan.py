@@ -6,7 +6,7 @@ from datetime import datetime
 
 from quorate.continuous.moment_text import describe_moment
 from quorate.continuous.object_keys import name_key
-from quorate.engine.approved_plan import NodePlan
+from quorate.engine.approved_plan import NodePlan, SnapshotRef
 from quorate.engine.plan import Gate, Plan
 from quorate.engine.site_move import SiteMove
 from quorate.engine.undeletion import Omission, Untouched
@@ -85,9 +85,8 @@ def describe_restore_source(plan: Plan, now: float) -> list[str]:
             f"chain hash {moment.chain_hash or 'none: the moment is the backup itself'}",
         ]
     if source is None:
-        age_s = now - datetime.fromisoformat(snapshot.created_at).timestamp()
-        facts = f"revision {snapshot.revision}, {format_size(snapshot.size_bytes)}, etcd {snapshot.etcd_version}"
-        return [f"snapshot {snapshot.id}, {format_seconds(age_s)} old, {facts}", f"sha256 {snapshot.sha256}"]
+        facts = f"{describe_snapshot(snapshot, now)}, etcd {snapshot.etcd_version or 'unknown'}"
+        return [f"{'file    ' if plan.chosen.file else 'snapshot'} {facts}", f"sha256 {snapshot.sha256}"]
     if source.scratch is None:
         runs_on = any(share.etcd.runs_control_plane for share in plan.chosen.shares)
         when = "before the servers are stopped" if runs_on else "after the control plane was stopped"
@@ -95,6 +94,13 @@ def describe_restore_source(plan: Plan, now: float) -> list[str]:
     state = f"data kept by {source.operation}" if source.operation else "it does not run"
     replay = f"a temporary {source.scratch.binary} replays a copy of {source.scratch.source} there"
     return [f"from {source.member}: {state}; {replay}, on loopback only, and sends a snapshot"]
+
+
+def describe_snapshot(snapshot: SnapshotRef, now: float) -> str:
+    age = "age unknown"
+    if not snapshot.is_time_guessed:
+        age = f"{format_seconds(now - datetime.fromisoformat(snapshot.created_at).timestamp())} old"
+    return f"{show_on_one_line(snapshot.id)}, {age}, revision {snapshot.revision}, {format_size(snapshot.size_bytes)}"
 
 
 def describe_restored_hosts(plan: Plan) -> PlanSection:

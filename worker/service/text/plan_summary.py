@@ -3,7 +3,6 @@
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from datetime import datetime
 
 from quorate.advice import NO_ADVICE, Advice
 from quorate.continuous.moment_text import describe_moment
@@ -11,7 +10,7 @@ from quorate.diagnosis.option_comparison import compare_recovery_options, is_pla
 from quorate.engine.approved_plan import Step
 from quorate.engine.plan import Plan
 from quorate.engine.undeletion import Untouched
-from quorate.text.quantities import format_seconds, format_size
+from quorate.text.quantities import format_size
 from quorate.text.step_titles import reword_step_title
 from worker.service.operations.open_operation import describe_signing_keys
 from worker.service.operations.plans import get_replaced_member
@@ -19,6 +18,7 @@ from worker.service.text.phases import list_phases
 from worker.service.text.plan import (
     describe_frozen_host,
     describe_lay_starts,
+    describe_snapshot,
     describe_undelete_scope,
     describe_undelete_source,
     format_estimate,
@@ -222,10 +222,7 @@ def summarize_restore_source(plan: Plan, now: float) -> str:
     if plan.chosen.moment:
         return f"the change log, {describe_moment(plan.chosen.moment.moment)}"
     if source is None:
-        age = format_seconds(now - datetime.fromisoformat(snapshot.created_at).timestamp())
-        return (
-            f"the backup {snapshot.id}, {age} old, revision {snapshot.revision}, {format_size(snapshot.size_bytes)}"
-        )
+        return f"the {'file' if plan.chosen.file else 'backup'} {describe_snapshot(snapshot, now)}"
     size = f", {format_size(plan.estimate.size_bytes)}" if plan.estimate and plan.estimate.size_bytes else ""
     if source.operation:
         return f"the data that {source.operation} has kept on {source.member}{size}"

@@ -46,8 +46,8 @@ def summarize_operation(result: "OperationResult") -> Iterator[Fact]:
     if result.undeleted and (volumes := list(list_reserved_volumes(result.undeleted))):
         yield volumes[0] if len(volumes) == 1 else ("volumes", f"{len(volumes)} are reserved for their claims")
     yield from describe_loss(result)
-    if result.outcome == "restored" and not result.loss and result.outage_s is None:  # as after a lost quorum
-        yield "lost", "unknown: the lost members may have held newer writes"
+    if result.outcome == "restored" and not result.loss:
+        yield "lost", f"every write after revision {result.revision}; how many there were is unknown"
     yield from summarize_differences(result)
     yield from describe_degraded_backup(result)
     if [each.verb for each in parse_decisions(result.decisions)] != [APPROVED] or result.decisions[1:]:
@@ -164,7 +164,9 @@ def describe_degraded_backup(result: "OperationResult") -> Iterator[Fact]:
 
 
 def describe_previous_id(result: "OperationResult") -> str:
-    if not result.previous_cluster_id:
+    from quorate.backup.catalogue import UNKNOWN_CLUSTER_ID
+
+    if result.previous_cluster_id in {"", UNKNOWN_CLUSTER_ID}:
         return "the id before the restore is unknown"
     if result.previous_id_from_snapshot:
         return f"the id before the restore is unknown; the snapshot is from cluster {result.previous_cluster_id}"
