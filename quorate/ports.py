@@ -17,6 +17,7 @@ from quorate.etcd.transactions import GuardedWrite, StoredRecord
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store
+from quorate.kubernetes.api_health import ApiHealth
 from quorate.link import Link
 from quorate.node.facts.certificates import Certificate
 from quorate.node.facts.probe import NodeState, Probe
@@ -521,6 +522,11 @@ class ControllerLease:
 
     holder: str
     revision: int
+
+
+class ApiHealthReader(Protocol):
+    def read_health(self, kubeconfig: str, url: str, dial: str = "") -> ApiHealth:
+        """Read the leaders' Leases, and try writes as dry runs. Denied or Forbidden if the kubeconfig is refused."""
 
 
 class ApiServerClient(Protocol):

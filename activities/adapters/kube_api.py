@@ -3,6 +3,7 @@
 import json
 import ssl
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any
@@ -14,10 +15,19 @@ from activities.adapters.local.kubeconfig_files import read_kubeconfig
 from activities.adapters.tls import build_tls_context, open_memory_file
 from activities.links import MeasuredLinks
 from quorate.errors import AlreadyThere, Denied, Failed, Forbidden, Refusal, Unreachable
+from quorate.kubernetes.api_health import (
+    WEBHOOK_KINDS,
+    ApiHealth,
+    WebhookRejection,
+    list_webhook_owners,
+    parse_leader_lease,
+    parse_webhook_rejection,
+)
 from quorate.kubernetes.kubeconfig import Kubeconfig
 from quorate.kubernetes.readiness import describe_failed_checks
 from quorate.kubernetes.stored_objects import PROTOBUF_MARK, encode_stored_object
 from quorate.kubernetes.taints import format_taint, parse_taint
+from quorate.node.controllers.controller_leases import LEASE_CONTROLLERS
 from quorate.ports import (
     CRI_SOCKET_ANNOTATION,
     ApiServerClient,
@@ -43,6 +53,16 @@ NEEDED_RIGHTS = (  # verb, group, resource, namespace
     ("list", "", "nodes", ""),
     ("list", "", "secrets", ""),
 )
+ADMISSION = "/apis/admissionregistration.k8s.io/v1"
+TRIAL_METADATA = {"name": "quorate-dry-run"}
+TRIAL_POD_SPEC = {"containers": [{"name": "pause", "image": "registry.k8s.io/pause:3.10"}]}
+TRIAL_WRITES = (
+    (LEASES, {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": TRIAL_METADATA}),
+    (
+        "/api/v1/namespaces/default/pods",
+        {"apiVersion": "v1", "kind": "Pod", "metadata": TRIAL_METADATA, "spec": TRIAL_POD_SPEC},
+    ),
+)
 KUBEADM_RESOURCE = {"group": "", "resource": "configmaps", "namespace": "kube-system", "name": "kubeadm-config"}
 METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 MERGE_PATCH = "application/merge-patch+json"
@@ -67,6 +87,16 @@ class KubeApis:
 
     def open_objects(self, kubeconfig: str, url: str, dial: str = "") -> KubeObjectClient:
         return self._connect(kubeconfig, url, dial, OBJECT_TIMEOUT)
+
+    def read_health(self, kubeconfig: str, url: str, dial: str = "") -> ApiHealth:
+        reader = self._connect(kubeconfig, url, dial, self.timeout)
+        try:
+            found = {role: reader.read_object(build_lease_path(role)) or {} for role in sorted(LEASE_CONTROLLERS)}
+        except Forbidden:
+            reader.ready()  # a server that has just started refuses everybody
+            raise
+        leases = {role: lease for role, each in found.items() if (lease := parse_leader_lease(each))}
+        return ApiHealth(leases, self._connect(kubeconfig, url, dial, OBJECT_TIMEOUT).find_blocking_webhook())
 
     def _connect(self, kubeconfig: str, url: str, dial: str, waits_s: tuple[float, float]) -> "KubeApi":
         connect_s, read_s = map(self.links.find_farthest((urlsplit(url).hostname or "",)).extend_wait, waits_s)
@@ -183,6 +213,25 @@ class KubeApi:
             "spec": {"resourceAttributes": dict(attributes)},
         }
         return bool((self._call("POST", ACCESS_REVIEWS, asked) or {}).get("status", {}).get("allowed"))
+
+    def find_blocking_webhook(self) -> WebhookRejection | None:
+        """Try two writes as dry runs, which pass through admission and store nothing.
+
+        Many webhooks spare kube-system or see only Pods. One that denies this Pod may only enforce its policy.
+        """
+        for collection, manifest in TRIAL_WRITES:
+            status, answer = self._ask("POST", f"{collection}?dryRun=All", manifest)
+            resource = collection.rpartition("/")[2]
+            rejection = parse_webhook_rejection(resource, answer) if status >= 400 else None
+            if rejection and (collection == LEASES or not rejection.is_denial):
+                return replace(rejection, configurations=tuple(self._list_webhook_owners(rejection.webhook)))
+        return None
+
+    def _list_webhook_owners(self, webhook: str) -> Iterator[str]:
+        for kind in WEBHOOK_KINDS:
+            with suppress(Forbidden):
+                listing = self._call("GET", f"{ADMISSION}/{kind}s") or {}
+                yield from (f"{kind}/{name}" for name in list_webhook_owners(listing, webhook))
 
     def read_secret(self) -> None:
         """Request only the metadata: the server decrypts all the same, but sends no value."""

@@ -4,12 +4,14 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from activities.cluster.tunnels import ForwardedApis, Tunnels, read_metrics
-from quorate.errors import QuorateError, Unreachable
+from activities.cluster.queries import try_asking
+from activities.cluster.tunnels import ForwardedApis, Tunnels, read_metrics, tunnel_to_api_server
+from quorate.errors import NoAnswer, QuorateError, Unreachable
 from quorate.etcd.latencies import ClusterVitals, MemberLatencies
 from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.inventory.models import Cluster
-from quorate.ports import ApiServerClients, EtcdClients, LatencyReader
+from quorate.kubernetes.api_health import ApiHealth
+from quorate.ports import ApiHealthReader, ApiServerClients, EtcdClients, LatencyReader
 from quorate.remote.command import build_node
 
 T = TypeVar("T")
@@ -90,3 +92,20 @@ def list_api_urls(cluster: Cluster) -> tuple[str, ...]:
 
 def has_kubernetes(cluster: Cluster) -> bool:
     return bool(cluster.kubernetes or cluster.control_plane)
+
+
+def ask_api_servers(
+    reader: ApiHealthReader, tunnels: Tunnels, cluster: Cluster
+) -> dict[str, Future[ApiHealth | NoAnswer]]:
+    """Ask each API server whether the cluster can be used, and do not wait."""
+
+    def read_health(url: str) -> ApiHealth:
+        assert cluster.kubernetes, "there is a URL of it"
+        nodes = [build_node("", cluster, member) for member in cluster.members]
+        with tunnel_to_api_server(tunnels, url, nodes) as dial:
+            return reader.read_health(cluster.kubernetes.kubeconfig, url, dial)
+
+    pool = ThreadPoolExecutor(PARALLEL, "api-health")
+    asked = {url: pool.submit(try_asking, read_health, url) for url in list_api_urls(cluster)}
+    pool.shutdown(wait=False)
+    return asked

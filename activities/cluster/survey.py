@@ -24,7 +24,7 @@ from quorate.backup.manifest_signature import find_signature_problem
 from quorate.backup.restore_tools import choose_stored_tool
 from quorate.backup.signers import TrustedSigners
 from quorate.cluster.answers import NOT_ASKED, Answer, NotAsked
-from quorate.cluster.history import find_impostor_evidence
+from quorate.cluster.history import find_impostor_evidence, list_wipes
 from quorate.cluster.late_answers import LONGER_LOOK_S, list_undecided
 from quorate.cluster.left_out_members import LeftOutMember, drop_returned_members
 from quorate.cluster.outdated_answers import is_quorum_doubtful, list_doubtful_members, select_exited_members
@@ -42,9 +42,10 @@ from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
 from quorate.link import SURVEY_ROUND_TRIPS, Link
+from quorate.node.controllers.controller_pause import SCRIPT as RESUME_SCRIPT
 from quorate.node.facts.certificates import Certificate, normalize_address
 from quorate.node.facts.etcd_config import build_config_probe
-from quorate.node.facts.probe import NodeState
+from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.programs.restore_tool import find_restore_tool
 from quorate.ports import (
     Certificates,
@@ -231,6 +232,8 @@ class ClusterSurveyor:
                 for member, each in drop_returned_members(self.left_out(name), cluster, statuses).items()
             },
         )
+        if cluster.backup.continuous and (follower := self.read_follower(name)) and list_wipes(follower):
+            seen = replace(seen, writes=replace(seen.writes, follower=follower))
         if may_be_electing(seen, read):
             seen = self._wait_for_election(cluster, seen)
         seen = self._renew_outdated_answers(cluster, seen)
@@ -399,7 +402,8 @@ class ClusterSurveyor:
 
     def _probe_node(self, name: str, cluster: Cluster, member: Member) -> NodeState:
         node = build_node(name, cluster, member)
-        seen = self.hosts.survey(node, build_survey_probe(cluster) | build_config_probe(cluster))
+        pause = Probe(texts=(RESUME_SCRIPT,) if cluster.kubernetes else ())
+        seen = self.hosts.survey(node, build_survey_probe(cluster) | build_config_probe(cluster) | pause)
         return add_unread_certificates(self.hosts, node, cluster, seen)
 
     def _read_status(self, member: EtcdTarget) -> EtcdStatus:

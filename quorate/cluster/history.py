@@ -10,10 +10,14 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from itertools import chain
 
 from quorate.backup.catalogue import Manifest, age
 from quorate.cluster.state import ClusterState, Lineage
+from quorate.continuous.follower_state import ChainEnd, FollowerState
+from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.database.wal import LogPosition
+from quorate.etcd.members import compute_quorum
 from quorate.operation_ids import parse_operation_time
 
 REVISION_FACTOR, REVISION_LAG = (
@@ -54,6 +58,8 @@ class ClusterHistory:
     counting: tuple[Manifest, ...] = ()  # those that `latest` may choose
     lineages: tuple[Lineage, ...] = ()
     clock: Mapping[str, int] = field(default_factory=dict)
+    wipes: tuple[ChainEnd, ...] = ()  # that the change log has seen
+    quorum: int = 1
 
     @cached_property
     def current(self) -> str:
@@ -90,7 +96,8 @@ class ClusterHistory:
 
         The data of such a member is no loss: a backup has more of it, or an empty cluster wrote it.
         """
-        return next(self._signs(data, others), "") if data.revision else ""
+        others = tuple(others)
+        return next(chain(self._signs(data, others), self._wipe_signs(data, others)), "") if data.revision else ""
 
     def replaced(self, data: MemberData, others: Iterable[MemberData]) -> str:
         """Return evidence that a restore has replaced the member's cluster by another one, or ""."""
@@ -121,11 +128,33 @@ class ClusterHistory:
         if strange and data.began_empty and (highest := self.highest(self.current)) > data.revision:
             yield f"{has}, which started empty; the original cluster, {self.current}, was at revision {highest}"
 
+    def _wipe_signs(self, data: MemberData, others: Iterable[MemberData]) -> Iterator[str]:
+        """Remember a wipe after the new cluster has passed the old revision, until a later backup counts.
+
+        A majority was wiped, so a member that does not share its term with a majority may have the old data. So may
+        one that has stayed near the old revision.
+        """
+        group = [each for each in (data, *others) if (each.cluster_id, each.term) == (data.cluster_id, data.term)]
+        lag = max(each.revision for each in group) - data.revision
+        for wipe in self.wipes if len(group) >= self.quorum else ():
+            is_settled = any(each.created_at.timestamp() > wipe.found_at for each in self.counting)
+            may_be_old = 0 <= data.revision - wipe.revision < lag
+            if get_chain_cluster_id(wipe.chain) == data.cluster_id and not (is_settled or may_be_old):
+                yield (
+                    f"{data.member} is at revision {data.revision} of cluster {data.cluster_id}, but the change log "
+                    f"has seen this cluster lose its data after revision {wipe.revision}"
+                )
+
     def _backups(self, cluster_id: str) -> tuple[Manifest, ...]:
         """Return the backups of a cluster id. Imports, and those before an accepted fall, prove nothing."""
         own = [each for each in self.manifests if each.cluster_id == cluster_id and not each.is_imported]
         since = max((age(each) for each in own if each.accepted), default=None)
         return tuple(each for each in own if since is None or age(each) >= since)
+
+
+def list_wipes(follower: FollowerState) -> tuple[ChainEnd, ...]:
+    """List the ends of chains after which a cluster with the same id had other data."""
+    return tuple(each for each in follower.gaps if each.cause in {"lower-revision", "other-content"})
 
 
 def is_far_ahead(revision: int, of: int) -> bool:
@@ -146,7 +175,9 @@ def build_cluster_history(seen: ClusterState) -> ClusterHistory:
     """
     since, until = seen.asked_at or math.inf, seen.backups.listed_at or math.inf
     before = [each for each in seen.manifests if not since <= each.created_at.timestamp() <= until]
-    return ClusterHistory(tuple(before), seen.counting, seen.lineages, seen.clock_revisions)
+    wipes = list_wipes(seen.writes.follower) if seen.writes.follower else ()
+    quorum = compute_quorum(len(seen.etcd))
+    return ClusterHistory(tuple(before), seen.counting, seen.lineages, seen.clock_revisions, wipes, quorum)
 
 
 def collect_member_data(seen: ClusterState) -> dict[str, MemberData]:

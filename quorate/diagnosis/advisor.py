@@ -1,5 +1,6 @@
 """The advisor: choose the one next command from all findings, and tell which findings only follow from others."""
 
+import shlex
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
@@ -7,6 +8,7 @@ from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.diagnosis.finding import Finding
 
 START_DAEMON = advise("up", "--detach")
+ROOT_OPTIONS = ("--config", "--timeout")  # each has a value, and stands before the command
 NODE_COMMANDS = frozenset(
     {
         *("restore", "freeze", "thaw", "tidy", "lay", "replace-member", "start-member", "update-member", "maintain"),
@@ -19,7 +21,7 @@ WITHOUT_WRITES = ("backup-late", "schedule-run", "log-stuck", "log-behind", "res
 WITHOUT_API = ("leader-stale", "api-unreachable")
 # By the id of a finding, the findings that follow from it.
 CONSEQUENCES = {
-    "quorum-lost": (*WITHOUT_WRITES, "timed-out"),
+    "quorum-lost": (*WITHOUT_WRITES, "timed-out", "node-unreachable"),
     "majority-unreachable": WITHOUT_WRITES,
     "frozen": (*WITHOUT_WRITES, "quorum-lost", "member-lost", "control-plane"),
     "impostor": ("backup-suspect", "backup-other-id", "backup-late", "schedule-run", "log-gap", *WITHOUT_API),
@@ -35,6 +37,9 @@ class DaemonPresence:
 
     is_running: bool = True
     is_started_by_restore: bool = False  # a confirmed restore starts the daemon by itself
+
+
+RUNNING_DAEMON = DaemonPresence()
 
 
 def list_causes(findings: Sequence[Finding]) -> tuple[Finding, ...]:
@@ -60,13 +65,18 @@ def choose_next(findings: Sequence[Finding], daemon: DaemonPresence) -> Advice:
         return START_DAEMON.with_comment("stores the writes that wait on this machine; then", advise("status"))
     if not needs_daemon(advice) or (is_restore_advised(advice) and daemon.is_started_by_restore):
         return advice
-    return START_DAEMON.with_comment("no daemon runs; then", advice)
+    return START_DAEMON.with_comment("no daemon runs; then", advice) if urgent.ways else START_DAEMON
 
 
 def list_command_words(advice: Advice) -> tuple[str, ...]:
     """List the words of a command of Quorate, without the program and its root options."""
-    words = (*advice.command.split(), *advice.arguments)[1:] if advice.runs_quorate else ()
-    return words[2:] if words[:1] == ("--timeout",) else words
+    try:
+        words = (*shlex.split(advice.command), *advice.arguments)[1:] if advice.runs_quorate else ()
+    except ValueError:  # a stored line that a shell would not accept either
+        return ()
+    while words and words[0] in ROOT_OPTIONS:
+        words = words[2:]
+    return words
 
 
 def get_command_name(advice: Advice) -> str:

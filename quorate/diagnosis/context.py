@@ -1,21 +1,25 @@
 """The context of a diagnosis: a cluster's settings, its observed state, and values derived from both."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 
 from quorate.advice import Advice, advise
 from quorate.backup.catalogue import Manifest, find_newest_backup
 from quorate.cluster.outage_causes import OutageCause, find_outage_causes
 from quorate.cluster.state import ClusterState
+from quorate.diagnosis.failed_restores import FailedRestore
 from quorate.diagnosis.lost_files import find_lost_file_causes
 from quorate.errors import NoAnswer, Unreachable
 from quorate.inventory.models import Cluster
+from quorate.inventory.stores import Store
+from quorate.kubernetes.api_health import ApiHealth
+from quorate.node.controllers.controller_pause import SCRIPT as RESUME_SCRIPT
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.firewall.client_firewall import CLIENT_TABLE
 from quorate.node.supervision.log_errors import find_exit_reason
 from quorate.node.supervision.supervised_processes import SupervisedProcess, get_etcd_process, get_process
 from quorate.remote.command import format_root_shell
-from quorate.runbooks.freeze import find_frozen_processes, find_parked_manifests
+from quorate.runbooks.freeze import find_frozen_processes, find_parked_manifests, list_held_servers
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +31,9 @@ class DiagnosisContext:
     seen: ClusterState
     now: datetime
     waited: bool = False  # starting processes have had their time, so waiting is no longer advised
+    apis: dict[str, ApiHealth | NoAnswer] = field(default_factory=dict)  # by URL; empty if none was asked
+    failed_restores: tuple[FailedRestore, ...] = ()  # the newest first
+    store: Store | None = None  # only the gates of a replacement need it
 
     @property
     def process(self) -> SupervisedProcess:
@@ -102,8 +109,19 @@ class DiagnosisContext:
         return {
             name: units
             for name, units in find_frozen_processes(self.settings, self.seen).items()
-            if name not in aside
+            if name not in aside and not (name in self.paused and name in self.seen.answering)
         }
+
+    @property
+    def paused(self) -> tuple[str, ...]:
+        """The nodes on which an undelete has stopped the controller manager."""
+        return tuple(name for name, node in sorted(self.seen.reachable.items()) if RESUME_SCRIPT in node.paths)
+
+    @property
+    def expects_api(self) -> bool:
+        """Tell whether Kubernetes should work: etcd serves, and Quorate has stopped nothing."""
+        is_stopped = self.claim or self.frozen or self.paused or list_held_servers(self.settings, self.seen)
+        return bool(self.settings.kubernetes) and self.seen.has_quorum and not is_stopped
 
     def instead(self, name: str) -> str:
         node = self.seen.nodes.get(name)

@@ -1,9 +1,10 @@
 """Findings about the Kubernetes control plane and the kubelets."""
 
 from collections.abc import Callable, Iterator
+from datetime import UTC, datetime
 from typing import Literal
 
-from quorate.advice import NO_ADVICE
+from quorate.advice import NO_ADVICE, advise
 from quorate.cluster.control_plane import advise_manifest_removal, find_duplicate_manifests, find_stopped_kubelets
 from quorate.cluster.outage_causes import (
     advise_rotation,
@@ -14,6 +15,7 @@ from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.lost_files import advise_lay
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.diagnosis.startup import advise_waiting, list_restarting_pods
+from quorate.node.controllers.controller_pause import CONTROLLER_MANAGER, SCRIPT, find_resume_time
 from quorate.node.facts.probe import UnitState
 from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.node.facts.static_pod_state import get_parked_path
@@ -23,6 +25,8 @@ from quorate.remote.command import quote_script
 from quorate.restore.environment_gates import CERTIFICATE_DAYS_MIN, describe_certificate_end
 from quorate.runbooks.freeze import find_parked_manifests
 from quorate.runbooks.lay import find_lost_files
+
+TIMER_LATE_S = 60.0
 
 
 def diagnose_stopped_components(case: DiagnosisContext) -> Iterator[Finding]:
@@ -36,7 +40,8 @@ def diagnose_stopped_components(case: DiagnosisContext) -> Iterator[Finding]:
     for name, node in sorted(case.seen.reachable.items()):
         for component in case.settings.control_plane:
             unit = node.units.get(component.process, UnitState(component.process))
-            if unit.state != "active" and component.process not in aside.get(name, ()):
+            is_paused = name in case.paused and component.role == CONTROLLER_MANAGER
+            if unit.state != "active" and component.process not in aside.get(name, ()) and not is_paused:
                 lays = advise_lay(case.name, case.settings, case.seen, name)
                 waits = advise_waiting(case) if component.role in list_restarting_pods(case, name) else NO_ADVICE
                 log = case.advise_on_node(name, get_process(component.process).format_log_command())
@@ -68,12 +73,30 @@ def diagnose_parked_manifests(case: DiagnosisContext) -> Iterator[Finding]:
     if case.claim:
         return
     for name, manifests in sorted(find_parked_manifests(case.settings, case.seen).items()):
+        if name in case.paused:
+            continue
         roles = [each.role for each in case.settings.control_plane if each.process in manifests]
         message = f"{', '.join(roles)} on {name} cannot start: its manifest was moved out of the kubelet's directory"
         evidence = f"{', '.join(map(get_parked_path, manifests))}; neither a freeze nor an operation needs it there"
         moves = " && ".join(get_process(each).format_start_command() for each in manifests)
         advice = case.advise_on_node(name, moves if len(manifests) == 1 else quote_script(moves))
         yield Finding("control-plane", "WARN", message, evidence, advice)
+
+
+def diagnose_paused_controllers(case: DiagnosisContext) -> Iterator[Finding]:
+    """Report the pause of an undelete. It claims no node, and a timer on each node ends it."""
+    if not case.paused:
+        return
+    times = [find_resume_time(case.seen.reachable[name]) for name in case.paused]
+    if not all(times):
+        evidence = "a timer on each node starts them by itself"
+    elif min(times) < case.seen.now - TIMER_LATE_S:
+        evidence = f"their timer is overdue; to start one, run `sh {SCRIPT}` as root on its node"
+    else:
+        evidence = f"they start by themselves at {datetime.fromtimestamp(min(times), UTC):%H:%M:%S} UTC"
+    message = f"the controller managers on {', '.join(case.paused)} are stopped"
+    advice = advise("operations ls", comment="shows the undelete that has stopped them")
+    yield Finding("controllers-paused", "FAIL", message, evidence, advice)
 
 
 def diagnose_stopped_kubelets(case: DiagnosisContext) -> Iterator[Finding]:
@@ -139,6 +162,7 @@ def get_api_server_process(case: DiagnosisContext) -> str:
 
 
 CONTROL_PLANE_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
+    diagnose_paused_controllers,
     diagnose_stopped_components,
     diagnose_lost_files,
     diagnose_parked_manifests,

@@ -33,6 +33,7 @@ class Finding:
     advice: Advice
     ways: tuple[RecoveryOption, ...] = ()  # recovery options, the least loss first
     remedy: Remedy | None = None
+    facts: tuple[tuple[str, str], ...] = ()  # the evidence without raw errors, as members or "" and their state
 
 
 def join_names(names: Iterable[str]) -> str:

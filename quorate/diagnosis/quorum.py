@@ -10,8 +10,15 @@ from quorate.cluster.outage_causes import advise_rotation
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis import timeouts
 from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.failed_restores import choose_untried_option
 from quorate.diagnosis.finding import Finding
-from quorate.diagnosis.recovery_options import find_majority_cluster_id, find_recovery_options, find_thaw_problem
+from quorate.diagnosis.member_facts import list_member_facts
+from quorate.diagnosis.recovery_options import (
+    find_majority_cluster_id,
+    find_recovery_options,
+    find_thaw_problem,
+)
+from quorate.diagnosis.snapshot_files import advise_own_file
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row, get_member_list
 from quorate.node.controllers.controller_hold import HOLD_FILE_NAME
@@ -178,6 +185,7 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
     missing = (*case.gone.values(), *describe_unknown_voters(case))
     evidence = "; ".join(missing) or "every member answers, but none serves a linearizable read"
     answer = f"{count_answering_voters(seen)} of {seen.voters} members answer, {seen.quorum} are needed"
+    facts = (*list_member_facts(case, seen.etcd), *(("", each) for each in describe_unknown_voters(case)))
     if seen.hides_majority:
         message = (
             "the state of the cluster is unknown: a majority does not answer over SSH "
@@ -185,11 +193,19 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
         )
         warning = "do NOT restore before you know that these machines are off: they may be serving clients"
         advice = timeouts.advise_longer_inspection(case) if undecided else advise("doctor", case.name)
-        yield Finding("majority-unreachable", "FAIL", message, f"{evidence}; {warning}", advice)
+        facts = (*facts, ("", warning))
+        yield Finding("majority-unreachable", "FAIL", message, f"{evidence}; {warning}", advice, facts=facts)
         return
     message, ways = f"quorum is lost: {answer}", find_recovery_options(case)
-    advice = ways[0].advice if ways else advise("doctor", case.name)
-    yield Finding("quorum-lost", "FAIL", message, evidence, advice, ways)
+    if not missing:
+        facts += (("", evidence),)
+    for failure in case.failed_restores[:1]:
+        attempt = f"{failure.operation} has just failed to read the data of {failure.member}"
+        evidence, facts = f"{evidence}; {attempt}", (*facts, ("", attempt))
+    way = choose_untried_option(ways, case.failed_restores)
+    has_no_source = not (case.newest or seen.store_error)
+    advice = way.advice if way else advise_own_file(case.name) if has_no_source else advise("doctor", case.name)
+    yield Finding("quorum-lost", "FAIL", message, evidence, advice, ways, facts=facts)
 
 
 def count_answering_voters(seen: ClusterState) -> int:
@@ -247,14 +263,12 @@ def diagnose_member_lost(case: DiagnosisContext) -> Iterator[Finding]:
     for name, instead in case.gone.items():
         if name in slow:
             continue
-        evidence = (
-            f"{instead}. The other members serve: do NOT restore, that would discard the data of a working cluster"
-        )
+        warning = "The other members serve: do NOT restore, that would discard the data of a working cluster"
+        facts = (*list_member_facts(case, (name,)), ("", warning))
         way = by_member.get(name)
         advice = way.advice if way else case.advise_on_node(name, case.process.format_log_command())
-        yield Finding(
-            "member-lost", "FAIL", f"{name} is lost, the quorum holds", evidence, advice, (way,) if way else ()
-        )
+        message, ways = f"{name} is lost, the quorum holds", (way,) if way else ()
+        yield Finding("member-lost", "FAIL", message, f"{instead}. {warning}", advice, ways, facts=facts)
 
 
 def find_corrupt_members(case: DiagnosisContext) -> set[str]:

@@ -35,6 +35,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.lost_files import advise_lay
 from quorate.diagnosis.member_data import find_damage_message, find_rejoin_problem, has_ended_on_damage
 from quorate.diagnosis.refused_advice import replace_refused_advice
+from quorate.diagnosis.snapshot_files import offer_snapshot_files
 from quorate.diagnosis.startup import START_WAIT_S, advise_waiting, is_member_starting, list_restarting_members
 from quorate.diagnosis.timeouts import is_state_undecided, list_slow_members, offer_longer_look
 from quorate.engine.recovery_option import NO_LOSS, RecoveryOption, RestoreSource, build_restore_option
@@ -220,7 +221,7 @@ def offer_replacement(case: DiagnosisContext, name: str, why: str, *, loses: str
 def offer_restores(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     """Offer a member's own data and the change log, the higher revision first, and then the newest backup.
 
-    Without any of them, offer databases without logs.
+    Without any of them, offer databases without logs. Snapshot files come last.
     """
     taken, backup = choose_restore_member(case), offer_backup_restore(case)
     member = offer_hanging_member(case, taken) or (
@@ -230,7 +231,11 @@ def offer_restores(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     newest = (moment, member) if member and is_change_log_ahead(case.seen, member.member) else (member, moment)
     found = tuple(way for way in (*newest, backup, *offer_uncompared_members(case)) if way)
     found = offer_moment_before_shrink(case.name, get_answer(case.seen.writes.suspect_moment, None), found)
-    return found or offer_database_only(case)
+    found = found or offer_database_only(case)
+    return (
+        *found,
+        *offer_snapshot_files(case.name, case.seen, has_other_source=bool(found or case.seen.store_error)),
+    )
 
 
 def offer_latest_moment(case: DiagnosisContext) -> RecoveryOption | None:
@@ -387,7 +392,8 @@ def try_member_source(case: DiagnosisContext, name: str) -> tuple[MemberSource, 
 def offer_backup_restore(case: DiagnosisContext) -> RecoveryOption | None:
     if (newest := case.newest) is None:
         return None
-    age = format_age_limit((case.now - newest.created_at).total_seconds())
+    age = f"{format_age_limit((case.now - newest.created_at).total_seconds())} old"
+    age = "of unknown age" if newest.is_time_guessed else age
     which = (
         "the newest backup of a trusted signer"
         if case.seen.list_passed_over(newest)
@@ -395,7 +401,7 @@ def offer_backup_restore(case: DiagnosisContext) -> RecoveryOption | None:
     )
     if newest.outcome != "verified":
         which = f"{which.replace('verified', 'usable')} ({newest.outcome})"
-    what = f"restore {newest.id}, {which}, {age} old" + ", from another cluster id" * case.is_newest_unlinked
+    what = f"restore {newest.id}, {which}, {age}" + ", from another cluster id" * case.is_newest_unlinked
     name = newest.id if case.is_newest_unlinked else LATEST if case.settings.backup.restores_moment else ""
     by_name = ("--snapshot", name) if name else ()
     return build_restore_option(

@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Literal
 
-from quorate.advice import advise
-from quorate.backup.catalogue import LATEST
+from quorate.advice import Advice, advise
+from quorate.backup.catalogue import LATEST, format_cluster_id
 from quorate.cluster.late_answers import list_undecided
 from quorate.cluster.outage_causes import advise_freeing_space, list_etcd_certificates
 from quorate.diagnosis import (
@@ -21,11 +21,18 @@ from quorate.diagnosis import (
 )
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
+from quorate.diagnosis.kubernetes_api import diagnose_kubernetes_api
 from quorate.diagnosis.member_data import diagnose_data_mismatch, diagnose_deleted_data
 from quorate.diagnosis.merge import merge_findings
-from quorate.diagnosis.refused_advice import adapt_to_distribution, advise_step_before_restore
+from quorate.diagnosis.recovery_options import try_member_source
+from quorate.diagnosis.refused_advice import (
+    adapt_to_distribution,
+    advise_step_before_replacement,
+    advise_step_before_restore,
+)
 from quorate.diagnosis.remedies import attach_remedies
 from quorate.diagnosis.restore_tools import diagnose_restore_tools
+from quorate.diagnosis.snapshot_files import advise_own_file
 from quorate.inventory.fields import format_setting_duration
 from quorate.node.facts.probe import NodeState
 from quorate.node.supervision.process_kind import FROZEN_STATE
@@ -133,11 +140,13 @@ def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
     if case.claim:
         return  # until the operation ends, its new cluster id is not on record
     if (newest := case.newest) is None:
-        evidence = "the store has no backup of this cluster, so it cannot be restored"
-        yield Finding("no-backup", "FAIL", "there is no backup", evidence, take)
+        from_file = advise_own_file(case.name)
+        evidence = f"if you have a snapshot file, `{from_file.format_command()}` restores it"
+        advice = take if case.seen.has_quorum else from_file
+        yield Finding("no-backup", "FAIL", "the store has no backup of this cluster", evidence, advice)
     elif case.is_newest_unlinked:
         evidence = (
-            f"{newest.id} has the cluster id {newest.cluster_id}, and the members have "
+            f"{newest.id} has the cluster id {format_cluster_id(newest.cluster_id)}, and the members have "
             f"{', '.join(case.seen.cluster_ids)}. A restore by hand changes the id. You can restore that backup by "
             "its name, but `latest` does not choose it"
         )
@@ -193,6 +202,7 @@ FINDING_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
     diagnose_deleted_data,
     diagnose_data_mismatch,
     diagnose_alarms,
+    diagnose_kubernetes_api,
     diagnose_silent_nodes,
     membership.diagnose_learners,
     quorum.diagnose_unknown_voters,
@@ -244,6 +254,15 @@ def report_awaited_restore(case: DiagnosisContext) -> Finding:
     return Finding("not-restored", "FAIL", message, evidence, advice)
 
 
+def advise_despite_gates(case: DiagnosisContext, members: DiagnosisContext, finding: Finding) -> Advice:
+    """Evaluate the gates of the finding's command with what the survey knows. `members` has only present members."""
+    way = next((each for each in finding.ways if each.source and each.advice == finding.advice), None)
+    taken = try_member_source(members, way.member) if way and way.id == "from-member" else None
+    origin = taken[1] if taken else members.newest if way and not way.member else None
+    advice = advise_step_before_restore(members.settings, members.seen, finding.advice, origin)
+    return advise_step_before_replacement(case, advice)
+
+
 def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
     """Collect all findings: a claim or a freeze first, then failures, then warnings.
 
@@ -258,10 +277,7 @@ def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
         *membership.diagnose_future_members(case),
         *attach_remedies(members, [finding for rule in FINDING_RULES for finding in rule(members)]),
     ]
-    findings = [
-        replace(each, advice=advise_step_before_restore(members.settings, members.seen, each.advice))
-        for each in findings
-    ]
+    findings = [replace(each, advice=advise_despite_gates(case, members, each)) for each in findings]
     if migration := membership.advise_taking_over(case):
         findings = [replace(each, advice=migration) if each.id == "member-lost" else each for each in findings]
     if case.claim:

@@ -9,11 +9,14 @@ from quorate.diagnosis.member_data import find_damage_message
 from quorate.errors import NoAnswer, Unreachable
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
+from quorate.kubernetes.api_health import ApiHealth, LeaderLease
+from quorate.node.controllers.controller_leases import list_leader_elections
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.supervision.log_errors import reports_failure
 from quorate.node.supervision.supervised_processes import get_process
 
 START_WAIT_S = 120.0  # a kubelet pauses 10, 20, 40, then 80 s before it starts a container again
+LEASE_STALE_S = 60.0  # a leader renews its Lease every 2 s, and another one takes it after 15 s
 
 
 def may_soon_serve(settings: Cluster, seen: ClusterState) -> bool:
@@ -65,11 +68,30 @@ def list_restarting_pods(case: DiagnosisContext, name: str) -> tuple[str, ...]:
     )
 
 
+def list_stale_leases(case: DiagnosisContext) -> dict[str, LeaderLease]:
+    """Return by role the Leases that stand still, by the clocks of the nodes.
+
+    A controller that takes another Lease or none may have left its old one behind.
+    """
+    if not case.expects_api:
+        return {}
+    elections = (each for node in case.seen.reachable.values() for each in list_leader_elections(case.settings, node))
+    elsewhere = {each.role for each in elections if each.lease != each.role}
+    answers = (each for each in case.apis.values() if isinstance(each, ApiHealth))
+    leases = sorted((pair for each in answers for pair in each.leases.items()), key=lambda each: each[1].renewed_at)
+    return {
+        role: lease
+        for role, lease in sorted(dict(leases).items())
+        if role not in elsewhere and case.seen.now - lease.renewed_at > LEASE_STALE_S
+    }
+
+
 def describe_awaited(case: DiagnosisContext) -> str:
     """Say what is about to start; "" if waiting would change nothing."""
     seen = case.seen
     awaited = [f"etcd on {name}" for name in list_starting_members(case)]
     awaited += [f"{role} on {name}" for name in sorted(seen.reachable) for role in list_restarting_pods(case, name)]
+    awaited += [f"a leader of {role}" for role in list_stale_leases(case)]
     electing = not seen.has_quorum and len(seen.answering) >= seen.quorum and len(seen.cluster_ids) == 1
     return ", ".join(awaited) or "a leader" * (electing and not any(each.alarms for each in seen.answering.values()))
 

@@ -50,8 +50,15 @@ def diagnose_timeouts(case: DiagnosisContext) -> Iterator[Finding]:
     if is_state_undecided(case):
         if not is_majority_silent(case):
             message = f"the state of the cluster is unknown: {join_names(names)} did not answer in time"
-            evidence = f"{answers}. They may only be slow: do NOT restore before a longer look"
-            yield Finding("timed-out", "FAIL", message, evidence, advice)
+            warning = "They may only be slow: do NOT restore before a longer look"
+            yield Finding("timed-out", "FAIL", message, f"{answers}. {warning}", advice, facts=(("", warning),))
     elif slow := {*list_slow_members(case), *(name for name in names if name in seen.answering)}:
         message = f"{join_names(slow)} did not answer in time" + ", the quorum holds" * seen.has_quorum
-        yield Finding("timed-out", "WARN", message, answers, advice)
+        yield Finding(
+            "timed-out",
+            "WARN",
+            message,
+            answers,
+            advice,
+            facts=(("", "the cause may only be a slow machine or network"),),
+        )

@@ -102,7 +102,7 @@ def find_adoption_point(found: NodeTraces, cluster: str) -> AdoptedOperation:
         raise Refusal(
             f"{operation} has only claimed nodes and ended before it wrote its plan to any of them; a new "
             "operation can take the nodes over if you override its gate `claimed`",
-            next=advise("plan restore", cluster),
+            next=advise("page", "claimed", comment="says how to give that operation up"),
         )
     plan = read_left_plan(found, operation)
     steps = {step.key: step for step in plan.chosen.steps}

@@ -19,6 +19,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.long]
 CORES = 0.05
 FALSE_ALARMS = re.compile(
     r"quorum-lost|quorum LOST|member-lost|majority-unreachable|no-quorum|no quorum|switched on|ways to recover"
+    r"|restore from"
 )
 
 
@@ -64,7 +65,7 @@ def test_next_lines_recover_lost_quorum_on_slow_nodes(bare: QuorateCli, frozen: 
     with slow_down_nodes(bare.lab, cores=CORES, busy_loops=0):
         trail = follow_next_lines(bare)
     session = format_session((*looks, *trail))
-    assert "ways to recover" in looks[-1].said, session
+    assert "restore from" in looks[-1].said, session
     assert not any("majority-unreachable" in each.said for each in (*looks, *trail)), session
     assert list_advised_overrides(trail) == [], session
     assert trail[-1].exit_code == 0 or trail[-2].exit_code == 0, session

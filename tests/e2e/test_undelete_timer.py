@@ -40,6 +40,10 @@ def test_timer_starts_the_controllers_and_the_next_daemon_finishes(cluster):
     shop.kubectl("delete quota none")
     shop.kubectl("create namespace witness")
     assert not has_default_account(shop, "witness")
+    (overview,) = cluster.cli.json(exit_code=3)["clusters"]
+    paused = next(each for each in overview["findings"] if each["level"] == "FAIL")
+    assert (paused["id"], "up --detach" in paused["next"]) == ("controllers-paused", True)
+    assert not {"control-plane", "frozen"} & {each["id"] for each in overview["findings"]}
 
     cluster.fire_timers()
 

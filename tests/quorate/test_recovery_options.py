@@ -67,7 +67,7 @@ def found(seen: ClusterState, tmp_path: Path) -> list[tuple[str, str]]:
         ),
         (cluster_of("whw"), [("backup", "")]),  # it may wait for the others
         (cluster_of("www"), [("backup", "")]),
-        (cluster_of("www", **NO_BACKUP), []),
+        (cluster_of("www", **NO_BACKUP), [("own-file", "")]),
         (
             cluster_of("wss", disks=dict.fromkeys("bc", NO_LOG), **NO_BACKUP),
             [("from-member", "b"), ("from-member", "c")],

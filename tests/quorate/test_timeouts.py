@@ -92,10 +92,10 @@ def test_lost_quorum_with_evidence_is_told_at_the_first_look(seen: ClusterState)
 
 
 @pytest.mark.parametrize("slow", ["a", "c"], ids=["the survivor", "a lost member"])
-def test_slow_node_is_awaited_before_a_restore_is_called_refused(slow: str) -> None:
+def test_restore_is_advised_despite_a_slow_node_until_a_longer_look_has_failed(slow: str) -> None:
     seen = without_reads(WIPED | {slow: LATE}, a=LEADERLESS, b=NO_ANSWER, c=NO_ANSWER)
     finding = get_first_finding(seen)
-    assert (finding.id, finding.advice.format_command()) == ("quorum-lost", LONGER_LOOK)
+    assert (finding.id, finding.advice.format_command()) == ("quorum-lost", "quorate restore demo --from-member a")
     waited = get_first_finding(replace(seen, timeout_s=LONGER_LOOK_S))
     assert waited.advice.format_command() == "quorate page node-unreachable"
 

@@ -156,7 +156,7 @@ class TestCommandsWithoutDaemon:
         (own,) = output["findings"]
         assert (code, own["id"], own["level"]) == (3, "state-disk", "WARN")
         assert own["next"].startswith(f"df -h {cli.root}/state")
-        assert "WARN state-disk: this machine: the disk of " in cli()[1]
+        assert "this machine  WARN state-disk: the disk of " in cli()[1]
 
     def test_inspect_reports_unreachable_members_as_finding(self, cli: InProcessCli) -> None:
         code, output = cli.json("inspect", "demo")

@@ -229,7 +229,9 @@ def test_file_gives_the_same_json_as_the_fleet_with_holds_and_approvals(tmp_path
 def test_overview_leads_to_the_restore_that_waits_and_not_to_a_second_one():
     overview = build_fleet_overview(build_mixed_fleet())
     restore = overview.server.runs["prod-eu"]
-    assert f"that waits for a person:\n  next: quorate watch {restore}" in render_overview(overview, ViewStyle())
+    assert f"next: quorate watch {restore}\n      # this operation on prod-eu waits" in render_overview(
+        overview, ViewStyle()
+    )
 
 
 @pytest.mark.usefixtures("watch")
@@ -244,13 +246,14 @@ def test_schedule_that_differs_until_a_restart_leads_to_the_restart(settings):
 def test_large_fleet_fits_one_screen_with_the_worst_first():
     overview = build_fleet_overview(build_large_fleet(200))
     lines = render_overview(overview, ViewStyle(columns=80)).splitlines()
-    assert (lines[0], lines[-1]) == ("200 clusters: 2 FAIL, 8 WARN, 190 OK", "  next: quorate inspect cluster-0007")
+    assert (lines[0], lines[-1]) == ("200 clusters: 2 FAIL, 8 WARN, 190 OK", "next: quorate inspect cluster-0007")
     assert [line.split()[1] for line in lines if line.startswith("cluster-")] == ["FAIL"] * 2 + ["WARN"] * 8 + [
         "OK"
     ] * 10
     assert "WARN backup-late: cluster-0003, cluster-0028, cluster-0053 and 5 more" in lines
     assert len(lines) < 40
-    assert render_overview(overview, ViewStyle(), show_all=True).count("\ncluster-") == 200
+    table = render_overview(overview, ViewStyle(is_verbose=True), show_all=True).split("\n\n")[1]
+    assert table.count("\ncluster-") == 200
 
 
 def test_json_of_a_cluster_waits_for_a_survey_and_has_the_fields_of_inspect(cli, watch, monkeypatch):

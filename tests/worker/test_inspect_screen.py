@@ -103,20 +103,18 @@ etcd-eu-5  active
 BACKUP                           AGE    REVISION   SIZE  OUTCOME
 demo/20261121T104500Z-184220100  0.0 s  184220100  50 B  verified
 
-what a finding means and what to do: quorate page member-lost
+advice, not urgent: machine-small. To read it, add --verbose.
 
-1. FAIL member-lost: etcd-eu-3 is lost, the quorum holds
-   etcd-eu-3: etcd-eu-3 (10.0.0.3:22) does not answer: timed out. The other members serve: do NOT restore, that would
-   discard the data of a working cluster
-   ways to recover, the least loss first:
-     - find out why etcd-eu-3 does not answer
-       loses nothing
-       quorate doctor production-eu
-   remedy, if it is gone for good and has a new host in the inventory: replace-member, 14 steps; it asks first
-     quorate replace-member production-eu etcd-eu-3
-   next: quorate doctor production-eu
+production-eu  FAIL member-lost: etcd-eu-3 is lost, the quorum holds
+  etcd-eu-3  etcd does not answer, and SSH to the node fails
+  The other members serve: do NOT restore, that would discard the data of a working cluster
+  remedy, if it is gone for good and has a new host in the inventory: replace-member, 14 steps; it asks first
+    quorate replace-member production-eu etcd-eu-3
 
-advice, not urgent: machine-small. To read it: quorate inspect production-eu -o json"""
+  find out why etcd-eu-3 does not answer; loses nothing
+
+to learn more, add --verbose, or run: quorate page member-lost
+next: quorate doctor production-eu"""
 
 
 def test_inspect_screen_of_five_members_fits_120_columns(tmp_path: Path) -> None:
@@ -133,7 +131,7 @@ def test_inspect_screen_exceeds_width_only_for_commands(tmp_path: Path, columns:
 
 
 def test_inspect_screen_without_colours_is_plain_text(tmp_path: Path) -> None:
-    plain = render_cluster(looked(tmp_path, seen()), ViewStyle(HERE.format_advice, TextColours()))
+    plain = render_cluster(looked(tmp_path, seen()), ViewStyle(HERE.format_advice, is_verbose=True))
     assert "\x1b" not in prepare_for_terminal(plain)
     assert (
         max(measure_text(line) for line in plain.splitlines()) > 120
@@ -188,19 +186,16 @@ def test_advice_does_not_change_cluster_state(tmp_path: Path) -> None:
     found = looked(tmp_path, well)
     assert (found.findings, found.state) == ((), "OK")
     assert [each.id for each in found.notes] == ["machine-small"]
-    shown = render_cluster(found, ViewStyle(HERE.format_advice, TextColours(), 100)).partition(
-        "no problems found\n\n"
-    )[2]
-    *said, following = shown.splitlines()
+    *_, note, verdict = render_cluster(found, ViewStyle(HERE.format_advice, TextColours(), 100)).split("\n\n")
+    *said, following = note.splitlines()
     assert said == [
-        "what a finding means and what to do: quorate page machine-small",
-        "",
-        "1. NOTE machine-small: too small for 812 Kubernetes nodes: 4 CPUs and 16 GiB on etcd-eu-1,",
-        "   etcd-eu-2, etcd-eu-3, etcd-eu-4, etcd-eu-5",
+        "production-eu  NOTE machine-small: too small for 812 Kubernetes nodes: 4 CPUs and 16 GiB on",
+        "   etcd-eu-1, etcd-eu-2, etcd-eu-3, etcd-eu-4, etcd-eu-5",
         "   8 CPUs and 32 GiB are recommended for etcd alone",
     ]
-    assert following.startswith("   next: ssh ")
+    assert following.startswith("   command: ssh ")
     assert following.endswith("quorate@127.0.0.1 sudo free -h")
+    assert verdict == "no problems found"
 
 
 @pytest.mark.parametrize(
@@ -235,13 +230,11 @@ def test_status_screen_fits_80_columns(tmp_path: Path) -> None:
     assert "  newest backup  " in text
 
 
-def test_findings_of_several_clusters_are_numbered_in_one_sequence(tmp_path: Path) -> None:
-    cluster = looked(tmp_path, change_state(seen(), manifests=()))
-    text = render_overview(
-        Overview((summarize_health(cluster),) * 2, ServerState({})), ViewStyle(HERE.format_advice, TextColours())
-    )
-    numbers = [int(line.partition(".")[0]) for line in text.splitlines() if line[:1].isdigit()]
-    assert numbers == list(range(1, 2 * len(cluster.findings) + 1)) != []
+def test_findings_of_several_clusters_name_their_cluster_and_share_one_next_command(tmp_path: Path) -> None:
+    cluster = summarize_health(looked(tmp_path, change_state(seen(), manifests=())))
+    text = render_overview(Overview((cluster, replace(cluster, name="other")), ServerState({})), ViewStyle())
+    assert all(f"{name}  FAIL {each.id}: " in text for name in (cluster.name, "other") for each in cluster.findings)
+    assert text.count("next: ") == 1
 
 
 @pytest.mark.parametrize("screen", ["quorate", "quorate inspect"])
@@ -258,22 +251,27 @@ def test_status_screen_ends_with_command_of_most_urgent_finding(tmp_path: Path, 
     )
     urgent = found.findings[0]
     assert urgent.level == "FAIL"
-    assert text.splitlines()[-2:] == [f"start with {urgent.id}:", f"  next: {urgent.advice}"]
+    assert text.splitlines()[-2:] == [
+        f"to learn more, add --verbose, or run: quorate page {urgent.id}",
+        f"next: {urgent.advice}",
+    ]
 
 
 @pytest.mark.parametrize(
     ("trouble", "last"),
     [
-        (NoDaemon("no daemon", next=advise("up --detach")), "  next: quorate up --detach"),
-        (Unreachable("Temporal at far:7233 does not answer", next=advise("doctor")), "  next: quorate doctor"),
-        (StillRunning("the daemon runs, but is slow", next=advise("watch")), "the daemon runs, but is slow"),
+        (NoDaemon("no daemon", next=advise("up --detach")), "next: quorate doctor production-eu"),
+        (Unreachable("Temporal at far:7233 does not answer", next=advise("doctor")), "next: quorate doctor"),
+        (StillRunning("the daemon runs, but is slow", next=advise("watch")), "next: quorate doctor production-eu"),
     ],
     ids=["no daemon", "a silent server", "a slow daemon"],
 )
-def test_status_screen_ends_with_obstacle_to_backups(tmp_path: Path, trouble: QuorateError, last: str) -> None:
+def test_status_screen_names_obstacle_to_backups_above_the_next_command(
+    tmp_path: Path, trouble: QuorateError, last: str
+) -> None:
     lines = render_overview(
         Overview((summarize_health(looked(tmp_path, seen())),), ServerState(error=trouble)),
         ViewStyle(HERE.format_advice, TextColours()),
     ).splitlines()
     assert lines[-1] == last
-    assert any(line.startswith(str(trouble)) for line in lines[-2:])
+    assert any(line.startswith(str(trouble)) for line in lines[-3:])

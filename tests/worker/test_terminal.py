@@ -20,7 +20,7 @@ from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
 from worker.__main__ import report_error
 from worker.cli.common.context import CliContext
 from worker.cli.common.output import print_document, print_json, print_text, print_warning
-from worker.cli.views.findings import render_finding
+from worker.cli.views.findings import render_whole_finding
 from worker.cli.views.format import TextColours, ViewStyle, format_table
 from worker.cli.views.manifest import render_bundle_files
 from worker.cli.views.open_operation import format_approval, format_waiting
@@ -101,12 +101,12 @@ def test_reason_of_a_hold_adds_no_line() -> None:
 @pytest.mark.parametrize("columns", [0, 80])
 def test_further_lines_of_a_finding_are_marked_as_quoted(columns: int) -> None:
     finding = Finding("down", "FAIL", "a is down\n2. OK", "a says: no\n   next: rm -r /data", advise("doctor"))
-    assert render_finding(1, finding, ViewStyle(columns=columns)).split("\n") == [
-        "1. FAIL down: a is down",
+    assert render_whole_finding("demo", finding, ViewStyle(columns=columns)).split("\n") == [
+        "demo  FAIL down: a is down",
         "   | 2. OK",
         "   a says: no",
         "   |    next: rm -r /data",
-        "   next: quorate doctor",
+        "   command: quorate doctor",
     ]
 
 

@@ -115,7 +115,7 @@ class TestAdoptionPoint:
         with pytest.raises(Refusal, match="has only claimed nodes") as refusal:
             find_adoption_point(NodeTraces({"a": claim(2, step="claim", verb="nodes.claim")}, ""), "demo")
         assert "its gate `claimed`" in str(refusal.value)
-        assert refusal.value.next == "quorate plan restore demo"
+        assert refusal.value.advice.format_command() == "quorate page claimed"
 
     @pytest.mark.parametrize(
         ("step", "message", "lies"),

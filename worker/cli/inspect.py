@@ -91,16 +91,18 @@ def show_cluster(
 ) -> int:
     """Survey the cluster once and print it. `separator` separates it from the previous output, if there is one."""
     from worker.cli.views.inspect import render_cluster
-    from worker.service.health.cluster_health import await_starting_processes, read_detailed_health
+    from worker.service.health.cluster_health import add_daemon_state, await_starting_processes, read_detailed_health
+    from worker.service.health.next_command import read_daemon_presence
     from worker.service.json.health import cluster_health_json
 
     if wait:
         await_starting_processes(wiring, cluster, print_warning)
-    health = read_detailed_health(wiring, cluster, waited=wait)
+    daemon = read_daemon_presence(wiring.settings)
+    health = add_daemon_state(read_detailed_health(wiring, cluster, waited=wait), daemon, None)
     if output is OutputForm.JSON:
         print_json(cluster_health_json(health, cli.format_advice))
     else:
-        print_text(separate_screens(render_cluster(health, cli.style), separator))
+        print_text(separate_screens(render_cluster(health, cli.style, daemon), separator))
     return FINDINGS if health.findings else 0
 
 

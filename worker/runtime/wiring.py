@@ -22,6 +22,7 @@ from activities.adapters.ssh.commands import SshHosts
 from activities.adapters.ssh.proxy import choose_proxy_shell
 from activities.adapters.ssh.rate_probe import measure_rate
 from activities.attempt import report_progress
+from activities.backup.snapshot_files import SnapshotFiles
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from activities.cluster.link_survey import LinkSurveyor
 from activities.cluster.restore_survey import RestoreSurveyor
@@ -232,6 +233,7 @@ class Wiring(StoreWiring):
             read_removed=self.removed_members.read,
             plan_other_cluster=self._plan_site_restore,
             fold_directory=self.fold_directory,
+            files=SnapshotFiles(self.hosts, self.fold_directory) if self.chain == CLI_CHAIN else None,
         )
 
     def _plan_site_restore(self, surveyor: RestoreSurveyor, request: "OperationRequest[Any]") -> "Plan":

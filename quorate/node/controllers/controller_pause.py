@@ -3,6 +3,7 @@
 One script on the node ends the pause. Quorate runs it, or else a timer does, also after a reboot.
 """
 
+import re
 import shlex
 from dataclasses import dataclass, replace
 
@@ -24,7 +25,7 @@ SERVER_TURN_S = 120  # for the restart of one server of K3s
 
 # systemd reads a new unit without a reload, but it may still have the timer of an earlier pause.
 _ARM = rf"""set -e; mkdir -p {FENCE_DIRECTORY} {UNIT_DIRECTORY}/timers.target.wants; cd {UNIT_DIRECTORY}
-printf '%s\n' "$2" >{SCRIPT}.part; mv -T {SCRIPT}.part {SCRIPT}
+printf '# due %s\n%s\n' $(($(date +%s) + $1)) "$2" >{SCRIPT}.part; mv -T {SCRIPT}.part {SCRIPT}
 printf '[Service]\nType=oneshot\nExecStart=/bin/sh {SCRIPT}\n' >{UNIT}.service
 printf '[Timer]\nOnActiveSec=%s\nAccuracySec=1\n' "$1" >{UNIT}.timer
 ln -sf ../{UNIT}.timer timers.target.wants/
@@ -33,6 +34,12 @@ if systemctl show -p NeedDaemonReload {UNIT}.timer | grep -q =yes; then systemct
 systemctl restart {UNIT}.timer
 """
 _DISARM = f"systemctl stop {UNIT}.timer; cd {UNIT_DIRECTORY} && rm -f {UNIT_FILES} {SCRIPT}"
+
+
+def find_resume_time(seen: NodeState) -> float:
+    """Return when the timer ends the pause, by the node's clock; 0 if the script does not say it."""
+    match = re.match(r"# due (\d{1,10})\b", seen.texts.get(SCRIPT, ""))
+    return float(match[1]) if match else 0.0
 
 
 def find_controller_manager(settings: Cluster) -> SupervisedProcess | None:

@@ -1,10 +1,9 @@
 """Render the health of one cluster as a page."""
 
-from quorate.advice import advise
+from quorate.diagnosis.advisor import RUNNING_DAEMON, DaemonPresence, choose_next
 from quorate.text.quantities import format_seconds, format_size
-from worker.cli.views.findings import format_page_hint, render_finding
+from worker.cli.views.findings import render_ending, render_findings, render_whole_finding
 from worker.cli.views.format import TextColours, ViewStyle, wrap_text
-from worker.cli.views.health import render_first_command
 from worker.cli.views.tables import format_terminal_table
 from worker.service.health.cluster_health import ClusterHealth, summarize_health
 from worker.service.text.health import (
@@ -18,7 +17,7 @@ from worker.service.text.health import (
 )
 
 
-def render_cluster(health: ClusterHealth, style: ViewStyle) -> str:
+def render_cluster(health: ClusterHealth, style: ViewStyle, daemon: DaemonPresence = RUNNING_DAEMON) -> str:
     """Render members, nodes and backups, then findings, so that findings are still on the screen at the end."""
     survey, paint, columns = health.survey, style.paint, style.columns
     parts = [render_header(health, paint)]
@@ -29,15 +28,13 @@ def render_cluster(health: ClusterHealth, style: ViewStyle) -> str:
         parts.append(format_terminal_table(build_backup_rows(health), columns=columns))
     else:
         parts.append(explain_missing_backups(health))
-    if not health.findings:
-        parts.append("no problems found")
-    is_urgent = health.state == "FAIL"
-    findings = health.findings if is_urgent else (*health.findings, *health.notes)
-    parts += [format_page_hint("finding", each.id) for each in findings[:1]]
-    parts += [render_finding(number, each, style) for number, each in enumerate(findings, 1)]
-    if is_urgent and health.notes:
-        parts.append(wrap_text(format_notes(health, style), columns))
-    return "\n\n".join(parts) + render_first_command(findings, style)
+    if health.state == "FAIL" and health.notes and not style.is_verbose:
+        parts.append(wrap_text(format_notes(health), columns))
+    else:
+        parts += (render_whole_finding(health.name, each, style) for each in health.notes)
+    parts += render_findings(health.name, health.findings, style) if health.findings else ("no problems found",)
+    parts.append(render_ending(health.findings, choose_next(health.findings, daemon), style))
+    return "\n\n".join(filter(None, parts))
 
 
 def format_cell(text: str | None, paint: TextColours) -> str:
@@ -48,11 +45,10 @@ def format_cell(text: str | None, paint: TextColours) -> str:
     return "-" if text is None else text
 
 
-def format_notes(health: ClusterHealth, style: ViewStyle) -> str:
+def format_notes(health: ClusterHealth) -> str:
     """Name the notes on one line, so that the remedies of findings stay on the screen."""
     ids = ", ".join(dict.fromkeys(each.id for each in health.notes))
-    command = style.format_advice(advise("inspect", health.name, "-o", "json"))
-    return f"advice, not urgent: {ids}. To read it: {command}"
+    return f"advice, not urgent: {ids}. To read it, add --verbose."
 
 
 def render_header(health: ClusterHealth, paint: TextColours) -> str:
@@ -79,7 +75,7 @@ def build_backup_rows(health: ClusterHealth) -> list[list[str]]:
     rows = [
         [
             each.id,
-            format_seconds(health.get_age_s(each.created_at)),
+            "unknown" if each.is_time_guessed else format_seconds(health.get_age_s(each.created_at)),
             str(each.revision),
             format_size(each.size_bytes),
             each.outcome,

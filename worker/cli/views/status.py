@@ -2,15 +2,14 @@
 
 from collections.abc import Iterator, Sequence
 
-from quorate.advice import advise
+from quorate.advice import Advice
+from quorate.diagnosis.advisor import is_restore_advised, list_causes
 from quorate.errors import NoDaemon, StillRunning
 from quorate.text.quantities import format_seconds
-from worker.cli.views.findings import format_page_hint, render_finding, wrap_quoted_lines
+from worker.cli.views.findings import render_ending, render_findings, wrap_quoted_lines
 from worker.cli.views.format import ViewStyle, wrap_text
-from worker.cli.views.health import render_first_command
 from worker.cli.views.open_operation import format_waiting
 from worker.cli.views.tables import format_terminal_table
-from worker.cli.views.terminal import format_next
 from worker.service.health.cluster_summary import (
     UNKNOWN,
     ClusterSummary,
@@ -19,8 +18,8 @@ from worker.service.health.cluster_summary import (
     sort_worst_first,
 )
 from worker.service.health.fleet import FEW_CLUSTERS
-from worker.service.health.overview import Overview, ServerState
-from worker.service.operations.open_operation import get_awaited_answer
+from worker.service.health.next_command import advise_next, advise_next_for_fleet
+from worker.service.health.overview import Overview
 
 HEADINGS = ("CLUSTER", "STATE", "QUORUM", "NEWEST BACKUP", "RPO", "RPO NOW", "PROVED", "LAST DRILL", "RUNNING")
 SHORT_HEADINGS = ("CLUSTER", "STATE", "QUORUM", "NEWEST BACKUP", "RUNNING")
@@ -29,25 +28,53 @@ SHOWN_NAMES = 3  # of the clusters that have the same finding
 
 
 def render_overview(overview: Overview, style: ViewStyle, *, show_all: bool = False) -> str:
-    """Render the clusters, the findings about this machine, and what running operations wait for."""
+    """Render the clusters and this machine, the worst last, then what operations wait for, and the next command."""
     is_short = len(overview.clusters) > FEW_CLUSTERS and not show_all
     parts = [render_totals(overview, style)] if len(overview.clusters) > FEW_CLUSTERS or overview.hidden_count else []
     if overview.clusters:
         parts += render_worst_clusters(overview, style) if is_short else render_clusters(overview, style)
-    parts.append(render_next_command(overview, style, is_short=is_short))
-    first_number = 1 if is_short else 1 + len(overview.cluster_findings)
-    parts += [
-        render_finding(number, finding, style, "this machine")
-        for number, finding in enumerate(overview.machine_findings, first_number)
-    ]
-    names = {each.name for each in overview.clusters}
-    parts += [
-        f"{cluster}: {status.run.operation} {line}"
-        for cluster, status in overview.server.statuses.items()
+    parts += render_findings("this machine", overview.machine_findings, style)
+    shown = () if is_short else sort_worst_first(overview.clusters)
+    for cluster in reversed(shown):
+        parts += render_findings(cluster.name, cluster.findings, style)
+    parts += render_operations(overview, style)
+    advice = advise_next_for_fleet(overview) if is_short else advise_next(overview)
+    findings = next((each.findings for each in shown if each.findings), overview.machine_findings)
+    ending = (describe_server_error(overview, advice, style), render_ending(findings, advice, style))
+    return "\n\n".join(filter(None, (*parts, "\n".join(filter(None, ending)))))
+
+
+def render_operations(overview: Overview, style: ViewStyle) -> Iterator[str]:
+    """Say what operations wait for, and which one runs on a cluster that has no row."""
+    names, server = {each.name for each in overview.clusters}, overview.server
+    waits = [
+        (cluster, f"{cluster}: {status.run.operation} {line}")
+        for cluster, status in server.statuses.items()
         if cluster in names or not overview.hidden_count
         for line in format_waiting(status, style.format_advice, style.console_url)
     ]
-    return "\n\n".join(filter(None, parts))
+    for each in overview.clusters:
+        operation = server.get_running_operation(each.name)
+        if operation and not has_row(each, style) and each.name not in dict(waits):
+            yield f"{each.name}: {operation} is running"
+    yield from (line for _, line in waits)
+
+
+def has_row(cluster: ClusterSummary, style: ViewStyle) -> bool:
+    """Without a quorum, the finding and its ways to recover have all figures that matter."""
+    return style.is_verbose or not any(each.id == "quorum-lost" for each in list_causes(cluster.findings))
+
+
+def describe_server_error(overview: Overview, advice: Advice, style: ViewStyle) -> str:
+    """Say that the daemon or its server is missing or slow, unless a finding or the next command deals with it."""
+    error = overview.server.error
+    if error is None or isinstance(error, StillRunning):
+        return str(error or "")
+    if isinstance(error, NoDaemon) and is_restore_advised(advice):
+        return ""
+    if any(each.id == "no-daemon" for each in overview.cluster_findings) and not style.is_verbose:
+        return ""
+    return f"{error}: no backup and no restore can start"
 
 
 def render_totals(overview: Overview, style: ViewStyle) -> str:
@@ -93,40 +120,14 @@ def render_worst_clusters(overview: Overview, style: ViewStyle) -> Iterator[str]
 
 
 def render_clusters(overview: Overview, style: ViewStyle) -> Iterator[str]:
-    """Render the whole table, and every finding."""
-    clusters = overview.clusters
-    yield render_table(HEADINGS, clusters, overview, style)
-    yield render_unknown_reasons(clusters, style)
-    yield from (render_degraded_backup(each, overview.server, style) for each in clusters)
-    if findings := [(each.name, finding) for each in clusters for finding in each.findings]:
-        yield format_page_hint("finding", findings[0][1].id)
-        yield "\n".join(render_finding(number, each, style, name) for number, (name, each) in enumerate(findings, 1))
+    """Render the whole table, and the remarks on its figures."""
+    clusters = [each for each in overview.clusters if has_row(each, style)]
+    yield render_table(HEADINGS, clusters, overview, style) if clusters else ""
+    yield render_unknown_reasons(overview.clusters, style)
+    yield from (render_degraded_backup(each, style) for each in overview.clusters)
     for each in () if overview.recalled_at else clusters:
         if age_s := each.surveyed_at - each.store.observed_at:
             yield f"{each.name}: backups as of the comparison with the store {format_seconds(age_s)} ago"
-
-
-def render_next_command(overview: Overview, style: ViewStyle, *, is_short: bool) -> str:
-    """Render the command to run first. Where findings lack their evidence, it is the one that shows it."""
-    error = overview.server.error
-    if error and not isinstance(error, StillRunning):
-        return f"{error}: no backup and no restore can start\n{format_next(style.format_advice(error.advice), 2)}"
-    text = str(error or "")
-    worst = next(iter(sort_worst_first(overview.clusters)), None)
-    status = overview.server.statuses.get(worst.name) if worst and worst.state != "OK" else None
-    if status and get_awaited_answer(status):  # it would refuse the command of a finding
-        watch = style.format_next(advise("watch", status.run.operation), 2)
-        text += f"\n\nstart with the operation on {status.run.cluster} that waits for a person:\n{watch}"
-    elif not is_short and overview.cluster_findings:
-        text += render_first_command(overview.cluster_findings, style)
-    elif worst and worst.state != "OK":
-        finding = worst.urgent_finding
-        needs_overview = worst.state == "WARN" or (
-            finding and finding.level == "FAIL" and finding.id == "daemon-blocked"
-        )
-        advice = advise("status", "--name", worst.name) if needs_overview else advise("inspect", worst.name)
-        text += f"\n\nstart with {worst.name}:\n{style.format_next(advice, 2)}"
-    return text.lstrip("\n")
 
 
 def render_unknown_reasons(clusters: Sequence[ClusterSummary], style: ViewStyle) -> str:
@@ -170,7 +171,7 @@ def build_cluster_row(cluster: ClusterSummary, overview: Overview, style: ViewSt
     )
 
 
-def render_degraded_backup(cluster: ClusterSummary, server: ServerState, style: ViewStyle) -> str:
+def render_degraded_backup(cluster: ClusterSummary, style: ViewStyle) -> str:
     """Explain why the newest backup is degraded; nothing if it is not. It is usable, so this is no finding."""
     newest = cluster.store.newest
     if newest is None or newest.outcome != "degraded":
@@ -179,6 +180,4 @@ def render_degraded_backup(cluster: ClusterSummary, server: ServerState, style: 
     lines += [f"  reason: {each}" for each in newest.findings]
     lines = [wrap_quoted_lines(line, style.columns) for line in lines]
     lines.append("  what that means: quorate page degraded")
-    if server.can_back_up(cluster) and not cluster.findings:  # their cause may degrade the next one too
-        lines.append(style.format_next(advise("backup", cluster.name), 2))
     return "\n".join(lines)

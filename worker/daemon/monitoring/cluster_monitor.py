@@ -256,7 +256,7 @@ class ClusterMonitor:
         if policy := self.cluster.backup.continuous:
             gap = find_last_gap(follower, now) if follower else None
             samples += sample_change_log(self.name, policy.every, follower, gap)
-        if backup := self.measured_backup:
+        if (backup := self.measured_backup) and not backup.is_time_guessed:
             ticks = self.deciding_ticks | {tick for tick in new_ticks if tick.heard >= backup.created_at.timestamp()}
             self.deciding_ticks = select_deciding_samples(ticks, backup.cluster_id, backup.revision)
             loss = estimate_least_loss(backup, self.deciding_ticks, follower, now)

@@ -6,6 +6,8 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
 from activities.cluster.cached_backup_index import FRESH_S
+from activities.cluster.health_details import ask_api_servers
+from activities.cluster.queries import collect_answers
 from activities.cluster.survey import SurveyTimeouts
 from quorate.advice import advise
 from quorate.cluster.revision_loss import account_backup_loss
@@ -25,7 +27,7 @@ from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.membership import select_members
 from quorate.diagnosis.quorum import get_quorum_state, mark_claim_running
 from quorate.diagnosis.remedy_wait import add_remedy_wait
-from quorate.diagnosis.rules import collect_advice, collect_findings, report_awaited_restore
+from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.diagnosis.startup import START_WAIT_S, describe_awaited
 from quorate.drill.coverage import DrillCoverage
 from quorate.errors import Failed, NoAnswer
@@ -44,6 +46,7 @@ from worker.service.health.cluster_summary import (
     StoreSummary,
     format_quorum,
 )
+from worker.service.health.recent_restores import read_failed_restores
 from worker.service.health.stored_log import read_stored_log
 from worker.service.records.operation_history import read_drill_coverage
 from worker.state.follower_states import read_follower_states
@@ -54,6 +57,7 @@ SHORTER_BY_S = 2.0
 ANSWER_S = 10.0
 PEER_TEST_S = 5.0  # nodes test connections to one another for a second
 VITALS_S = 2.0
+WEBHOOK_S = 35.0  # an API server waits up to 30 s for an admission webhook, and only then names it
 SURVEY_PAUSE_S = 2.0
 
 
@@ -170,6 +174,7 @@ def summarize_store(context: DiagnosisContext) -> StoreSummary:
             created_at=manifest.created_at,
             findings=manifest.findings,
             has_other_id=manifest.cluster_id not in survey.related(),
+            is_time_guessed=manifest.is_time_guessed,
         )
     return StoreSummary(
         not survey.store_error,
@@ -218,28 +223,30 @@ def get_process_state(node: NodeState, process: str) -> str:
 
 def read_cluster_health(wiring: Wiring, name: str, all_drills: tuple[DrillCoverage, ...]) -> ClusterHealth:
     """Survey one cluster. `all_drills` has the drills of all clusters, so that the records are read only once."""
-    return build_cluster_health(
-        wiring, name, survey_cluster(wiring, name, shorten_timeouts(wiring.settings.get_cluster(name))), all_drills
-    )
+    return build_cluster_health(wiring, examine_cluster(wiring, name), all_drills)
 
 
-def find_awaited_restores(wiring: Wiring) -> Iterator[Finding]:
-    """Survey the clusters that replace a lost one, and report those that are still blank."""
-    for name, cluster in wiring.settings.inventory.clusters.items():
-        if cluster.backup.restore_from:
-            survey = survey_cluster(wiring, name, shorten_timeouts(cluster))
-            context = DiagnosisContext(name, cluster, survey, datetime.now(UTC))
-            if context.awaits_site_restore:
-                yield report_awaited_restore(context)
+def examine_cluster(wiring: Wiring, name: str) -> DiagnosisContext:
+    """Survey etcd and ask Kubernetes at the same time. Its answers are awaited only if it should work."""
+    settings = wiring.settings
+    cluster = shorten_timeouts(settings.get_cluster(name))
+    asked = ask_api_servers(wiring.kube_apis, wiring.hosts, cluster) if cluster.kubernetes else {}
+    survey, now = survey_cluster(wiring, name, cluster), datetime.now(UTC)
+    context = DiagnosisContext(name, settings.get_cluster(name), survey, now, store=settings.get_store(name))
+    if not survey.has_quorum:
+        failures = tuple(read_failed_restores(settings.operations, name, now.timestamp()))
+        return replace(context, failed_restores=failures)
+    if not context.expects_api:
+        return context
+    return replace(context, apis=collect_answers(asked, time.monotonic(), wiring.links.extend_wait(WEBHOOK_S)))
 
 
 def await_starting_processes(wiring: Wiring, name: str, report_progress: Callable[[str], None]) -> None:
     """Survey until nothing has been starting for some time: a controller ends only when its lease has run out."""
-    cluster, last_awaited = shorten_timeouts(wiring.settings.get_cluster(name)), ""
+    last_awaited = ""
     started_at = quiet_at = time.monotonic()
     while time.monotonic() - started_at < START_WAIT_S:
-        context = DiagnosisContext(name, cluster, survey_cluster(wiring, name, cluster), datetime.now(UTC))
-        if awaited := describe_awaited(select_members(context)):
+        if awaited := describe_awaited(select_members(examine_cluster(wiring, name))):
             quiet_at = time.monotonic() + SETTLED_S
         elif time.monotonic() >= quiet_at:
             return
@@ -255,12 +262,11 @@ def read_detailed_health(
     """Survey one cluster and collect details at the same time; wait for the details only if the survey ends first."""
     started_at, cluster = time.monotonic(), shorten_timeouts(wiring.settings.get_cluster(name))
     vitals_query = wiring.health_details.ask(cluster)
-    survey = survey_cluster(wiring, name, cluster)
+    context = examine_cluster(wiring, name)
     vitals = vitals_query.heard(max(0.0, started_at + wiring.links.extend_wait(VITALS_S) - time.monotonic()))
     drills = read_drills(wiring) if all_drills is None else all_drills
-    health = build_cluster_health(
-        wiring, name, replace(survey, vitals=vitals), drills, waited=waited, is_detailed=True
-    )
+    context = replace(context, seen=replace(context.seen, vitals=vitals), waited=waited)
+    health = build_cluster_health(wiring, context, drills, is_detailed=True)
     # Latencies count from a member's start, so right after one they would give misleading advice.
     return health if waited else replace(health, notes=collect_advice(health.context))
 
@@ -283,15 +289,9 @@ def read_drills(wiring: Wiring) -> tuple[DrillCoverage, ...]:
 
 
 def build_cluster_health(
-    wiring: Wiring,
-    name: str,
-    survey: ClusterState,
-    all_drills: tuple[DrillCoverage, ...],
-    *,
-    waited: bool = False,
-    is_detailed: bool = False,
+    wiring: Wiring, context: DiagnosisContext, all_drills: tuple[DrillCoverage, ...], *, is_detailed: bool = False
 ) -> ClusterHealth:
-    context = DiagnosisContext(name, wiring.settings.get_cluster(name), survey, datetime.now(UTC), waited)
+    name = context.name
     drills = tuple(each for each in all_drills if each.cluster == name)
     waits = read_remedy_waits(wiring.settings.state, name, context.now.timestamp())
     diagnosis = (add_remedy_wait(each, waits) for each in collect_findings(context))
@@ -349,7 +349,7 @@ def estimate_current_loss(
     wiring: Wiring, context: DiagnosisContext, log: FollowerState | StoredLog
 ) -> LossEstimate | None:
     """Estimate the loss with the change log and the revision clock, or else from the age of the backup."""
-    if (newest := context.newest) is None or context.is_newest_unlinked:
+    if (newest := context.newest) is None or context.is_newest_unlinked or newest.is_time_guessed:
         return None
     try:
         ticks = wiring.revision_samples.since(context.name, newest.created_at.timestamp())

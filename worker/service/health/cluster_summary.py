@@ -39,6 +39,7 @@ class NewestBackup:
     created_at: datetime
     findings: tuple[str, ...] = ()  # why it is degraded
     has_other_id: bool = False  # no restore on record links its cluster id with the present one
+    is_time_guessed: bool = False  # `created_at` is only the time of a file
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +95,7 @@ class ClusterSummary:
     def format_newest_backup(self, now: float) -> str:
         if (newest := self.store.newest) is None:
             return "none" if self.store.is_known else UNKNOWN
-        age = format_time_ago(newest.created_at.timestamp(), now)
+        age = "age unknown" if newest.is_time_guessed else format_time_ago(newest.created_at.timestamp(), now)
         if newest.has_other_id:
             return f"{age}, other id"
         return age if newest.outcome == "verified" else f"{age}, {newest.outcome}"

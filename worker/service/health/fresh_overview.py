@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from quorate.diagnosis.advisor import DaemonPresence
+from quorate.diagnosis.advisor import RUNNING_DAEMON
 from quorate.diagnosis.finding import Finding
 from quorate.errors import NoDaemon, QuorateError
 from quorate.inventory.models import Cluster
@@ -90,7 +90,7 @@ def build_overview(
 ) -> Overview:
     """Add what the server and the files of the daemon say to the health of the clusters."""
     obstacles = read_daemon_obstacles(settings)
-    daemon = describe_missing_daemon(settings) if isinstance(server.error, NoDaemon) else DaemonPresence()
+    daemon = describe_missing_daemon(settings) if isinstance(server.error, NoDaemon) else RUNNING_DAEMON
     summaries = (summarize_health(add_daemon_state(each, daemon, server.runs)) for each in healths)
     machine_findings = find_machine_findings(settings)
     clusters = fleet_filter.select_clusters(

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from quorate.advice import advise
-from quorate.diagnosis.advisor import DaemonPresence
+from quorate.diagnosis.advisor import RUNNING_DAEMON, DaemonPresence
 from quorate.diagnosis.finding import Finding
 from quorate.errors import QuorateError, Unreachable
 from quorate.text.quantities import format_size
@@ -51,7 +51,7 @@ class Overview:
     hidden_count: int = 0  # of the clusters that the filter leaves out
     recalled_at: float = 0.0  # when the daemon's knowledge was read; 0 if the nodes were asked
     console_url: str = ""  # as the daemon has published it
-    daemon: DaemonPresence = field(default_factory=DaemonPresence)
+    daemon: DaemonPresence = RUNNING_DAEMON
 
     def get_time(self, cluster: ClusterSummary) -> float:
         """Return the time from which the ages of the cluster's figures count."""

@@ -1,0 +1,77 @@
+"""A webhook that blocks writes, a refused kubeconfig and a Lease that stands still are findings."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from quorate.diagnosis.advisor import list_causes
+from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.kubernetes_api import diagnose_kubernetes_api
+from quorate.errors import Denied, Forbidden, NoAnswer
+from quorate.inventory.machines import Kubernetes
+from quorate.kubernetes.api_health import ApiHealth, LeaderLease, parse_leader_lease, parse_webhook_rejection
+from tests.support.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST, node_with_etcd
+from tests.support.command_lines import cluster_with_api_servers
+from tests.support.manifests import BACKUP_TIME
+
+NOW = 1000.0
+SERVING = replace(HEALTHY, nodes=dict.fromkeys("abc", replace(node_with_etcd(), now=NOW)))
+FRESH = ApiHealth({"kube-scheduler": LeaderLease("a_1", NOW - 2)})
+STALE = ApiHealth({"kube-scheduler": LeaderLease("a_1", NOW - 75)})
+FAILED_CALL = 'Internal error occurred: failed calling webhook "all.example.com": service "gone" not found'
+
+
+def diagnose(tmp_path, *answers, seen=SERVING):
+    apis = {f"https://{number}": each for number, each in enumerate(answers)}
+    kubernetes = Kubernetes(kubeconfig="file:/k", api_urls=("https://127.0.0.1:6443",))
+    settings = cluster_with_api_servers(tmp_path).model_copy(update={"kubernetes": kubernetes})
+    case = DiagnosisContext("demo", settings, seen, BACKUP_TIME, apis=apis)
+    return list(diagnose_kubernetes_api(case))
+
+
+@pytest.mark.parametrize(
+    ("answers", "ids"),
+    [
+        ((FRESH,), []),
+        ((ApiHealth(),), []),
+        ((FRESH, NO_ANSWER), []),
+        ((STALE, FRESH), []),
+        ((STALE,), ["leader-stale"]),
+        ((NoAnswer("401", Denied.kind),), ["kubeconfig-refused"]),
+        ((NoAnswer("403", Forbidden.kind), NO_ANSWER), ["kubeconfig-refused"]),
+        ((NO_ANSWER, NO_ANSWER), ["api-unreachable"]),
+    ],
+)
+def test_answers_of_api_servers_give_findings(tmp_path, answers, ids):
+    assert [each.id for each in diagnose(tmp_path, *answers)] == ids
+
+
+def test_lost_quorum_explains_a_silent_api(tmp_path):
+    assert diagnose(tmp_path, NO_ANSWER, seen=QUORUM_LOST) == []
+
+
+@pytest.mark.parametrize(
+    ("configurations", "command"),
+    [
+        (("validatingwebhookconfiguration/all",), "kubectl delete validatingwebhookconfiguration/all"),
+        ((), "kubectl get validatingwebhookconfiguration,mutatingwebhookconfiguration -o yaml"),
+    ],
+)
+def test_webhook_is_named_with_its_removal_and_explains_the_lease(tmp_path, configurations, command):
+    rejection = parse_webhook_rejection("leases", json.dumps({"message": FAILED_CALL}))
+    assert rejection
+    blocked = replace(STALE, rejection=replace(rejection, configurations=configurations))
+    (cause,) = list_causes(diagnose(tmp_path, blocked))
+    assert cause.message == "the admission webhook all.example.com blocks writes"
+    assert cause.advice.format_command() == command
+
+
+@pytest.mark.parametrize("answer", ["", "<html>", "[]", '{"message": "pods is forbidden"}'])
+def test_other_rejections_name_no_webhook(answer):
+    assert parse_webhook_rejection("pods", answer) is None
+
+
+@pytest.mark.parametrize("lease", [{}, {"spec": {"renewTime": None}}, {"spec": {"renewTime": "soon"}}])
+def test_lease_without_a_time_is_not_judged(lease):
+    assert parse_leader_lease(lease) is None
