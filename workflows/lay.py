@@ -8,8 +8,9 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.engine.plan import Plan
     from quorate.engine.runbook import Outcome
+    from quorate.engine.step_results import LaidFiles
     from quorate.runbooks.lay import RUNBOOK, advise_after_lay
-    from quorate.text.step_titles import reword_step_title
+    from quorate.text.released_strings import reword_step_title
     from workflows.planned_operation import PlannedOperation
 
 
@@ -43,7 +44,7 @@ class Lay(PlannedOperation):
     def describe_differing_files(self) -> tuple[str, ...]:
         """Return files that exist and differ from the bundle. Earlier steps and versions do not report any."""
         receipts = self.list_receipts("lay")
-        files = "; ".join(text for each in receipts if (text := each.facts.get("unlike")))
+        files = "; ".join(each.unlike for each in LaidFiles.read_each(receipts) if each.unlike)
         return (f"not changed, although it differs from the bundle: {files}",) if files else ()
 
     def find_cancel_refusal(self) -> str:

@@ -8,7 +8,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.approved_plan import Step
     from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.engine.plan import Plan
-    from quorate.restore.outage import merge_facts
+    from quorate.engine.step_results import Compaction, Defragmentation, QuotaState
     from quorate.runbooks.maintain import FULL_OUTCOME, RUNBOOK
     from quorate.runbooks.restore import RELEASE_STEP
     from workflows.rolling_operation import RollingOperation
@@ -29,12 +29,13 @@ class Maintain(RollingOperation):
         return super().is_needless(step) or (bool(self.full_quota_finding) and step.key != RELEASE_STEP.key)
 
     def update_plan(self, plan: Plan, step: Step) -> Plan:
-        facts = merge_facts(self.list_receipts(step.key))
+        receipts = self.list_receipts(step.key)
         if step.key == "disarm":
-            self.full_quota_finding, self.tight_quota_finding = facts.get("full", ""), facts.get("tight", "")
-        if reason := facts.get("undrained"):
+            quota = QuotaState.read(receipts)
+            self.full_quota_finding, self.tight_quota_finding = quota.full or "", quota.tight or ""
+        if reason := Defragmentation.read(receipts).undrained:
             self.remarks = (*self.remarks, f"API servers waited while {step.member} was defragmented ({reason})")
-        if warning := facts.get("change_log"):
+        if warning := Compaction.read(receipts).change_log:
             self.remarks = (*self.remarks, warning)
         return plan
 

@@ -38,12 +38,11 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
     from quorate.errors import Busy, NotApproved
     from quorate.runbooks.adopt import format_undo_verb, list_step_files
-    from quorate.text.released_strings import APPROVED, CANCELLED, encode_decision
-    from quorate.text.step_titles import get_stored_title
+    from quorate.text.released_strings import APPROVED, CANCELLED, UNDO_PREFIX, encode_decision, encode_step_title
     from workflows import timeouts
     from workflows.decision_log import DecisionLog
 
-ADOPT_KEY, ADOPT_TITLE = "adopt", get_stored_title("Take over the claims on the nodes")
+ADOPT_KEY, ADOPT_TITLE = "adopt", encode_step_title("Take over the claims on the nodes")
 UNDO_CHOICES = (HoldChoice.RETRY, HoldChoice.ABORT)
 T = TypeVar("T")
 
@@ -65,7 +64,7 @@ class PlanExecution:
     def __init__(self, *, operation: str, cluster: str, actor: str, approval_s: float) -> None:
         self.operation, self.actor, self.approval_s = operation, actor, approval_s
         self.plan: Plan | None = None
-        self.phase, self.title = "planning", get_stored_title("Inspect every node")
+        self.phase, self.title = "planning", encode_step_title("Inspect every node")
         self.turn = self.hold_count = 0
         self.hold: Hold | None = None
         self.awaited_approval: AwaitedApproval | None = None
@@ -242,7 +241,7 @@ class PlanExecution:
         """Wait for all nodes and stores before judging any, so that an undo never races a swap."""
         await self.decision_log.write_decisions()
         self.turn += 1
-        self.title = step.title if verb == step.verb else f"Undo: {step.title}"
+        self.title = step.title if verb == step.verb else UNDO_PREFIX + step.title
         key = step.key if verb == step.verb else f"undo-{step.key}"
         if verb == step.verb:
             step_inputs = plan.build_step_inputs(step, self.turn, self.actor)

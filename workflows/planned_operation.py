@@ -26,8 +26,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.errors import NotApproved
     from quorate.restore.outage import describe_unsent_objects, measure_restore
     from quorate.runbooks.adopt import list_finished_steps
-    from quorate.text.released_strings import ADOPTED, encode_decision
-    from quorate.text.step_titles import get_stored_title
+    from quorate.text.released_strings import ADOPTED, encode_decision, encode_step_title
     from workflows import timeouts
     from workflows.before_and_after import BeforeAndAfter
     from workflows.plan_execution import PlanExecution, build_operation_error
@@ -108,7 +107,7 @@ class PlannedOperation(PlanExecution):
 
     async def add_comparison(self, plan: Plan, result: OperationResult) -> OperationResult:
         """Add what is worse than before. After an undo nothing may be, whatever the plan has announced."""
-        self.title = get_stored_title("Compare the cluster with its earlier state")
+        self.title = encode_step_title("Compare the cluster with its earlier state")
         announcements = () if result.outcome == Outcome.UNDONE else tuple(list_announcements(plan))
         comparison = await self.comparison.look_and_compare(announcements, settle=result.outcome != Outcome.HELD)
         worse = comparison.worse
@@ -139,7 +138,7 @@ class PlannedOperation(PlanExecution):
 
     async def plan_again(self, approved_plan: Plan) -> OperationError | None:
         """Survey the cluster again after a wait for approval, and refuse if the approved plan no longer fits."""
-        self.phase, self.title = "planning", get_stored_title("Inspect every node again")
+        self.phase, self.title = "planning", encode_step_title("Inspect every node again")
         try:
             new_plan = await self.make_plan()
         except ActivityError as error:

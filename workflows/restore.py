@@ -12,14 +12,13 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.options import RestoreOptions
     from quorate.engine.plan import Plan
     from quorate.engine.runbook import Outcome
-    from quorate.engine.step_input import LOCAL_COPY_FACT
+    from quorate.engine.step_results import Delivery, KeyListing, Leftover, TakenSnapshot
     from quorate.errors import NotApproved
     from quorate.restore.data_locations import describe_data_locations
     from quorate.restore.estimates import SENDING_STEPS
     from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
     from quorate.restore.outage import close_loss_account, measure_client_outage
     from quorate.runbooks.restore import RUNBOOK, UPLOAD_STEP
-    from quorate.runbooks.restore_from_member import decode_snapshot_ref
     from workflows.planned_operation import PlannedOperation
 
 
@@ -46,16 +45,16 @@ class Restore(PlannedOperation):
     async def run_steps(self, plan: Plan, steps: tuple[Step, ...]) -> str:
         """Upload a member's snapshot that waits in the state directory, unless that would delay the next restore."""
         outcome = await super().run_steps(plan, steps)
-        if outcome == self.runbook.success and any(
-            LOCAL_COPY_FACT in each.facts for each in self.list_receipts("take")
-        ):
+        if outcome == self.runbook.success and Delivery.read(self.list_receipts("take")).local_copy:
             self.unplanned_titles[UPLOAD_STEP.key] = UPLOAD_STEP.title
             await self.run_everywhere(self.plan or plan, UPLOAD_STEP, UPLOAD_STEP.verb)
         return outcome
 
     async def run_everywhere(self, plan: Plan, step: Step, verb: str) -> list[OperationError]:
         """On a distant link, list the keys while the snapshot is sent. Without a quorum, they do not change."""
-        if step.key == "list" and any("unlisted" not in each.facts for each in self.list_receipts("list")):
+        if step.key == "list" and any(
+            each.unlisted is None for each in KeyListing.read_each(self.list_receipts("list"))
+        ):
             return []
         listing = next((each for each in plan.chosen.steps if each.key == "list"), None)
         is_sending = step.key in SENDING_STEPS and verb == step.verb and "list" not in self.answers
@@ -69,11 +68,11 @@ class Restore(PlannedOperation):
     def update_plan(self, plan: Plan, step: Step) -> Plan:
         """Pass on what later steps need: the snapshot that was taken or folded, and the revision of the key list."""
         if step.key in {"take", FOLD_STEP.key}:
-            (receipt,) = self.list_receipts(step.key)
-            plan = self.plan = replace(plan, taken=decode_snapshot_ref(receipt.facts))
+            plan = self.plan = replace(plan, taken=TakenSnapshot.read(self.list_receipts(step.key)).snapshot)
         elif step.key == "list":
-            revisions = (int(each.facts.get("listed_at", 0)) for each in self.list_receipts(step.key))
-            plan = self.plan = replace(plan, listed_revision=max(revisions, default=0))
+            plan = self.plan = replace(
+                plan, listed_revision=KeyListing.read(self.list_receipts(step.key)).listed_at or 0
+            )
         return plan
 
     def build_result(self, plan: Plan, outcome: str, started_at: float) -> OperationResult:
@@ -83,7 +82,7 @@ class Restore(PlannedOperation):
         result = replace(result, objectives=(objectives.rto, objectives.rpo) if objectives else (None, None))
         if plan.chosen.moment:
             receipts = (*self.list_receipts(DISCARD_FOLD_STEP.key), *self.list_receipts(f"undo-{FOLD_STEP.key}"))
-            leftovers = (each.facts["left"] for each in receipts if "left" in each.facts)
+            leftovers = (each.left for each in Leftover.read_each(receipts) if each.left)
             findings = tuple(dict.fromkeys((*result.findings, *leftovers)))
             result = replace(result, moment=plan.chosen.moment.moment, findings=findings)
         if plan.chosen.shares[0].site and outcome == Outcome.UNDONE and result.error and not result.error.next:

@@ -7,6 +7,7 @@ from temporalio import workflow
 with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.engine.plan import Plan
+    from quorate.engine.step_results import Leftover
     from quorate.runbooks.rotate_certificates import RUNBOOK
     from workflows.planned_operation import PlannedOperation
 
@@ -24,6 +25,6 @@ class RotateCertificates(PlannedOperation):
         """Add Quorate's own certificates that could not be renewed, and what the plan leaves to a person."""
         result = super().build_result(plan, outcome, started_at)
         receipts = self.list_receipts("own")
-        leftovers = tuple(text for each in receipts if (text := each.facts.get("left")))
+        leftovers = tuple(each.left for each in Leftover.read_each(receipts) if each.left)
         findings = (*result.findings, *leftovers, *plan.afterwards)
         return replace(result, findings=findings) if outcome == self.runbook.success else result

@@ -10,7 +10,8 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationRequest, OperationResult, StepRecord
     from quorate.engine.options import UpgradeOptions
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
-    from quorate.runbooks.upgrade import RUNBOOK, SANDBOX_VERBS, SOAK_STEP, V2_UNCHECKED
+    from quorate.engine.step_results import V2Check
+    from quorate.runbooks.upgrade import RUNBOOK, SANDBOX_VERBS, SOAK_STEP
     from workflows.plan_execution import StepAnswer
     from workflows.rolling_operation import RollingOperation
 
@@ -33,7 +34,7 @@ class Upgrade(RollingOperation):
             on_member = isinstance(options, UpgradeOptions) and options.upgrade and options.upgrade.on_member
             step_input = replace(step_input, settings=settings.with_member_sandbox() if on_member else settings)
         answer = await super().run_at_place(step_input, verb, key, step)
-        if answer.receipt and (member := answer.receipt.facts.get(V2_UNCHECKED)):
+        if answer.receipt and (member := V2Check.read([answer.receipt]).unchecked):
             remark = f"{member} was not checked for keys of the v2 API: no etcdutl there has `check v2store`"
             self.remarks = (*self.remarks, remark)
         return answer

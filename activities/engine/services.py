@@ -11,7 +11,7 @@ from activities.links import MeasuredLinks
 from quorate.backup.catalogue import BackupIndex, load_backup_index
 from quorate.backup.signers import TrustedSigners
 from quorate.converge import Clock, Heartbeat
-from quorate.engine.step_input import LOCAL_COPY_FACT
+from quorate.engine.step_results import Delivery
 from quorate.errors import NoSpace, Unreachable
 from quorate.inventory.stores import Store
 from quorate.ports import (
@@ -63,14 +63,14 @@ class Services:
     def store_or_defer(self, work: Callable[["Services"], dict[str, str]]) -> dict[str, str]:
         """Run work that stores something, and return the facts of its receipt.
 
-        After a refusal it runs again, and its objects wait in the state directory. The fact `unsent` has the error.
+        After a refusal it runs again, and its objects wait in the state directory. A `Delivery` has the error.
         """
         try:
             return work(self)
         except Unreachable as error:
             if self.deferring_stores is None:
                 raise
-            return work(self._defer_writes(self.deferring_stores)) | {"unsent": str(error)}
+            return work(self._defer_writes(self.deferring_stores)) | Delivery(unsent=str(error)).encode()
 
     def store_nearby(self, work: Callable[["Services"], dict[str, str]], hosts: Iterable[str]) -> dict[str, str]:
         """Run work that stores a snapshot for these nodes.
@@ -79,7 +79,7 @@ class Services:
         """
         if self.deferring_stores and self.links.find_farthest(hosts).is_distant:
             with suppress(NoSpace):
-                return work(self._defer_writes(self.deferring_stores)) | {LOCAL_COPY_FACT: "yes"}
+                return work(self._defer_writes(self.deferring_stores)) | Delivery(local_copy=True).encode()
         return self.store_or_defer(work)
 
     def _defer_writes(self, stores: ObjectStores) -> "Services":

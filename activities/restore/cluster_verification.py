@@ -19,6 +19,7 @@ from quorate.advice import advise
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
+from quorate.engine.step_results import EtcdVerification, StagedData
 from quorate.errors import Corrupt, DidNotConverge, Failed, NoAnswer, QuorateError, Refusal, Unreachable
 from quorate.etcd.consistency_checks import (
     find_content_mismatch,
@@ -59,7 +60,7 @@ class ClusterActivities:
             raise Corrupt(f"the nodes staged different content: {wrong}; nothing was stopped")
         if task.mark and (late := find_overtaken_mark(task.mark, self._highest(task))):
             raise Refusal(f"{late}; nothing was stopped", next=advise("plan", "restore", task.cluster))
-        facts = {"staged": next(iter(staged.values()))}
+        facts = StagedData(next(iter(staged.values()))).encode()
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
     @activity.defn(name="members.verify", no_thread_cancel_exception=True)
@@ -67,7 +68,7 @@ class ClusterActivities:
         """Verify the cluster's identity, its keys, a write through every member, and one hash of all members."""
         started, began = self.services.clock.time(), self.services.clock.monotonic()
         with self._all(task) as etcds:
-            facts = ClusterVerification(task, etcds, self, began + task.patience_s).facts()
+            facts = ClusterVerification(task, etcds, self, began + task.patience_s).verify().encode()
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
     def _read_digest(self, ticket: Ticket, share: NodePlan) -> str:
@@ -102,7 +103,7 @@ class ClusterActivities:
 
 @dataclass(frozen=True)
 class ClusterVerification:
-    """Checks of a restored cluster, in the order of `facts`. After a failed check the later ones mean nothing."""
+    """Checks of a restored cluster, in the order of `verify`. After a failed check the later ones mean nothing."""
 
     task: ClusterStepInput
     etcds: Mapping[str, EtcdClient]
@@ -121,7 +122,7 @@ class ClusterVerification:
     def canary(self) -> str:
         return build_canary_key(self.task.operation)
 
-    def facts(self) -> dict[str, str]:
+    def verify(self) -> EtcdVerification:
         ids = {share.member: compute_member_id(share.peer_urls, self.task.token) for share in self.task.shares}
         with AttemptThreads(1, "revision") as pool:
             served = pool.submit(try_asking, self._any().linearizable_revision)
@@ -141,13 +142,14 @@ class ClusterVerification:
         )
         require_condition("the members differ", find_hash_mismatch(hashes))
         run_for_each(self.etcds, lambda name: self.etcds[name].delete(self.canary))
-        return {
-            "cluster_id": next(iter(seen.values())).cluster_id,
-            "served_revision": str(first),
-            "first_write": repr(written),
-            "disarmed": ", ".join(disarmed),
-            "hash_kv": str(next(iter(hashes.values())).hash),
-        } | ({"uncounted": uncounted} if uncounted else {})
+        return EtcdVerification(
+            cluster_id=next(iter(seen.values())).cluster_id,
+            served_revision=first,
+            first_write=written,
+            disarmed=", ".join(disarmed),
+            hash_kv=next(iter(hashes.values())).hash,
+            uncounted=uncounted or None,
+        )
 
     @property
     def has_writers(self) -> bool:

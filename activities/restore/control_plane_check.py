@@ -15,6 +15,7 @@ from activities.engine.services import Services
 from activities.restore.node_activities import build_node_ticket
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
+from quorate.engine.step_results import ApiVerification
 from quorate.errors import DidNotConverge, Forbidden, QuorateError, Refusal, Unreachable
 from quorate.node.controllers.controller_leases import LEASE_CONTROLLERS, LeaderElection
 from quorate.node.facts.processes import API_SERVER_PROGRAM
@@ -39,7 +40,7 @@ class ControlPlaneActivities:
         """Check that every API server is ready and writes a Lease, and that each controller has a new lease."""
         started, began = self.services.clock.time(), self.services.clock.monotonic()
         with ExitStack() as stack:
-            facts = self._facts(task, self._at(task, stack), began + task.patience_s)
+            facts = self._verify(task, self._at(task, stack), began + task.patience_s).encode()
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
     @activity.defn(name="kubernetes.ready", no_thread_cancel_exception=True)
@@ -55,7 +56,7 @@ class ControlPlaneActivities:
         nodes = [share.node for share in task.shares]
         return {url: stack.enter_context(self.apis.at(task.kubeconfig, url, nodes)) for url in task.api_urls}
 
-    def _facts(self, task: ClusterStepInput, apis: dict[str, ApiServerClient], deadline: float) -> dict[str, str]:
+    def _verify(self, task: ClusterStepInput, apis: dict[str, ApiServerClient], deadline: float) -> ApiVerification:
         taken = list_leases(task)
         restored = task.snapshot.revision + task.bump
         written: list[float] = []
@@ -70,16 +71,20 @@ class ControlPlaneActivities:
                 if each.certain or self._until(deadline, "its leases cannot be read", partial(one.lease, each.lease)):
                     held = partial(require_lease_taken, one, each.lease, restored)
                     self._until(deadline, f"{each.role} has no lease", held)
-        first = {"first_write": repr(written[0])} if written else {}
         nodes = self._until(deadline, "its nodes cannot be listed", one.nodes)
         # Unreadable Secrets are only reported, because the cluster is restored all the same.
         secrets = self._until(deadline, "its Secrets cannot be listed", one.unreadable_secrets)
         others = list_other_nodes(task, nodes)
         retired = [each.name for each in others if {each.name, *each.addresses} & set(task.former_hosts)]
         workers = [each.name for each in others if each.name not in retired]
-        facts = first | {"workers": ", ".join(workers), "retired": " ".join(retired), "secrets": secrets}
         distribution = task.shares[0].etcd.distribution
-        return facts | ({"distribution": distribution.id} if distribution else {})
+        return ApiVerification(
+            first_write=written[0] if written else None,
+            workers=", ".join(workers),
+            retired=" ".join(retired),
+            secrets=secrets,
+            distribution=distribution.id if distribution else None,
+        )
 
     def _serving(
         self, task: ClusterStepInput, apis: dict[str, ApiServerClient], deadline: float

@@ -3,9 +3,8 @@
 A failure here never fails the restore; it is described in the result.
 """
 
-import json
 from collections.abc import Callable
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 
 from temporalio import activity
 
@@ -22,11 +21,13 @@ from activities.streams.encryption import decrypt_stream, encrypt_stream
 from quorate.converge import Heartbeat, Receipt
 from quorate.engine.record_layout import get_record_directory
 from quorate.engine.step_input import ClusterStepInput
+from quorate.engine.step_results import KeyListing
 from quorate.errors import AlreadyThere, Failed, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.data_loss import LossAccount, account_loss
 from quorate.etcd.key_differences import (
     KEYS_MAX,
     LISTED_KEY_BYTES,
+    KeyDifference,
     KeyRecord,
     compare_keys,
     encode_key_listing,
@@ -70,7 +71,7 @@ class KeyListActivities:
         try:
             facts = ask(task, ticket, self.services.tick)
         except QuorateError as error:
-            facts = {"unlisted": str(error)}
+            facts = KeyListing(unlisted=str(error)).encode()
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
     def _keep(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
@@ -87,7 +88,7 @@ class KeyListActivities:
                 services.stores.at(task.store, ticket).put(build_list_key(task), listed, tick)
             except AlreadyThere:
                 return {}
-            return {"listed": str(len(keys)), "listed_at": str(seen.revision)}
+            return KeyListing(listed=len(keys), listed_at=seen.revision).encode()
 
         return self.services.store_or_defer(store_list)
 
@@ -96,14 +97,14 @@ class KeyListActivities:
         # The newest key is only a lower bound: deletions and restores raise the revision and leave no key.
         listed_revision = 0 if isinstance(saved, NoAnswer) else task.listed_revision or max(saved.values(), default=0)
         lost = self._read_lost_writes(task, ticket, listed_revision)
-        facts = {"loss": json.dumps(asdict(self._account_by_clock(task).narrow(lost.account)))}
+        loss = self._account_by_clock(task).narrow(lost.account)
         if isinstance(saved, NoAnswer):
-            return facts | {"unlisted": saved.reason}
+            return KeyListing(loss=loss, unlisted=saved.reason).encode()
         former = {name: revision for name, revision in (saved | lost.late_keys).items() if revision}
         differences = try_asking(self._compare_keys, task, ticket, former, tick)
         if isinstance(differences, NoAnswer):
-            return facts | {"unlisted": differences.reason}
-        return facts | {"differs": differences, "listed_at": str(lost.last_revision)}
+            return KeyListing(loss=loss, unlisted=differences.reason).encode()
+        return KeyListing(loss=loss, differs=differences, listed_at=lost.last_revision).encode()
 
     def _read_lost_writes(self, task: ClusterStepInput, ticket: Ticket, listed_revision: int) -> LostWrites:
         """Read the change log. If it is slow or damaged, the bounds of the loss only stay wider."""
@@ -132,12 +133,13 @@ class KeyListActivities:
         )
         return parse_key_listing(b"".join(decompress_zstd(clear, build_list_key(task))))
 
-    def _compare_keys(self, task: ClusterStepInput, ticket: Ticket, former: dict[str, int], tick: Heartbeat) -> str:
+    def _compare_keys(
+        self, task: ClusterStepInput, ticket: Ticket, former: dict[str, int], tick: Heartbeat
+    ) -> tuple[KeyDifference, ...]:
         with self.services.etcds.at(task.shares[0].target, ticket) as etcd:
             restored = min(task.snapshot.revision + task.bump, etcd.linearizable_revision())
             now = {each.name: each.revision for each in self._keys(etcd, 0 if task.mark else restored, tick)}
-        found = limit_differences(compare_keys(former, now))
-        return json.dumps([asdict(each) for each in found])
+        return limit_differences(compare_keys(former, now))
 
     def _furthest(self, task: ClusterStepInput, ticket: Ticket) -> tuple[EtcdTarget, EtcdStatus]:
         """Return the member with the highest revision. Unreachable quotes all members if none answers."""

@@ -19,6 +19,7 @@ from quorate.comparison.kubernetes_observations import find_kube_node, find_runn
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
+from quorate.engine.step_results import Leftover
 from quorate.errors import Denied, QuorateError, Unreachable
 from quorate.inventory.machines import is_loopback_url
 from quorate.kubernetes.kubeadm_config import has_local_etcd
@@ -62,7 +63,9 @@ class CorrectionActivities:
         started, began = clock.time(), clock.monotonic()
         attempt = Attempt(task, build_node_ticket(task), began + task.patience_s)
         findings = work(attempt)
-        return Receipt(started=started, duration_s=clock.monotonic() - began, facts={"left": "\n".join(findings)})
+        return Receipt(
+            started=started, duration_s=clock.monotonic() - began, facts=Leftover("\n".join(findings)).encode()
+        )
 
     def _correct_record(self, attempt: Attempt) -> list[str]:
         task = attempt.task

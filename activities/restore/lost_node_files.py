@@ -9,6 +9,7 @@ from activities.restore.node_activities import build_node_ticket, define_activit
 from activities.streams.node_upload import send_to_node
 from quorate.converge import Decide, Heartbeat, Receipt, RemainingActs, converge, require_success
 from quorate.engine.step_input import NodeStepInput
+from quorate.engine.step_results import LaidFiles
 from quorate.errors import Corrupt
 from quorate.node import missing_files
 from quorate.node.facts.probe import NodeState, Probe
@@ -72,7 +73,7 @@ class LostFilesActivities:
             )
         )
         wanted.check(held, done.seen, read)
-        facts = {"laid": str(len(wanted.files)), "unlike": missing_files.compare_files(there, held, done.seen, read)}
+        facts = LaidFiles(len(wanted.files), missing_files.compare_files(there, held, done.seen, read)).encode()
         ran = done.receipt.ran
         if any(unit.is_run_by_kubelet for unit in task.all_services.units):
             ran += require_success(host.do((START_WAITING_KUBELET,), tick)).ran

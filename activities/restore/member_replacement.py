@@ -12,6 +12,7 @@ from activities.restore.node_activities import build_node_ticket
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import MemberReplacement, NodePlan
 from quorate.engine.step_input import ClusterStepInput
+from quorate.engine.step_results import MemberChange
 from quorate.errors import Denied, Failed, Missing, Unreachable
 from quorate.etcd.consistency_checks import find_hash_mismatch
 from quorate.etcd.members import EtcdStatus, HashKV, ListedMember
@@ -65,29 +66,29 @@ class MemberReplacementActivities:
         """Verify that the cluster has exactly these members, all with a vote, one hash, and a write through each."""
         return self._insisting(task, lambda: self._agreed(task))
 
-    def _weighed(self, task: ClusterStepInput) -> dict[str, str]:
+    def _weighed(self, task: ClusterStepInput) -> MemberChange:
         seen = self._others(task)
         left = count_votes_without(get_member_list(seen), get_replaced(task).former, seen)
         if not left.holds:
             raise Unreachable(f"without {get_replaced(task).member} the quorum would be lost: {left}")
-        return {"votes": str(left)}
+        return MemberChange(votes=str(left))
 
-    def _removed(self, task: ClusterStepInput) -> dict[str, str]:
+    def _removed(self, task: ClusterStepInput) -> MemberChange:
         """Remove the member. If it is missing, an earlier attempt without an answer has removed it."""
         former = get_replaced(task).former
         with self._other(task) as etcd:
             if any(row.id == former for row in etcd.look().members):
                 with suppress(Missing):
                     etcd.remove(former)
-        return {"removed": former}
+        return MemberChange(removed=former)
 
-    def _added(self, task: ClusterStepInput) -> dict[str, str]:
+    def _added(self, task: ClusterStepInput) -> MemberChange:
         """Add the member, unless its URLs and a new id show that an earlier attempt has added it."""
         with self._other(task) as etcd:
             there = self._newcomer(task, etcd)
-            return {"member_id": there.id if there else etcd.add_learner(find_replaced_node(task).peer_urls)}
+            return MemberChange(member_id=there.id if there else etcd.add_learner(find_replaced_node(task).peer_urls))
 
-    def _promoted(self, task: ClusterStepInput) -> dict[str, str]:
+    def _promoted(self, task: ClusterStepInput) -> MemberChange:
         with self._other(task) as etcd:
             there = self._newcomer(task, etcd)
             if there is None:
@@ -95,18 +96,18 @@ class MemberReplacementActivities:
             if there.learner:
                 self.services.tick("the learner catches up")
                 etcd.promote(there.id)
-        return {"member_id": there.id}
+        return MemberChange(member_id=there.id)
 
-    def _find_voter(self, task: ClusterStepInput) -> dict[str, str]:
+    def _find_voter(self, task: ClusterStepInput) -> MemberChange:
         name, process = get_replaced(task).member, find_replaced_node(task).etcd
         with self._other(task) as etcd:
             row = self._newcomer(task, etcd)
         if row is None or row.learner:
             state = "is still a learner" if row else "has not joined"
             raise Failed(f"{name} {state}; its log says why: `{process.format_log_command()}`")
-        return {"member_id": row.id}
+        return MemberChange(member_id=row.id)
 
-    def _agreed(self, task: ClusterStepInput) -> dict[str, str]:
+    def _agreed(self, task: ClusterStepInput) -> MemberChange:
         seen, silent = self._look(task, task.shares)
         if silent:
             raise Unreachable(silent)
@@ -119,7 +120,7 @@ class MemberReplacementActivities:
         for share in task.shares:
             self._written(task, share)
         mine = seen[get_replaced(task).member]
-        return {"member_id": mine.member_id, "hash_kv": str(next(iter(hashes.values())).hash), "cleared": cleared}
+        return MemberChange(member_id=mine.member_id, hash_kv=next(iter(hashes.values())).hash, cleared=cleared)
 
     def _hashes(self, task: ClusterStepInput, seen: dict[str, EtcdStatus]) -> dict[str, HashKV]:
         """Request hashes at a common revision, one after another, because each blocks its member's writes."""
@@ -170,12 +171,12 @@ class MemberReplacementActivities:
         with self.services.etcds.at(target, build_node_ticket(task)) as etcd:
             yield etcd
 
-    def _insisting(self, task: ClusterStepInput, ask: Callable[[], dict[str, str]]) -> Receipt:
+    def _insisting(self, task: ClusterStepInput, ask: Callable[[], MemberChange]) -> Receipt:
         """Repeat the request until it succeeds: an election or a learner that catches up is no failure yet."""
         started, began = self.services.clock.time(), self.services.clock.monotonic()
         while True:
             try:
-                facts = ask()
+                facts = ask().encode()
             except Denied:
                 raise
             except (Failed, Unreachable) as error:

@@ -18,9 +18,11 @@ from quorate.backup.catalogue import MANIFEST_FILE, join_key
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
+from quorate.engine.step_results import Delivery, TakenSnapshot
 from quorate.errors import LoginRefused, QuorateError, Refusal
 from quorate.etcd.members import EtcdTarget
-from quorate.runbooks.restore_from_member import build_member_backup_input, encode_snapshot_ref
+from quorate.runbooks.restore import build_snapshot_ref
+from quorate.runbooks.restore_from_member import build_member_backup_input
 
 
 @dataclass(frozen=True)
@@ -44,7 +46,7 @@ class MemberSnapshotActivities:
                 with send_while_read(services, task.shares, ticket, status.db_bytes) as copy_to_nodes:
                     steps = replace(self.snapshots, services=services, copy_compressed=copy_to_nodes)
                     manifest = steps.taken(wanted, ticket, services.tick)
-                return encode_snapshot_ref(manifest, task.snapshot.identities)
+                return TakenSnapshot(build_snapshot_ref(manifest, task.snapshot.identities)).encode()
 
             is_distant = self.services.links.find_farthest(hosts).is_distant
             with self.unsent.pause_for_restore() if is_distant else nullcontext():
@@ -54,18 +56,17 @@ class MemberSnapshotActivities:
     @activity.defn(name="members.upload", no_thread_cancel_exception=True)
     def upload(self, task: ClusterStepInput) -> Receipt:
         """Move the snapshot from the state directory into the store. After a failure, the daemon does that later."""
-        started, began, facts = self.services.clock.time(), self.services.clock.monotonic(), {}
+        started, began = self.services.clock.time(), self.services.clock.monotonic()
         assert task.store, "a restore always has one"
         directory = task.snapshot.key.rpartition("/")[0]
         try:
             self.unsent.send_now(task.store)
             # The snapshot may wait on the machine of another daemon.
             stored = self.services.stores.at(task.store, build_node_ticket(task)).ls(f"{directory}/")
-            if any(each.key == join_key(directory, MANIFEST_FILE) for each in stored):
-                facts["uploaded"] = "yes"
+            delivery = Delivery(uploaded=any(each.key == join_key(directory, MANIFEST_FILE) for each in stored))
         except QuorateError as error:
-            facts["unsent"] = str(error)
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+            delivery = Delivery(unsent=str(error))
+        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=delivery.encode())
 
     @activity.defn(name="members.log_in", no_thread_cancel_exception=True)
     def log_in(self, task: ClusterStepInput) -> Receipt:

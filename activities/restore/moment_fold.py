@@ -19,11 +19,11 @@ from quorate.backup.catalogue import ENCRYPTED_SNAPSHOT_FILE, SNAPSHOT_FILE, par
 from quorate.converge import Heartbeat, Receipt
 from quorate.engine.approved_plan import SnapshotRef
 from quorate.engine.step_input import ClusterStepInput
+from quorate.engine.step_results import Leftover, TakenSnapshot
 from quorate.errors import Corrupt, Missing, QuorateError
 from quorate.ports import ObjectStore
 from quorate.remote.command import Ticket
 from quorate.restore.moments import get_fold_prefix, hash_manifest
-from quorate.runbooks.restore_from_member import SNAPSHOT_FACT, SNAPSHOT_REF_ADAPTER
 
 PREFETCHED_CHUNKS = 4
 
@@ -40,7 +40,7 @@ class MomentActivities:
         def fold(services: Services) -> dict[str, str]:
             steps = MomentActivities(services)
             snapshot = steps.store_fold(task, ticket, services.tick)
-            return {SNAPSHOT_FACT: SNAPSHOT_REF_ADAPTER.dump_json(snapshot).decode()}
+            return TakenSnapshot(snapshot).encode()
 
         facts = self.services.store_nearby(fold, [each.node.host for each in task.shares])
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
@@ -57,7 +57,9 @@ class MomentActivities:
         try:
             remove_objects(store, prefix)
         except QuorateError as error:
-            facts["left"] = f"a folded snapshot stays in the store under {prefix}, and you can delete it: {error}"
+            facts = Leftover(
+                f"a folded snapshot stays in the store under {prefix}, and you can delete it: {error}"
+            ).encode()
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
     def store_fold(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> SnapshotRef:

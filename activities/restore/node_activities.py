@@ -17,6 +17,7 @@ from quorate.converge import ActRun, ConvergeResult, Decide, Receipt, RemainingA
 from quorate.distributions.old_token import TokenFiles
 from quorate.engine.approved_plan import SnapshotRef
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+from quorate.engine.step_results import NodeRelease, StagedData
 from quorate.errors import CommandFailed, DidNotConverge, Refusal
 from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.node.data.data_directory import RestoreCommand, build_trailer_check
@@ -91,7 +92,9 @@ class NodeActivities:
 
         done = self._loop(task, self._host(task, look), left)
         down = task.all_services.down(done.seen)
-        return replace(done.receipt, facts={"down": f"{task.share.node.name}: {', '.join(down)}"} if down else {})
+        return replace(
+            done.receipt, facts=NodeRelease(f"{task.share.node.name}: {', '.join(down)}" if down else None).encode()
+        )
 
     @define_activity("nodes.equip")
     def equip(self, task: NodeStepInput) -> Receipt:
@@ -133,7 +136,7 @@ class NodeActivities:
             task, host, lambda seen, _: task.operation_files.write(seen) or task.data_dir.stage(restored, seen)
         )
         self._settle(task.data_dir.folders, host, done)
-        facts = {"staged": done.seen.texts.get(task.data_dir.digest, "")}
+        facts = StagedData(done.seen.texts.get(task.data_dir.digest, "")).encode()
         return Receipt(done.receipt.ran, started, self.services.clock.monotonic() - began, facts)
 
     @define_activity("nodes.discard")

@@ -16,6 +16,7 @@ from activities.restore.node_activities import build_node_ticket, define_activit
 from quorate.converge import Decide, Heartbeat, Receipt, converge, require_success
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+from quorate.engine.step_results import Leftover
 from quorate.errors import CommandFailed, Corrupt, Denied, DidNotConverge, QuorateError, Refusal
 from quorate.kubernetes.kubeconfig import parse_kubeconfig, replace_client_pair
 from quorate.node.facts.certificates import Certificate, is_from_kubeadm
@@ -68,7 +69,7 @@ class CertificateActivities:
         """Renew Quorate's own certificates in files of this machine. One that cannot be renewed here is reported."""
         started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
         left = tuple(self.renew_all_own(task, ticket))
-        facts = {"left": "; ".join(left)} if left else {}
+        facts = Leftover("; ".join(left) or None).encode()
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
     @activity.defn(name="certificates.restore_own", no_thread_cancel_exception=True)

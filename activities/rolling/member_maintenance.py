@@ -11,6 +11,7 @@ from activities.rolling.member_drain import drain_member, end_drain
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices, find_leader
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
+from quorate.engine.step_results import Compaction, Defragmentation, MemberChange, QuotaState
 from quorate.errors import CommandFailed, DidNotConverge, Failed, NoSpace, Unreachable
 from quorate.etcd.compaction import KEPT_S, choose_compaction
 from quorate.etcd.consistency_checks import find_hash_mismatch
@@ -88,7 +89,7 @@ class MaintenanceActivities:
                 for each in (revision - 1, revision) if nospace or near_quota else (revision,):
                     etcd.compact(each)
         cluster.settle(AGAIN_S, cluster.task.patience_s)
-        return {"compacted": str(revision)} | ({"change_log": warning} if warning else {})
+        return Compaction(revision, change_log=warning or None).encode()
 
     def _choose_revision(
         self, cluster: RollingCluster, seen: dict[str, EtcdStatus], *, nospace: bool, near_quota: bool
@@ -114,7 +115,7 @@ class MaintenanceActivities:
         readings = cluster.settle(SETTLED_S if pauses else 0.0)
         before, quota_bytes = get_statuses(readings)[name], readings[name].quota_bytes
         if not has_free_pages(before) and not (quota_bytes and before.db_bytes > QUOTA_PART_TIGHT * quota_bytes):
-            return {"before_bytes": str(before.db_bytes), "after_bytes": str(before.db_bytes)}
+            return Defragmentation(before.db_bytes, before.db_bytes).encode()
         needed, free = int(COPY_FACTOR * before.db_in_use_bytes), node.spaces.get(cluster.shares[name].data_dir)
         if free is not None and free < needed:
             raise NoSpace(f"{name} has {format_mib(free)} free, and its defragmentation needs {format_mib(needed)}")
@@ -126,8 +127,7 @@ class MaintenanceActivities:
             with drain_member(cluster, limit_s) if drains else nullcontext("") as undrained:
                 etcd.defragment()
         after = get_statuses(cluster.settle(0.0))[name]
-        more = {"undrained": undrained} if undrained else {}
-        return {"before_bytes": str(before.db_bytes), "after_bytes": str(after.db_bytes), **more}
+        return Defragmentation(before.db_bytes, after.db_bytes, undrained or None).encode()
 
     def _disarmed(self, cluster: RollingCluster) -> dict[str, str]:
         readings = cluster.look()
@@ -135,19 +135,19 @@ class MaintenanceActivities:
         raised = list_nospace_members(seen)
         tight = list_members_above(seen, get_quotas(readings), QUOTA_PART_DATA)
         if not raised:
-            return {"tight": describe_contents(cluster, readings, tight[0])} if tight else {}
+            return QuotaState(tight=describe_contents(cluster, readings, tight[0]) if tight else None).encode()
         above = list_members_above(seen, get_quotas(readings), QUOTA_PART_TIGHT)
         if loose := [name for name in above if has_free_pages(seen[name])]:
             raise DidNotConverge(
                 f"{', '.join(loose)} was not defragmented and still fills its quota: etcd would raise the alarm again"
             )
         if above:
-            return {"full": describe_contents(cluster, readings, above[0])}
+            return QuotaState(full=describe_contents(cluster, readings, above[0])).encode()
         with cluster.member(find_leader(seen)) as etcd:
             disarmed = etcd.disarm(raised, NOSPACE_ALARM)
         cluster.write()
-        more = {"tight": describe_contents(cluster, readings, tight[0])} if tight else {}
-        return {"disarmed": ", ".join(disarmed), **more}
+        contents = describe_contents(cluster, readings, tight[0]) if tight else None
+        return QuotaState(disarmed=", ".join(disarmed), tight=contents).encode()
 
     def _compared(self, cluster: RollingCluster) -> dict[str, str]:
         """Try again while a compaction is under way: hashes are comparable only at one compact revision."""
@@ -157,7 +157,7 @@ class MaintenanceActivities:
         while True:
             hashes = cluster.hash(get_statuses(cluster.settle(0.0)))
             if not (wrong := find_hash_mismatch(hashes)):
-                return {"hash_kv": str(next(iter(hashes.values())).hash)}
+                return MemberChange(hash_kv=next(iter(hashes.values())).hash).encode()
             if len({each.compact_revision for each in hashes.values()}) == 1 or clock.monotonic() >= until:
                 raise Failed(f"the members differ: {wrong}")
             clock.sleep(AGAIN_S)

@@ -8,6 +8,7 @@ from activities.rolling.rolling_cluster import RollingCluster, RollingServices
 from quorate.advice import advise
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
+from quorate.engine.step_results import MemberChange
 from quorate.errors import CommandFailed, DidNotConverge, Missing, Refusal
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_new_member
@@ -93,7 +94,7 @@ def add_learner(cluster: RollingCluster) -> dict[str, str]:
     cluster.settle(0.0)
     member_id = cluster.insist(add)
     cluster.settle(0.0)  # after a linearizable read every member lists it; the new one asks any of them
-    return {"member_id": member_id}
+    return MemberChange(member_id=member_id).encode()
 
 
 def promote_learner(cluster: RollingCluster) -> None:

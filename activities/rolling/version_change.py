@@ -15,6 +15,7 @@ from activities.streams.node_upload import send_program
 from quorate.advice import advise
 from quorate.converge import Receipt, require_success
 from quorate.engine.step_input import ClusterStepInput
+from quorate.engine.step_results import V2Check
 from quorate.errors import CommandFailed, Failed, Refusal
 from quorate.etcd.members import get_minor_version
 from quorate.etcd.readiness import get_statuses
@@ -33,7 +34,6 @@ from quorate.node.programs.restore_tool import PROGRAM_BYTES, ImagePrograms
 from quorate.ports import ReleaseFiles
 from quorate.remote.command import Command
 from quorate.runbooks.prove import ProveRequest, ProveStepInput, build_sandbox_request
-from quorate.runbooks.upgrade import V2_UNCHECKED
 
 REHEARSED_PROGRAM = "new-etcd"
 V2_TOOL = "etcdutl"
@@ -154,7 +154,7 @@ def check_v2_content(cluster: RollingCluster) -> dict[str, str]:
     copy = ImagePrograms(get_release(cluster).image, (V2_TOOL,), f"{home}/v2-tool")
     try:
         if not (tool := find_v2_tool(cluster, copy)):
-            return {V2_UNCHECKED: share.member}
+            return V2Check(unchecked=share.member).encode()
         cluster.run_commands(
             share.member, build_v2_check(tool, data_dir=share.data_dir, wal_dir=share.wal_dir, home=home)
         )

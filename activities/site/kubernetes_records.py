@@ -14,6 +14,7 @@ from activities.restore.node_activities import build_node_ticket
 from activities.site.node_preparation import get_move
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
+from quorate.engine.step_results import Leftover
 from quorate.errors import DidNotConverge, QuorateError
 from quorate.ports import ApiServerClient, KubeObjectClients
 from quorate.site.addresses import AddressRewrite, is_old_node
@@ -57,7 +58,7 @@ class SiteRecordActivities:
             if distribution:
                 self._free_leases(task, api, (distribution.id, f"{distribution.id}-etcd"))
                 self._wait_for_removal(task, api, names)
-        facts = {"left": self._describe_volumes(task, {*task.former_hosts, *(node.name for node in nodes)})}
+        facts = Leftover(self._describe_volumes(task, {*task.former_hosts, *(node.name for node in nodes)})).encode()
         return Receipt(started=started, duration_s=self.services.clock.time() - started, facts=facts)
 
     def _describe_volumes(self, task: ClusterStepInput, known_nodes: Collection[str]) -> str:

@@ -16,6 +16,7 @@ from quorate.converge import Heartbeat, Receipt, RemainingActs, Wait, converge, 
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.site_move import SiteMove
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+from quorate.engine.step_results import Leftover
 from quorate.errors import Denied, Refusal
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.missing_files import build_checksum_command, parse_checksums
@@ -92,7 +93,7 @@ class NodePreparationActivities:
             f"{task.share.member} does not reach {move.endpoint_url}, so no worker can join: check DNS, the images "
             f"and the name of the network interface for {', '.join(move.endpoint_pods)}"
         )
-        return replace(done.receipt, facts={"left": finding})
+        return replace(done.receipt, facts=Leftover(finding).encode())
 
     @define_activity("site.disable")
     def disable_units(self, task: NodeStepInput) -> Receipt:

@@ -28,6 +28,7 @@ from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.node.tls.leaf_renewal import AuthorityKey, LeafRenewal
 from quorate.remote.command import Node
 from quorate.ssh_signatures import Signer
+from quorate.text.released_strings import encode_step_title
 
 # `source`: the member whose data is restored; `rehearsal`: the member on whose node staged data is tried; `member`:
 # the member that is replaced.
@@ -39,7 +40,7 @@ class Step:
     """One row of a plan. Rolling work has a step for each member, so that each can be retried, skipped and undone."""
 
     key: str  # unique in the plan; progress, holds and the claims on the nodes name the step by it
-    title: str  # what a person reads
+    title: str  # given as a person reads it, and held as it is stored; `reword_step_title` gives it back
     verb: str  # the name of the activity that carries it out
     place: StepPlace = "node"  # by default the activity runs for every node, side by side
     roles: str = "etcd"  # its processes; with "control-plane" it leaves out the nodes that have none
@@ -53,6 +54,9 @@ class Step:
     may_skip: Added[bool] = False  # a person may choose `skip` if it is held
     member: Added[str] = ""  # the only member that the step is about; "" leaves that to `place`
     detail: Added[StepDetail | None] = None  # further input of a step of rolling work
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "title", encode_step_title(self.title, verb=self.verb, place=self.place))
 
 
 @dataclass(frozen=True, slots=True)

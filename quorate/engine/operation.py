@@ -31,7 +31,7 @@ from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
 from quorate.ssh_signatures import Signer
 from quorate.text.actor_names import is_same_person
-from quorate.text.step_titles import reword_step_title
+from quorate.text.released_strings import reword_step_title
 
 SIGNATURE_MAX = 8192
 DIGEST_LENGTH = 64

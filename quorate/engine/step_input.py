@@ -21,8 +21,6 @@ from quorate.node.supervision.kubelet_restart import KubeletRestart
 from quorate.node.supervision.supervised_processes import NodeServices
 from quorate.node.tls.leaf_renewal import NodeRenewals
 
-LOCAL_COPY_FACT = "local_copy"  # in the receipt of a step whose snapshot waits in the state directory
-
 
 @dataclass(frozen=True, slots=True)
 class NodeStepInput:

@@ -54,8 +54,8 @@ from quorate.text.released_strings import (
     parse_actor,
     parse_decision,
     parse_decisions,
+    reword_step_title,
 )
-from quorate.text.step_titles import reword_step_title
 
 PEOPLE_BAR, MACHINE_BAR = "people", "machine"
 OUTPUT_LENGTH_MAX = 400

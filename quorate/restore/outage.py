@@ -1,21 +1,16 @@
 """The measured outage of a restore, taken from the nodes' receipts instead of request times."""
 
-import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from pydantic import TypeAdapter
-
 from quorate.converge import ActRun, Receipt
-from quorate.engine.step_input import LOCAL_COPY_FACT
+from quorate.engine.step_results import ApiVerification, Delivery, EtcdVerification, KeyListing, Leftover, NodeRelease
 from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.key_differences import KeyDifference
 from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
 from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.supervision.supervised_processes import is_stop_command
 from quorate.restore.distribution_notes import describe_reinstalled_agents
-
-DIFFERENCES_ADAPTER: TypeAdapter[tuple[KeyDifference, ...]] = TypeAdapter(tuple[KeyDifference, ...])
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,47 +35,47 @@ def measure_restore(receipts: Mapping[str, Sequence[Receipt]]) -> RestoreMeasure
     """Evaluate the receipts of all steps, by step key."""
     etcd_stop = find_first_stop_time(receipts.get("fence", ()))
     api_stop = find_first_stop_time(receipts.get("fence-api", ()), program=API_SERVER_PROGRAM)
-    facts = merge_facts(receipts.get("verify", ()))
-    api = merge_facts(receipts.get("verify-api", ()))
-    disarmed, uncounted = facts.get("disarmed", ""), facts.get("uncounted", "")
-    distribution = next((each for each in DISTRIBUTIONS if each.id == api.get("distribution")), None)
-    released = (*receipts.get("undo-claim", ()), *receipts.get("release", ()))
+    etcd = EtcdVerification.read(receipts.get("verify", ()))
+    api = ApiVerification.read(receipts.get("verify-api", ()))
+    distribution = next((each for each in DISTRIBUTIONS if each.id == api.distribution), None)
+    released = NodeRelease.read_each((*receipts.get("undo-claim", ()), *receipts.get("release", ())))
     corrections = [each for key in ("endpoint", "record", "roles", "retire") for each in receipts.get(key, ())]
-    listed, differs = merge_facts(receipts.get("list", ())), merge_facts(receipts.get("differ", ()))
-    down = "; ".join(receipt.facts["down"] for receipt in released if "down" in receipt.facts)
-    workers = api.get("workers", "")
+    before, after = KeyListing.read(receipts.get("list", ())), KeyListing.read(receipts.get("differ", ()))
+    down = "; ".join(each.down for each in released if each.down)
     hints = (
-        (*describe_phantom_pods(workers, distribution), *describe_reinstalled_agents(distribution)) if workers else ()
+        (*describe_phantom_pods(api.workers, distribution), *describe_reinstalled_agents(distribution))
+        if api.workers
+        else ()
     )
     return RestoreMeasurements(
-        outage_s=compute_outage_s(etcd_stop, facts.get("first_write")),
-        api_outage_s=compute_outage_s(etcd_stop if distribution else api_stop, api.get("first_write")),
-        served_revision=int(facts["served_revision"]) if "served_revision" in facts else None,
-        cluster_id=facts.get("cluster_id", ""),
+        outage_s=compute_outage_s(etcd_stop, etcd.first_write),
+        api_outage_s=compute_outage_s(etcd_stop if distribution else api_stop, api.first_write),
+        served_revision=etcd.served_revision,
+        cluster_id=etcd.cluster_id,
         findings=(
-            *((f"the snapshot contained alarms, which were disarmed: {disarmed}",) if disarmed else ()),
-            *((f"the keys were not counted: {uncounted}",) if uncounted else ()),
-            *(describe_unreadable_secrets(said) if (said := api.get("secrets", "")) else ()),
+            *((f"the snapshot contained alarms, which were disarmed: {etcd.disarmed}",) if etcd.disarmed else ()),
+            *((f"the keys were not counted: {etcd.uncounted}",) if etcd.uncounted else ()),
+            *(describe_unreadable_secrets(api.secrets) if api.secrets else ()),
             *hints,
-            *(describe_retired_nodes(retired, distribution) if (retired := api.get("retired", "")) else ()),
-            *(line for each in corrections for line in each.facts.get("left", "").splitlines()),
+            *(describe_retired_nodes(api.retired, distribution) if api.retired else ()),
+            *(line for each in Leftover.read_each(corrections) for line in (each.left or "").splitlines()),
             *((f"ran before the restore and does not run now: {down}",) if down else ()),
         ),
         hints=hints,
-        differences=DIFFERENCES_ADAPTER.validate_json(differs["differs"]) if "differs" in differs else None,
-        undiffered=listed.get("unlisted", "") or differs.get("unlisted", ""),
-        compared_revision=max(int(each.get("listed_at", 0)) for each in (listed, differs)),
+        differences=after.differs,
+        undiffered=before.unlisted or after.unlisted or "",
+        compared_revision=max(before.listed_at or 0, after.listed_at or 0),
     )
 
 
 def describe_unsent_objects(receipts: Mapping[str, Sequence[Receipt]], store_refusal: str) -> Iterable[str]:
-    facts = merge_facts(each for of_step in receipts.values() for each in of_step)
-    if reason := store_refusal or facts.get("unsent"):
+    delivery = Delivery.read(each for of_step in receipts.values() for each in of_step)
+    if reason := store_refusal or delivery.unsent:
         yield (
             "what this operation could not store waits in the state directory, and the daemon sends it later; "
             f"while the store takes no writes, new writes to the cluster have no backup: {reason}"
         )
-    elif LOCAL_COPY_FACT in merge_facts(receipts.get("take", ())) and "uploaded" not in facts:
+    elif Delivery.read(receipts.get("take", ())).local_copy and not delivery.uploaded:
         yield "the snapshot of the member waits in the state directory until the daemon has sent it to the store"
 
 
@@ -122,12 +117,8 @@ def is_successful_stop(ran: ActRun) -> bool:
     return is_stop_command(ran.act) and ran.exit == 0
 
 
-def merge_facts(receipts: Iterable[Receipt]) -> dict[str, str]:
-    return {key: value for receipt in receipts for key, value in receipt.facts.items()}
-
-
-def compute_outage_s(since: float | None, until: str | None) -> float | None:
-    return round(float(until) - since, 3) if since is not None and until else None
+def compute_outage_s(since: float | None, until: float | None) -> float | None:
+    return round(until - since, 3) if since is not None and until else None
 
 
 def measure_client_outage(receipts: Mapping[str, Sequence[Receipt]]) -> float | None:
@@ -141,7 +132,7 @@ def close_loss_account(planned: LossAccount | None, receipts: Mapping[str, Seque
     """Add to the plan's account what was written until etcd had stopped; None if an end of it is unknown."""
     stopped_at = max((each.started + each.duration_s for each in receipts.get("fence", ())), default=0.0)
     account = planned or LossAccount(0.0)
-    if measured := merge_facts(receipts.get("differ", ())).get("loss"):
-        account = account.narrow(LossAccount(**json.loads(measured)))
+    if measured := KeyListing.read(receipts.get("differ", ())).loss:
+        account = account.narrow(measured)
     account = account.narrow(LossAccount(0.0, ended_before=stopped_at))
     return account if account.began_after and account.ended_before else None

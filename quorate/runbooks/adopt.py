@@ -10,11 +10,11 @@ from dataclasses import dataclass, replace
 from pydantic import ValidationError
 
 from quorate.advice import advise
+from quorate.engine.approved_plan import SnapshotRef
 from quorate.engine.operation import AdoptedOperation, StepRecord
 from quorate.engine.operation_records import encode_plan, get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.errors import BadInput, Corrupt, Refusal
-from quorate.runbooks.restore_from_member import SNAPSHOT_REF_ADAPTER
 
 PLAN_FILE, TAKEN_FILE = "plan.json", "taken.json"
 MANUAL_UNDO_ADVICE = advise("page", "steps/restore")
@@ -132,7 +132,7 @@ def read_left_plan(found: NodeTraces, operation: str) -> Plan:
         )
     try:
         plan: Plan = get_type_adapter(Plan).validate_json(found.plan)
-        taken = SNAPSHOT_REF_ADAPTER.validate_json(found.taken) if found.taken else None
+        taken = get_type_adapter(SnapshotRef).validate_json(found.taken) if found.taken else None
     except ValidationError as error:
         raise Corrupt(f"the plan of {operation} on the nodes is invalid: {error.errors()[0]['msg']}") from error
     if plan.operation != operation:
@@ -163,5 +163,5 @@ def list_step_files(plan: Plan, step: str) -> tuple[tuple[str, str], ...]:
     if step == FIRST_STEP:
         return ((PLAN_FILE, encode_plan(plan)),)
     if step == "stage" and plan.taken:
-        return ((TAKEN_FILE, SNAPSHOT_REF_ADAPTER.dump_json(plan.taken).decode()),)
+        return ((TAKEN_FILE, get_type_adapter(SnapshotRef).dump_json(plan.taken).decode()),)
     return ()

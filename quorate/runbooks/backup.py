@@ -39,7 +39,6 @@ from quorate.node.facts.probe import NodeState
 from quorate.node.flags.flag_comparison import record_flags
 from quorate.runbooks.backup_shrink_check import BackupBaseline, list_shrink_suspicions
 from quorate.text.released_strings import format_acceptance
-from quorate.text.step_titles import get_stored_title
 
 BACKUP_WORKFLOW = "backup"
 BACKUP_CLOCK_SKEW_S_MAX = 60.0
@@ -53,33 +52,31 @@ NOT_DECRYPTED_NOTE = (
 )
 
 BACKUP_STEPS = (
-    Step("choose", get_stored_title("Choose a member"), "backup.choose", "cluster", patience_s=30, expected_s=0.1),
+    Step("choose", "Choose a member", "backup.choose", "cluster", patience_s=30, expected_s=0.1),
     Step(
         "stream",
-        get_stored_title("Stream the snapshot into the store"),
+        "Stream the snapshot into the store",
         "snapshots.stream",
         "cluster",
         patience_s=3600,
     ),
     Step(
         "read-back",
-        get_stored_title("Read the snapshot back and compare it"),
+        "Read the snapshot back and compare it",
         "snapshots.read_back",
         "cluster",
         patience_s=3600,
     ),
     Step(
         "bundle",
-        get_stored_title("Store the nodes' certificates and configuration"),
+        "Store the nodes' certificates and configuration",
         "snapshots.bundle",
         "cluster",
         patience_s=300,
         expected_s=2,
     ),
     Step("publish", "Publish the manifest", "snapshots.publish", "cluster", patience_s=60, expected_s=0.1),
-    Step(
-        "copy", get_stored_title("Copy the backup to the other stores"), "snapshots.copy", "cluster", patience_s=3600
-    ),
+    Step("copy", "Copy the backup to the other stores", "snapshots.copy", "cluster", patience_s=3600),
 )
 
 

@@ -39,11 +39,10 @@ from quorate.runbooks.restore import (
     describe_members,
     list_processes,
 )
-from quorate.text.step_titles import get_stored_title
 
 FREEZE_STEPS = (
     CLAIM_STEP,
-    Step("note", get_stored_title("Record which services run"), "nodes.note", patience_s=30),
+    Step("note", "Record which services run", "nodes.note", patience_s=30),
     BAR_STEP,
     FENCE_API_STEP,
     FENCE_STEP,

@@ -28,13 +28,12 @@ from quorate.restore.former_members import list_url_hosts
 from quorate.restore.node_plans import build_node_plan
 from quorate.runbooks.freeze import build_fence_plan, find_frozen_processes, require_unclaimed
 from quorate.runbooks.restore import build_snapshot_ref
-from quorate.text.step_titles import get_stored_title
 
 LAY_STEPS = (
     Step("claim", "Claim the node", "nodes.claim", undo="nodes.release", patience_s=30),
     Step(
         "lay",
-        get_stored_title("Restore the missing files"),
+        "Restore the missing files",
         "nodes.lay",
         undo="nodes.unlay",
         patience_s=180,
@@ -42,7 +41,7 @@ LAY_STEPS = (
     ),
     Step(
         "start-api",
-        get_stored_title("Start the control plane on the node"),
+        "Start the control plane on the node",
         "nodes.start",
         roles="control-plane",
         commits=True,
@@ -51,21 +50,19 @@ LAY_STEPS = (
     ),
     Step(
         "ready",
-        get_stored_title("Wait until the API server is ready"),
+        "Wait until the API server is ready",
         "kubernetes.ready",
         "cluster",
         patience_s=120,
         expected_s=5,
     ),
-    Step("settle", get_stored_title("Remove the temporary hard links"), "nodes.settle", commits=True, patience_s=30),
+    Step("settle", "Remove the temporary hard links", "nodes.settle", commits=True, patience_s=30),
     Step("release", "Release the node", "nodes.release", patience_s=30),
 )
 KUBEADM_PKI = "/etc/kubernetes/pki/"
 API_STEPS = ("start-api", "ready")
 # Added if etcd's own unit or manifest is laid and its data exists.
-START_ETCD_STEP = Step(
-    "start", get_stored_title("Start etcd on the node"), "nodes.start", commits=True, patience_s=180, expected_s=2
-)
+START_ETCD_STEP = Step("start", "Start etcd on the node", "nodes.start", commits=True, patience_s=180, expected_s=2)
 
 
 def get_requested_member(request: OperationRequest[LayOptions]) -> Member:

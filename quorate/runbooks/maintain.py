@@ -23,7 +23,6 @@ from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 from quorate.runbooks.rolling_plan import BACKUP_STEP, COMPARE_STEP, READY_STEP, build_api_plan, build_member_plan
 from quorate.text.quantities import format_size
-from quorate.text.step_titles import get_stored_title
 
 DEFRAGMENT_STEP = Step(
     "defrag",
@@ -50,7 +49,7 @@ MAINTAIN_STEPS = (
     DEFRAGMENT_STEP,
     Step(
         "disarm",
-        get_stored_title("Disarm the NOSPACE alarm"),
+        "Disarm the NOSPACE alarm",
         "members.disarm",
         "cluster",
         patience_s=60,

@@ -22,7 +22,6 @@ from quorate.remote.command import Node, build_node
 from quorate.sandbox.etcd_server import SANDBOX_CLAIM, SANDBOX_LOCK_DIR, SandboxTrial, build_sandbox_node
 from quorate.sandbox.member_choice import MemberPlacement, MemberSandbox, SandboxMember
 from quorate.sandbox.wording import name_sandbox
-from quorate.text.step_titles import get_stored_title
 
 PROVE_WORKFLOW = "prove"
 SANDBOX_BUSY_S = 2 * 3600.0  # the longest time to wait for another operation in the sandbox
@@ -30,11 +29,11 @@ SANDBOX_POLL_S = 20.0
 MEMBER_CPU_PERCENT, MEMBER_WRITE_MIB_S = 100, 50  # the default limits on the node of a member
 
 PROVE_STEPS = (
-    Step("choose", get_stored_title("Choose the newest usable backup"), "sandbox.choose", "cluster", patience_s=300),
+    Step("choose", "Choose the newest usable backup", "sandbox.choose", "cluster", patience_s=300),
     Step("claim", "Claim the sandbox", "sandbox.claim", "cluster", patience_s=60),
     Step(
         "restore",
-        get_stored_title("Restore the backup in the sandbox"),
+        "Restore the backup in the sandbox",
         "sandbox.restore",
         "cluster",
         patience_s=3600,
@@ -42,14 +41,14 @@ PROVE_STEPS = (
     Step("read", "Compare the restored data with the manifest", "sandbox.read", "cluster", patience_s=3600),
     Step(
         "start",
-        get_stored_title("Start etcd on the data and compare its hash"),
+        "Start etcd on the data and compare its hash",
         "sandbox.start",
         "cluster",
         patience_s=900,
     ),
     Step(
         "serve",
-        get_stored_title("Start an API server, if one is configured"),
+        "Start an API server, if one is configured",
         "sandbox.serve",
         "cluster",
         patience_s=900,
@@ -57,7 +56,7 @@ PROVE_STEPS = (
     Step("ask", "Read through the API server", "sandbox.ask", "cluster", patience_s=600),
     Step(
         "remove",
-        get_stored_title("Empty the sandbox and check that it is empty"),
+        "Empty the sandbox and check that it is empty",
         "sandbox.remove",
         "cluster",
         patience_s=600,

@@ -19,7 +19,6 @@ from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook
 from quorate.inventory.backup_policy import Retention
 from quorate.inventory.models import Inventory
 from quorate.inventory.stores import Store
-from quorate.text.step_titles import get_stored_title
 
 PRUNE_WORKFLOW = "prune"
 ATTEMPT_TIME = timedelta(days=1)  # an older unfinished attempt is dead: a backup's steps time out earlier
@@ -31,7 +30,7 @@ PRUNE_STEPS = (
     Step("judge", "Choose the backups to remove", "snapshots.judge", "cluster", patience_s=300, expected_s=1),
     Step(
         "prune",
-        get_stored_title("Remove these backups from the store"),
+        "Remove these backups from the store",
         "snapshots.prune",
         "cluster",
         patience_s=3600,

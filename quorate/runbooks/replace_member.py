@@ -62,13 +62,12 @@ from quorate.runbooks.restore import (
     list_etcd_ports,
 )
 from quorate.runbooks.rolling_plan import READY_STEP
-from quorate.text.step_titles import get_stored_title
 
 REPLACE_STEPS = (
     CLAIM_STEP,
     Step(
         "check",
-        get_stored_title("Check that a new member can start on the node"),
+        "Check that a new member can start on the node",
         "nodes.check",
         "member",
         patience_s=60,
@@ -76,41 +75,39 @@ REPLACE_STEPS = (
     ),
     replace(
         BAR_STEP,
-        title=get_stored_title("Keep the member from starting", stored="Bar its etcd from starting"),
+        title="Keep the member from starting",
         place="member",
     ),
-    replace(FENCE_STEP, title=get_stored_title("Stop the member"), place="member"),
+    replace(FENCE_STEP, title="Stop the member", place="member"),
     Step(
         "weigh",
-        get_stored_title("Check that the other members keep the quorum"),
+        "Check that the other members keep the quorum",
         "members.weigh",
         "cluster",
         patience_s=30,
     ),
     Step(
         "remove",
-        get_stored_title("Remove the member from the cluster"),
+        "Remove the member from the cluster",
         "members.remove",
         "cluster",
         patience_s=60,
         commits=True,
     ),
-    Step(
-        "add", get_stored_title("Add the member as a learner"), "members.add", "cluster", patience_s=120, expected_s=2
-    ),
+    Step("add", "Add the member as a learner", "members.add", "cluster", patience_s=120, expected_s=2),
     Step(
         "join",
-        get_stored_title("Let the learner join with an empty directory"),
+        "Let the learner join with an empty directory",
         "nodes.join",
         "member",
         patience_s=1800,
         expected_s=5,
     ),
-    Step("swap", get_stored_title("Swap the data directories"), "nodes.swap", "member", patience_s=30),
-    Step("start", get_stored_title("Start etcd on the node"), "nodes.start", "member", patience_s=180, expected_s=2),
+    Step("swap", "Swap the data directories", "nodes.swap", "member", patience_s=30),
+    Step("start", "Start etcd on the node", "nodes.start", "member", patience_s=180, expected_s=2),
     Step(
         "promote",
-        get_stored_title("Promote the learner when it has caught up"),
+        "Promote the learner when it has caught up",
         "members.promote",
         "cluster",
         patience_s=900,
@@ -118,7 +115,7 @@ REPLACE_STEPS = (
     Step("verify", "Verify the members", "members.agree", "cluster", patience_s=120, expected_s=2),
     Step(
         "unbar",
-        get_stored_title("Allow normal starts again", stored="Lift the bar"),
+        "Allow normal starts again",
         "nodes.unbar",
         "member",
         patience_s=30,
@@ -156,7 +153,7 @@ REJOIN_STEPS = (
 )
 START_MEMBER_API_STEP = Step(
     "start-api",
-    get_stored_title("Start the control plane on the node"),
+    "Start the control plane on the node",
     "nodes.start",
     "member",
     roles="control-plane",

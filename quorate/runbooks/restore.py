@@ -76,7 +76,6 @@ from quorate.restore.leaving_members import LEAVE_RULE
 from quorate.restore.login_rehearsal import choose_rehearsal_source
 from quorate.restore.node_plans import build_node_plan, list_url_ports
 from quorate.restore.untried_distributions import UNTRIED_GATE
-from quorate.text.step_titles import get_stored_title
 
 GIB = 2**30
 COPY_S_PER_GIB = 300.0  # for each GiB that is copied and replayed on a slow disk
@@ -85,23 +84,21 @@ COPY_S_PER_GIB = 300.0  # for each GiB that is copied and replayed on a slow dis
 CLAIM_STEP = Step("claim", "Claim every node", "nodes.claim", undo="nodes.release", patience_s=30)
 BAR_STEP = Step(
     "bar",
-    get_stored_title("Keep etcd and the control plane from starting"),
+    "Keep etcd and the control plane from starting",
     "nodes.bar",
     undo="nodes.unbar",
     patience_s=30,
 )
 FENCE_API_STEP = Step(
     "fence-api",
-    get_stored_title("Stop the control plane"),
+    "Stop the control plane",
     "nodes.fence",
     roles="control-plane",
     undo="nodes.resume",
     expected_s=3,
 )
-FENCE_STEP = Step("fence", get_stored_title("Stop etcd"), "nodes.fence", undo="nodes.resume", expected_s=1)
-UNBAR_STEP = Step(
-    "unbar", get_stored_title("Allow normal starts again", stored="Lift the bars"), "nodes.unbar", patience_s=30
-)
+FENCE_STEP = Step("fence", "Stop etcd", "nodes.fence", undo="nodes.resume", expected_s=1)
+UNBAR_STEP = Step("unbar", "Allow normal starts again", "nodes.unbar", patience_s=30)
 RELEASE_STEP = Step("release", "Release the nodes", "nodes.release", patience_s=30)
 
 RESTORE_STEPS = (
@@ -117,19 +114,19 @@ RESTORE_STEPS = (
     ),
     Step(
         "compare",
-        get_stored_title("Check that every node restored the same data"),
+        "Check that every node restored the same data",
         "nodes.same",
         "cluster",
         patience_s=30,
     ),
-    Step("list", get_stored_title("Save the names of the current keys"), "members.list", "cluster", patience_s=60),
+    Step("list", "Save the names of the current keys", "members.list", "cluster", patience_s=60),
     BAR_STEP,
     FENCE_API_STEP,
     FENCE_STEP,
     Step("swap", "Swap the data directories", "nodes.swap", undo="nodes.put_back", patience_s=30),
     Step("start", "Start etcd", "nodes.start", undo="nodes.fence", commits=True, patience_s=180, expected_s=3),
     Step("verify", "Verify etcd", "members.verify", "cluster", patience_s=120, expected_s=2),
-    Step("admit", get_stored_title("Let clients reach etcd again"), "nodes.admit", patience_s=30, admits=True),
+    Step("admit", "Let clients reach etcd again", "nodes.admit", patience_s=30, admits=True),
     Step(
         "start-api",
         "Start the control plane",
@@ -143,7 +140,7 @@ RESTORE_STEPS = (
     Step("kubelets", "Restart the kubelets", "nodes.kubelets", patience_s=60, expected_s=2, may_skip=True),
     Step(
         "differ",
-        get_stored_title("List what the restore changed"),
+        "List what the restore changed",
         "members.differ",
         "cluster",
         patience_s=60,
@@ -156,14 +153,14 @@ RESTORE_STEPS = (
 # Added if a node has no restore tool, but an image or the store has one.
 EQUIP_STEP = Step(
     "equip",
-    get_stored_title("Copy the restore tools to the nodes"),
+    "Copy the restore tools to the nodes",
     "nodes.equip",
     undo="nodes.unequip",
     expected_s=2,
 )
 UNEQUIP_STEP = Step(
     "unequip",
-    get_stored_title("Remove the restore tools from the nodes"),
+    "Remove the restore tools from the nodes",
     "nodes.unequip",
     patience_s=30,
     may_skip=True,
@@ -173,7 +170,7 @@ UNEQUIP_STEP = Step(
 MEMBER_SNAPSHOT_STEPS = (
     Step(
         "replay",
-        get_stored_title("Start a temporary etcd on a copy of the data"),
+        "Start a temporary etcd on a copy of the data",
         "nodes.replay",
         "source",
         undo="nodes.forget",
@@ -182,13 +179,13 @@ MEMBER_SNAPSHOT_STEPS = (
     ),
     Step(
         "take",
-        get_stored_title("Store a snapshot of the member"),
+        "Store a snapshot of the member",
         "members.take",
         "cluster",
         patience_s=3600,
         expected_s=10,
     ),
-    Step("forget", get_stored_title("Remove the copy of the data"), "nodes.forget", "source", patience_s=60),
+    Step("forget", "Remove the copy of the data", "nodes.forget", "source", patience_s=60),
 )
 # Follows the last step if `take` has stored its snapshot in the state directory. That depends on the measured link,
 # so it is in no plan.
@@ -199,29 +196,25 @@ STOP_SOURCE_STEP = replace(FENCE_STEP, key="stop-source", title="Stop the server
 REHEARSAL_STEPS = (
     Step(
         "rehearse",
-        get_stored_title("Start a temporary etcd on the restored data"),
+        "Start a temporary etcd on the restored data",
         "nodes.replay",
         "rehearsal",
         undo="nodes.forget",
         patience_s=900,
         expected_s=3,
     ),
-    Step(
-        "log-in", get_stored_title("Test the login on the temporary etcd"), "members.log_in", "cluster", patience_s=60
-    ),
-    Step("strike", get_stored_title("Remove the copy of the data"), "nodes.forget", "rehearsal", patience_s=60),
+    Step("log-in", "Test the login on the temporary etcd", "members.log_in", "cluster", patience_s=60),
+    Step("strike", "Remove the copy of the data", "nodes.forget", "rehearsal", patience_s=60),
 )
 FIRST_STEPS = ("claim", "bar", "fence-api")
 
 # Added if a node is gone for good.
-BLOCK_STEP = Step(
-    "shut-out", get_stored_title("Block the lost nodes"), "nodes.shut_out", undo="nodes.let_in", patience_s=30
-)
+BLOCK_STEP = Step("shut-out", "Block the lost nodes", "nodes.shut_out", undo="nodes.let_in", patience_s=30)
 # Added if an earlier restore has blocked a node that is a member again.
-UNBLOCK_STEP = replace(BLOCK_STEP, title=get_stored_title("Unblock the nodes that were blocked earlier"))
+UNBLOCK_STEP = replace(BLOCK_STEP, title="Unblock the nodes that were blocked earlier")
 UNLIST_STEP = Step(
     "unlist",
-    get_stored_title("Remove the lost members from --etcd-servers"),
+    "Remove the lost members from --etcd-servers",
     "nodes.unlist",
     undo="nodes.list_again",
     patience_s=30,
@@ -229,23 +222,21 @@ UNLIST_STEP = Step(
 # Added if the restored data may describe another control plane than the one that runs.
 RECORD_STEP = Step(
     "record",
-    get_stored_title("Update kubeadm's configuration", stored="Correct kubeadm's record"),
+    "Update kubeadm's configuration",
     "kubernetes.correct_record",
     "cluster",
     may_skip=True,
 )
 ROLES_STEP = Step(
     "roles",
-    get_stored_title("Give the new nodes their role again"),
+    "Give the new nodes their role again",
     "kubernetes.restore_roles",
     "cluster",
     expected_s=5,
     may_skip=True,
 )
 # Added if an aborted operation still claims the nodes.
-INHERIT_STEP = Step(
-    "inherit", get_stored_title("Take over the nodes from the aborted operation"), "nodes.inherit", patience_s=30
-)
+INHERIT_STEP = Step("inherit", "Take over the nodes from the aborted operation", "nodes.inherit", patience_s=30)
 
 
 def build_survey_probe(cluster: Cluster) -> Probe:

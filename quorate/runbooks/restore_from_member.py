@@ -1,19 +1,9 @@
-"""The snapshot that a restore takes from one member, and how later steps receive its reference."""
+"""The snapshot that a restore takes from one member."""
 
-from collections.abc import Mapping
-
-from pydantic import TypeAdapter
-
-from quorate.backup.catalogue import Manifest
 from quorate.backup.request import BackupRequest
-from quorate.engine.approved_plan import SnapshotRef
 from quorate.engine.step_input import ClusterStepInput
 from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.runbooks.backup import BackupSource, BackupStepInput
-from quorate.runbooks.restore import build_snapshot_ref
-
-SNAPSHOT_REF_ADAPTER: TypeAdapter[SnapshotRef] = TypeAdapter(SnapshotRef)
-SNAPSHOT_FACT = "snapshot"
 
 
 def build_member_backup_input(task: ClusterStepInput, target: EtcdTarget, seen: EtcdStatus) -> BackupStepInput:
@@ -45,12 +35,3 @@ def build_member_backup_input(task: ClusterStepInput, target: EtcdTarget, seen: 
             auth=bool(target.user),
         ),
     )
-
-
-def encode_snapshot_ref(manifest: Manifest, identities: tuple[str, ...]) -> dict[str, str]:
-    """Encode the snapshot's reference for the step's receipt."""
-    return {SNAPSHOT_FACT: SNAPSHOT_REF_ADAPTER.dump_json(build_snapshot_ref(manifest, identities)).decode()}
-
-
-def decode_snapshot_ref(facts: Mapping[str, str]) -> SnapshotRef:
-    return SNAPSHOT_REF_ADAPTER.validate_json(facts[SNAPSHOT_FACT])

@@ -23,7 +23,6 @@ from quorate.rolling.api_servers import ApiProcess, find_owners, list_api_proces
 from quorate.rolling.rolling_gates import RollingContext
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
-from quorate.text.step_titles import get_stored_title
 
 BACKUP_STEP = Step("backup", "Back up the cluster", "backup", "cluster", patience_s=3600, expected_s=10)
 LAST_BACKUP_STEP = replace(BACKUP_STEP, key="backup-again", title="Back up the changed cluster")
@@ -32,7 +31,7 @@ COMPARE_STEP = Step(
 )
 READY_STEP = Step(
     "ready",
-    get_stored_title("Test a write through the API servers"),
+    "Test a write through the API servers",
     "kubernetes.ready",
     "cluster",
     patience_s=120,
@@ -47,12 +46,10 @@ RESTART_STEP = Step(
     patience_s=300,
     expected_s=20,
 )
-API_STEP = replace(
-    RESTART_STEP, key="api", title=get_stored_title("Restart the API server with the new member list"), may_skip=True
-)
+API_STEP = replace(RESTART_STEP, key="api", title="Restart the API server with the new member list", may_skip=True)
 RECORD_STEP = Step(
     "record",
-    get_stored_title("Update kubeadm's configuration", stored="Record it for kubeadm"),
+    "Update kubeadm's configuration",
     "kubeadm.record",
     "cluster",
     commits=True,

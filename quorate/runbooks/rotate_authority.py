@@ -32,11 +32,10 @@ from quorate.runbooks.rolling_plan import (
     list_node_plans,
 )
 from quorate.runbooks.rotate_certificates import CHECK_STEP, LAY_STEP, OWN_STEP, SIGN_STEP, build_renewals
-from quorate.text.step_titles import get_stored_title
 
 MAKE_STEP = Step(
     "make",
-    get_stored_title("Create the new certificate authority"),
+    "Create the new certificate authority",
     "authority.make",
     "cluster",
     undo="authority.discard",
@@ -45,7 +44,7 @@ MAKE_STEP = Step(
 SIGN_ANEW_STEP = replace(SIGN_STEP, verb="authority.sign", patience_s=300)
 OWN_TRUST_STEP = Step(
     "own-trust",
-    get_stored_title("Let Quorate trust both authorities"),
+    "Let Quorate trust both authorities",
     "authority.trust_own",
     "cluster",
     undo="authority.restore_own",
@@ -53,36 +52,34 @@ OWN_TRUST_STEP = Step(
 TRUST_STEP = replace(
     RESTART_STEP,
     key="trust",
-    title=get_stored_title("Restart and trust both authorities"),
+    title="Restart and trust both authorities",
     verb="authority.trust",
     patience_s=600,
 )
 ACCEPTED_STEP = Step(
     "accepted",
-    get_stored_title("Check that every port accepts the new certificates"),
+    "Check that every port accepts the new certificates",
     "authority.accepted",
     "cluster",
     patience_s=120,
 )
-PLACE_STEP = replace(LAY_STEP, title=get_stored_title("Install the new certificates"))
-SERVED_STEP = replace(CHECK_STEP, title=get_stored_title("Check that the member uses the new certificates"))
+PLACE_STEP = replace(LAY_STEP, title="Install the new certificates")
+SERVED_STEP = replace(CHECK_STEP, title="Check that the member uses the new certificates")
 OWN_PAIR_STEP = replace(OWN_STEP, title="Renew Quorate's own certificate", verb="authority.renew_own")
 DISTRUST_STEP = replace(
     TRUST_STEP,
     key="distrust",
-    title=get_stored_title("Restart and trust only the new authority"),
+    title="Restart and trust only the new authority",
     verb="authority.distrust",
 )
 REFUSED_STEP = Step(
     "refused",
-    get_stored_title("Check that every port refuses the old certificates"),
+    "Check that every port refuses the old certificates",
     "authority.refused",
     "cluster",
     patience_s=120,
 )
-KEYS_STEP = Step(
-    "keys", get_stored_title("Install the key of the new authority"), "authority.finish", "cluster", commits=True
-)
+KEYS_STEP = Step("keys", "Install the key of the new authority", "authority.finish", "cluster", commits=True)
 AUTHORITY_STEPS = (
     *FIRST_STEPS,
     MAKE_STEP,

@@ -32,11 +32,10 @@ from quorate.rolling.shared_files import list_users_of
 from quorate.runbooks.freeze import build_fence_node_plans, build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 from quorate.runbooks.rolling_plan import list_node_plans
-from quorate.text.step_titles import format_stored_title, get_stored_title
 
 SIGN_STEP = Step(
     "sign",
-    get_stored_title("Create and sign the new certificates"),
+    "Create and sign the new certificates",
     "certificates.sign",
     "cluster",
     undo="certificates.discard",
@@ -53,21 +52,19 @@ OWN_STEP = Step(
 )
 LAY_STEP = Step(
     "lay",
-    get_stored_title("Install the new certificates, member by member"),
+    "Install the new certificates, member by member",
     "certificates.place",
     undo="certificates.put_back",
     patience_s=60,
 )
 CHECK_STEP = Step(
     "check",
-    get_stored_title("Check that each member uses the new certificates"),
+    "Check that each member uses the new certificates",
     "certificates.check",
     patience_s=60,
     expected_s=2,
 )
-READY_STEP = Step(
-    "ready", get_stored_title("Test a write through the API servers"), "kubernetes.ready", "cluster", patience_s=120
-)
+READY_STEP = Step("ready", "Test a write through the API servers", "kubernetes.ready", "cluster", patience_s=120)
 ROTATE_STEPS = (
     CLAIM_STEP,
     SIGN_STEP,
@@ -160,7 +157,7 @@ def order_rotation_steps(case: RotationContext, members: tuple[str, ...]) -> Ite
         replace(
             lay,
             key=f"lay:{name}",
-            title=format_stored_title("Install the new certificates", member=name),
+            title=f"Install the new certificates: {name}",
             member=name,
         )
         for name in members
@@ -169,7 +166,7 @@ def order_rotation_steps(case: RotationContext, members: tuple[str, ...]) -> Ite
         replace(
             check,
             key=f"check:{name}",
-            title=format_stored_title("Check that the member uses the new certificates", member=name),
+            title=f"Check that the member uses the new certificates: {name}",
             member=name,
         )
         for name in members

@@ -38,21 +38,18 @@ from quorate.runbooks.rolling_plan import (
     build_rolling_plan,
     list_node_plans,
 )
-from quorate.text.step_titles import get_stored_title
 
 CHECK_STEP = Step(
     "check",
-    get_stored_title("Test the etcd program, flags and certificates"),
+    "Test the etcd program, flags and certificates",
     "nodes.check",
     patience_s=120,
     expected_s=4,
 )
-DISK_STEP = Step(
-    "disk", get_stored_title("Measure the disk"), "members.measure_disk", "cluster", patience_s=120, expected_s=12
-)
+DISK_STEP = Step("disk", "Measure the disk", "members.measure_disk", "cluster", patience_s=120, expected_s=12)
 ADD_STEP = Step(
     "add",
-    get_stored_title("Add the member as a learner"),
+    "Add the member as a learner",
     "members.add_learner",
     "cluster",
     undo="members.take_back",
@@ -61,7 +58,7 @@ ADD_STEP = Step(
 )
 JOIN_STEP = Step(
     "join",
-    get_stored_title("Let the learner receive the data"),
+    "Let the learner receive the data",
     "nodes.join",
     undo="nodes.unjoin",
     patience_s=1800,
@@ -70,7 +67,7 @@ JOIN_STEP = Step(
 SWAP_STEP = Step("swap", "Put the data in place", "nodes.swap", undo="nodes.put_back")
 START_STEP = Step(
     "start",
-    get_stored_title("Start etcd on the node"),
+    "Start etcd on the node",
     "nodes.start",
     undo="nodes.fence",
     patience_s=180,
@@ -79,7 +76,7 @@ START_STEP = Step(
 # Its undo comes before that of the start: of two voters none may stop before it is removed.
 PROMOTE_STEP = Step(
     "promote",
-    get_stored_title("Promote the learner"),
+    "Promote the learner",
     "members.promote_learner",
     "cluster",
     undo="members.take_back",
@@ -88,7 +85,7 @@ PROMOTE_STEP = Step(
 START_API_STEP = replace(
     START_STEP,
     key="start-api",
-    title=get_stored_title("Start the control plane on the node"),
+    title="Start the control plane on the node",
     roles="control-plane",
     expected_s=8,
 )
@@ -103,7 +100,7 @@ KUBEADM_STEP = Step(
 )
 PROVE_STEP = Step(
     "prove",
-    get_stored_title("Verify the new member"),
+    "Verify the new member",
     "members.prove",
     "cluster",
     patience_s=180,
@@ -112,7 +109,7 @@ PROVE_STEP = Step(
 )
 STOP_API_STEP = Step(
     "stop-api",
-    get_stored_title("Stop the control plane on the node"),
+    "Stop the control plane on the node",
     "nodes.fence",
     roles="control-plane",
     commits=True,
@@ -120,14 +117,14 @@ STOP_API_STEP = Step(
 )
 REMOVE_STEP = Step(
     "remove",
-    get_stored_title("Remove the member from the cluster"),
+    "Remove the member from the cluster",
     "members.retire",
     "cluster",
     patience_s=300,
     expected_s=12,
     commits=True,
 )
-RETIRE_STEP = Step("retire", get_stored_title("Stop the removed member for good"), "nodes.fence", may_skip=True)
+RETIRE_STEP = Step("retire", "Stop the removed member for good", "nodes.fence", may_skip=True)
 SCALE_STEPS = (
     *FIRST_STEPS,
     CHECK_STEP,
@@ -236,9 +233,7 @@ class MembershipOrder:
             yield assign_step(KUBEADM_STEP, name, replace(detail, join=case.choose_join_settings(member)))
         else:
             yield assign_step(
-                replace(
-                    BAR_STEP, title=get_stored_title("Keep the member from starting", stored="Bar it from starting")
-                ),
+                replace(BAR_STEP, title="Keep the member from starting"),
                 name,
             )
             yield assign_step(ADD_STEP, name, detail)

@@ -18,11 +18,10 @@ from quorate.rolling.rolling_gates import ROLLING_GATES, RollingContext
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 from quorate.runbooks.rolling_plan import assign_step, build_member_plan
-from quorate.text.step_titles import get_stored_title
 
 START_STEP = Step(
     "start",
-    get_stored_title("Start etcd and wait until the member votes"),
+    "Start etcd and wait until the member votes",
     "members.start_failed",
     "cluster",
     undo="members.stop_again",

@@ -13,13 +13,12 @@ from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.inventory.models import Cluster
 from quorate.node.leftovers import Leftover
 from quorate.runbooks.freeze import build_fence_node_plans, build_fence_plan, find_frozen_processes, require_unclaimed
-from quorate.text.step_titles import get_stored_title
 
 TIDY_STEPS = (
     Step("claim", "Claim every node", "nodes.claim", undo="nodes.release", patience_s=30),
     Step(
         "tidy",
-        get_stored_title("Remove the old data directories"),
+        "Remove the old data directories",
         "nodes.tidy",
         patience_s=600,
         commits=True,

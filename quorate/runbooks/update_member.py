@@ -34,21 +34,18 @@ from quorate.runbooks.rolling_plan import (
     list_node_plans,
 )
 from quorate.runbooks.rotate_certificates import LAY_STEP, SIGN_STEP, build_renewals, list_shown_hosts
-from quorate.text.step_titles import get_stored_title
 
-CERTIFICATE_STEP = replace(LAY_STEP, title=get_stored_title("Install certificates for both addresses"))
-LISTEN_STEP = replace(RESTART_STEP, key="listen", title=get_stored_title("Restart the member with both addresses"))
-DIAL_STEP = Step("dial", get_stored_title("Connect to the member from every other node"), "members.dial", "cluster")
+CERTIFICATE_STEP = replace(LAY_STEP, title="Install certificates for both addresses")
+LISTEN_STEP = replace(RESTART_STEP, key="listen", title="Restart the member with both addresses")
+DIAL_STEP = Step("dial", "Connect to the member from every other node", "members.dial", "cluster")
 UPDATE_STEP = Step(
     "update",
-    get_stored_title("Update the member's peer URLs in the cluster"),
+    "Update the member's peer URLs in the cluster",
     "members.update",
     "cluster",
     undo="members.update_back",
 )
-ADVERTISE_STEP = replace(
-    RESTART_STEP, key="advertise", title=get_stored_title("Restart the member with only the new address")
-)
+ADVERTISE_STEP = replace(RESTART_STEP, key="advertise", title="Restart the member with only the new address")
 UPDATE_STEPS = (
     *FIRST_STEPS,
     CERTIFICATE_STEP,

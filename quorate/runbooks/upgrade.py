@@ -38,11 +38,10 @@ from quorate.runbooks.rolling_plan import (
     build_rolling_plan,
 )
 from quorate.text.age import format_age
-from quorate.text.step_titles import get_stored_title
 
 EQUIP_STEP = Step(
     "equip",
-    get_stored_title("Copy the new version and test the flags with it"),
+    "Copy the new version and test the flags with it",
     "upgrade.equip",
     "cluster",
     undo="upgrade.unequip",
@@ -52,10 +51,9 @@ EQUIP_STEP = Step(
 V2_STEP = Step(
     "v2-content", "Look for keys of the v2 API", "upgrade.check_v2", "cluster", patience_s=300, expected_s=2
 )
-V2_UNCHECKED = "unchecked"  # the fact with which that step names a member for which there is no tool
 REHEARSE_STEP = Step(
     "rehearse",
-    get_stored_title("Test the new version on the backup in the sandbox"),
+    "Test the new version on the backup in the sandbox",
     "upgrade.rehearse",
     "cluster",
     undo="upgrade.clear",
@@ -72,14 +70,12 @@ DOWNGRADE_STEP = Step(
     patience_s=300,
     expected_s=10,
 )
-CANCEL_STEP = Step(
-    "cancel", get_stored_title("Cancel the enabled downgrade"), "upgrade.raise", "cluster", commits=True
-)
+CANCEL_STEP = Step("cancel", "Cancel the enabled downgrade", "upgrade.raise", "cluster", commits=True)
 SWITCH_STEP = replace(RESTART_STEP, title="Restart etcd with the new version")
 SOAK_STEP = Step("soak", "Wait before the last member", "upgrade.soaked", "cluster", patience_s=300)
 VERSION_STEP = Step(
     "version",
-    get_stored_title("Check the cluster's version"),
+    "Check the cluster's version",
     "upgrade.agree",
     "cluster",
     patience_s=180,

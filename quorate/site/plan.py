@@ -44,7 +44,6 @@ from quorate.site.node_files import SiteFiles
 from quorate.site.node_names import has_given_name
 from quorate.site.server_files import list_written_paths
 from quorate.site.server_gates import list_interface_paths
-from quorate.text.step_titles import get_stored_title
 
 SITE_PAGE = "restore-lost-site"
 
@@ -75,7 +74,7 @@ SITE_STEPS = (
     restore.ROLES_STEP,
     Step("retire", "Delete the Nodes of the old members", "site.retire", "cluster", may_skip=True),
     replace(_RESTORE_STEPS["verify-api"], expected_s=2),
-    Step("settle", get_stored_title("Remove the temporary hard links"), "nodes.settle", patience_s=30),
+    Step("settle", "Remove the temporary hard links", "nodes.settle", patience_s=30),
     _RESTORE_STEPS["unbar"],
     _RESTORE_STEPS["release"],
 )

@@ -13,7 +13,7 @@ from quorate.engine.options import UpgradeOptions, UpgradeTarget
 from quorate.node.programs.etcd_release import ReleaseProgram
 from quorate.remote.command import Command, Node, Ticket
 from quorate.rolling.upgrade_context import UpgradeContext
-from quorate.runbooks.upgrade import V2_UNCHECKED, plan_upgrade
+from quorate.runbooks.upgrade import plan_upgrade
 from tests.support.journal import MemoryJournal
 from tests.support.local_node import LocalNodes
 from tests.support.rolling_states import observe, request, settings
@@ -25,7 +25,7 @@ class AnsweringNodes(LocalNodes):
         return b"".join(self.read(node, command))
 
 
-@pytest.mark.parametrize(("usage", "facts"), [("unknown command", {V2_UNCHECKED: "a"}), ("--data-dir", {})])
+@pytest.mark.parametrize(("usage", "facts"), [("unknown command", {"unchecked": "a"}), ("--data-dir", {})])
 def test_member_without_a_tool_for_the_check_is_reported(tmp_path: Path, usage: str, facts: dict[str, str]) -> None:
     tool = tmp_path / "etcdutl"
     tool.write_text(f"#!/bin/sh\necho ' {usage}'\n")

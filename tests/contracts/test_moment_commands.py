@@ -22,10 +22,10 @@ from quorate.backup.catalogue import Manifest, load_backup_index
 from quorate.continuous.changes import Change, Transaction
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.engine.step_input import ClusterStepInput
+from quorate.engine.step_results import TakenSnapshot
 from quorate.errors import Corrupt, Denied
 from quorate.restore.moments import FOLD_STEP
 from quorate.runbooks.restore import plan_restore
-from quorate.runbooks.restore_from_member import decode_snapshot_ref
 from quorate.text.times import format_utc_time
 from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile
@@ -221,7 +221,7 @@ def build_fold_input(logged: LoggedCluster, store: MemoryStore) -> ClusterStepIn
 def test_folded_snapshot_is_encrypted_is_no_backup_and_is_removed(logged: LoggedCluster) -> None:
     store = MemoryStore(objects=dict(logged.objects))
     steps, task = MomentActivities(BackupRun(store=store).services), build_fold_input(logged, store)
-    snapshot = decode_snapshot_ref(ActivityEnvironment().run(steps.fold_moment, task).facts)
+    snapshot = TakenSnapshot.read([ActivityEnvironment().run(steps.fold_moment, task)]).snapshot
     clear = b"".join(decompress_zstd(AGE_CIPHER.decrypted(store.get(snapshot.key), snapshot.identities, ""), ""))
     assert (snapshot.sha256, snapshot.db_sha256) == (hashlib.sha256(clear).hexdigest(), clear[-32:].hex())
     assert snapshot.keys[""] == len(logged.writer.states[20])

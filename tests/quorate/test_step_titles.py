@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.text.step_titles import PLAIN_TITLES, format_stored_title, get_stored_title, reword_step_title
+from quorate.engine.approved_plan import Step
+from quorate.text.released_strings import PRINTED_TITLES, reword_step_title
 
 ROOT = Path(__file__).parents[2]
 
@@ -27,28 +28,36 @@ def test_title_is_reworded_and_keeps_its_member(title, printed):
     assert reword_step_title(title) == printed
 
 
-def test_every_reworded_title_stands_at_its_step_as_it_is_printed():
+def test_every_reworded_title_stands_at_its_step_as_it_is_printed_and_no_former_one_does():
     files = [
         path for name in ("quorate/runbooks", "quorate/site", "workflows") for path in (ROOT / name).glob("*.py")
     ]
-    used = {
-        get_stored_title(call.args[0].value, **{each.arg: each.value.value for each in call.keywords})
+    texts = {
+        node.value
         for path in files
-        for call in ast.walk(ast.parse(path.read_text()))
-        if isinstance(call, ast.Call) and getattr(call.func, "id", "") == "get_stored_title"
+        for node in ast.walk(ast.parse(path.read_text()))
+        if isinstance(node, ast.Constant)
     }
-    assert used == set(PLAIN_TITLES)
+    assert set(PRINTED_TITLES.values()) <= texts
+    assert not texts & PRINTED_TITLES.keys()
 
 
-@pytest.mark.parametrize("printed", ["Allow normal starts again", "No such title"])
-def test_ambiguous_or_unknown_title_is_refused(printed):
-    with pytest.raises(ValueError, match="exactly one"):
-        get_stored_title(printed)
+@pytest.mark.parametrize(
+    ("printed", "verb", "place", "stored"),
+    [
+        ("Stop etcd", "nodes.fence", "node", "Stop etcd and see it gone"),
+        ("Allow normal starts again", "nodes.unbar", "node", "Lift the bars"),
+        ("Allow normal starts again", "nodes.unbar", "member", "Lift the bar"),
+        ("Swap the data directories", "nodes.swap", "node", "Swap the data directories"),
+        ("Swap the data directories", "nodes.swap", "member", "Keep its data, put the new in its place"),
+        ("Install the new certificates: a", "certificates.lay", "node", "Put the new pairs into place on a"),
+        ("A new step", "nodes.new", "node", "A new step"),
+    ],
+)
+def test_step_holds_the_title_that_released_digests_cover(printed, verb, place, stored):
+    assert Step("key", printed, verb, place).title == Step("key", stored, verb, place).title == stored
+    assert reword_step_title(stored) == printed
 
 
 def test_rewording_twice_changes_nothing():
-    assert [plain for plain in PLAIN_TITLES.values() if reword_step_title(plain) != plain] == []
-
-
-def test_stored_title_has_its_member_inside():
-    assert format_stored_title("Install the new certificates", member="a") == "Put the new pairs into place on a"
+    assert [printed for printed in PRINTED_TITLES.values() if reword_step_title(printed) != printed] == []

@@ -1,4 +1,8 @@
+import pytest
+
 from quorate.converge import ActRun, Receipt
+from quorate.engine.step_results import Delivery, EtcdVerification, KeyListing
+from quorate.etcd.data_loss import LossAccount
 from quorate.node.facts.probe import NodeState
 from quorate.node.facts.static_pod_state import stop_container
 from quorate.node.supervision.systemd import SystemdUnit, build_stop_command
@@ -45,3 +49,27 @@ def test_member_down_after_operation_is_a_finding() -> None:
         "ran before the restore and does not run now: b: etcd.service is failed",
     )
     assert measure_restore({"release": [Receipt()]}).findings == ()
+
+
+@pytest.mark.parametrize(
+    ("result", "facts"),
+    [
+        (Delivery(local_copy=True), {"local_copy": "yes"}),
+        (
+            EtcdVerification("abc", 7, 12.25, hash_kv=5),
+            {"cluster_id": "abc", "served_revision": "7", "first_write": "12.25", "disarmed": "", "hash_kv": "5"},
+        ),
+        (
+            KeyListing(listed_at=0, differs=(), loss=LossAccount(1.5)),
+            {
+                "listed_at": "0",
+                "differs": "[]",
+                "loss": '{"began_after": 1.5, "began_before": 0.0, "ended_after": 0.0, "ended_before": 0.0, '
+                '"revisions": 0}',
+            },
+        ),
+    ],
+)
+def test_result_of_a_step_is_stored_as_released_versions_store_it(result, facts):
+    assert result.encode() == facts
+    assert type(result).read([Receipt(facts=facts | {"snapshot": "of/another-step"})]) == result

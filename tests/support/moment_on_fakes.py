@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from quorate.continuous.changes import Moment
 from quorate.engine.approved_plan import NO_SNAPSHOT, MomentSource
+from quorate.engine.step_results import TakenSnapshot
 from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
 from quorate.runbooks.restore import insert_after
-from quorate.runbooks.restore_from_member import SNAPSHOT_FACT, SNAPSHOT_REF_ADAPTER
 from tests.support.demo_cluster import COMPRESSED_SNAPSHOT
 from tests.support.demo_plans import snapshot_ref
 from tests.support.restore_on_fakes import RestoreOnFakes
@@ -24,5 +24,5 @@ def plan_moment(fakes: RestoreOnFakes, moment: Moment = MOMENT) -> None:
         "snapshot": replace(NO_SNAPSHOT, id=moment.backup, revision=moment.revision, cluster_id="c1"),
         "moment": MomentSource(moment, "demo/manifest.json", "b" * 64),
     }
-    fakes.cluster.facts[FOLD_STEP.verb] = {SNAPSHOT_FACT: SNAPSHOT_REF_ADAPTER.dump_json(FOLDED_SNAPSHOT).decode()}
+    fakes.cluster.facts[FOLD_STEP.verb] = TakenSnapshot(FOLDED_SNAPSHOT).encode()
     fakes.store.objects = {FOLDED_SNAPSHOT.key: COMPRESSED_SNAPSHOT}

@@ -42,9 +42,9 @@ from quorate.engine.operation_records import RecordFile, get_type_adapter
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate, HoldChoice, Plan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+from quorate.engine.step_results import TakenSnapshot
 from quorate.errors import BadInput, Failed
 from quorate.inventory.stores import Store as StoreSettings
-from quorate.runbooks.restore_from_member import SNAPSHOT_FACT, SNAPSHOT_REF_ADAPTER
 from quorate.ssh_signatures import Signer
 from tests.fakes.machine import FakeHosts, Machine, Unit
 from tests.support.clock import ManualClock
@@ -144,11 +144,7 @@ class ClusterActivities:
             if said := self.wrong.get(key, ""):
                 raise said if isinstance(said, Exception) else Failed(said)
             facts = {"served_revision": str(10**9 + 42), "first_write": repr(time.time()), "cluster_id": "c2"}
-            facts |= (
-                {SNAPSHOT_FACT: SNAPSHOT_REF_ADAPTER.dump_json(MEMBER_SNAPSHOT).decode()}
-                if name == "members.take"
-                else {}
-            )
+            facts |= TakenSnapshot(MEMBER_SNAPSHOT).encode() if name == "members.take" else {}
             return Receipt(started=time.time(), facts=facts | self.facts.get(name, {}))
 
         return verify

@@ -37,7 +37,7 @@ from quorate.runbooks.restore import (
     UNEQUIP_STEP,
     UNLIST_STEP,
 )
-from quorate.text.step_titles import reword_step_title
+from quorate.text.released_strings import reword_step_title
 from tests.fakes.machine import FakeHosts, Machine
 from tests.support.demo_cluster import COMPRESSED_SNAPSHOT, LIVE
 from tests.support.demo_plans import (

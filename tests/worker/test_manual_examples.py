@@ -4,7 +4,7 @@ import re
 
 from quorate.inventory.parser import parse_inventory
 from quorate.runbooks.restore import RESTORE_STEPS
-from quorate.text.step_titles import reword_step_title
+from quorate.text.released_strings import reword_step_title
 from tests.support.repository import ROOT
 
 DIAGRAM_STEP = re.compile(r'^ +(\w+)\["(\d+)\. (.+)"\]$', re.MULTILINE)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_clock, format_seconds, format_size
-from quorate.text.step_titles import reword_step_title
+from quorate.text.released_strings import reword_step_title
 from worker.cli.views.step_tree import format_step_line
 from worker.service.operations.open_operation import parse_transfer
 from worker.service.text.phases import Phase, list_phases

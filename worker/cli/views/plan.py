@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from quorate.engine.operation import AdoptedOperation
 from quorate.engine.plan import Plan
 from quorate.text.control_characters import show_on_one_line
-from quorate.text.step_titles import reword_step_title
+from quorate.text.released_strings import reword_step_title
 from worker.cli.views.facts import format_fact, measure_labels, wrap_beside
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.plan_details import format_refusals, render_plan_details

@@ -12,7 +12,7 @@ from quorate.engine.plan import Plan
 from quorate.errors import QuorateError
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_seconds
-from quorate.text.step_titles import reword_step_title
+from quorate.text.released_strings import reword_step_title
 from worker.cli.views.format import ViewStyle, format_table
 from worker.cli.views.plan import render_plan
 from worker.cli.views.results import format_facts, render_result, render_result_details

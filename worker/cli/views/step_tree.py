@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from quorate.text.quantities import format_clock, format_seconds
-from quorate.text.step_titles import reword_step_title
+from quorate.text.released_strings import reword_step_title
 from worker.cli.views.format import TextColours
 from worker.service.text.steps import PlaceActivity, combine_states, get_step_title, name_step_and_hosts
 

@@ -11,7 +11,7 @@ from quorate.engine.approved_plan import Step
 from quorate.engine.plan import Plan
 from quorate.engine.undeletion import Untouched
 from quorate.text.quantities import format_size
-from quorate.text.step_titles import reword_step_title
+from quorate.text.released_strings import reword_step_title
 from worker.service.operations.open_operation import describe_signing_keys
 from worker.service.operations.plans import get_replaced_member
 from worker.service.text.phases import list_phases

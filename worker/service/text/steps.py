@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_seconds, format_size
-from quorate.text.step_titles import reword_step_title
+from quorate.text.released_strings import reword_step_title
 from worker.service.operations.open_operation import SlowStep, parse_transfer
 
 if TYPE_CHECKING:
