@@ -28,7 +28,8 @@ from quorate.cluster.history import find_impostor_evidence, list_wipes
 from quorate.cluster.late_answers import LONGER_LOOK_S, list_undecided
 from quorate.cluster.left_out_members import LeftOutMember, drop_returned_members
 from quorate.cluster.outdated_answers import is_quorum_doubtful, list_doubtful_members, select_exited_members
-from quorate.cluster.state import BackupListing, ClusterState, Lineage
+from quorate.cluster.state import BackupListing, ClusterState, Lineage, WriteStop
+from quorate.cluster.write_stop import find_write_stop
 from quorate.continuous.changes import Moment
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.moment_choice import MomentChoice
@@ -150,6 +151,8 @@ class ClusterSurveyor:
     is_logged_in: Callable[[Node], bool] = assume_no_login
     read_samples: Callable[[str, float], tuple[RevisionSample, ...]] = lambda _cluster, _since: ()
     read_follower: Callable[[str], FollowerState | None] = lambda _cluster: None
+    read_write_stop: Callable[[str], WriteStop | None] = lambda _cluster: None
+    keep_write_stop: Callable[[str, WriteStop | None], None] = lambda _cluster, _stop: None
     releases: ReleaseFiles | None = None
     log_listing_locks: dict[str, Lock] = field(default_factory=dict, repr=False, compare=False)  # by cluster
     links: MeasuredLinks = field(default_factory=MeasuredLinks)
@@ -241,6 +244,7 @@ class ClusterSurveyor:
         outage = OutageSurveyor(self.hosts, name, cluster, self.limits.outage_s, link.is_distant).survey(seen)
         seen = self._add_restore_tools(cluster, store, replace(seen, outage=outage))
         if seen.has_quorum and not find_impostor_evidence(seen):
+            self.keep_write_stop(name, None)
             return seen
         return self.add_write_times(name, self.add_latest_moment(name, cluster, store, seen))
 
@@ -275,7 +279,12 @@ class ClusterSurveyor:
         """Add what this machine knows about the times of the last writes."""
         since = seen.counting[-1].created_at.timestamp() if seen.counting else seen.asked_at
         samples = try_asking(self.read_samples, name, since)
-        return replace(seen, writes=replace(seen.writes, samples=samples, follower=self.read_follower(name)))
+        follower, earlier_stop = self.read_follower(name), self.read_write_stop(name)
+        seen = replace(
+            seen, writes=replace(seen.writes, samples=samples, follower=follower, earlier_stop=earlier_stop)
+        )
+        self.keep_write_stop(name, find_write_stop(seen, earlier_stop))
+        return seen
 
     def add_latest_moment(self, name: str, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
         """Add the newest moment of the change log, if the cluster has continuous backup."""

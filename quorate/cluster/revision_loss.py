@@ -9,29 +9,29 @@ from dataclasses import replace
 from quorate.backup.catalogue import UNKNOWN_CLUSTER_ID, Manifest
 from quorate.cluster.answers import get_answer
 from quorate.cluster.state import ClusterState, Lineage
+from quorate.cluster.write_stop import find_write_stop
 from quorate.continuous.changes import Moment
 from quorate.continuous.log_records import get_chain_cluster_id
-from quorate.etcd.data_loss import LossAccount, account_loss, choose_stop_time
+from quorate.etcd.data_loss import LossAccount, account_loss
 
 
 def account_source_loss(seen: ClusterState, cluster_id: str, revision: int, since: float) -> LossAccount:
     """Account for data that lacks no write from before `since`. Only the survey tells whether the loss has ended."""
     account = account_loss(get_answer(seen.writes.samples, ()), cluster_id, revision, since, seen.asked_at)
-    follower = (
-        seen.writes.follower if seen.writes.follower and not seen.writes.follower.is_stale(seen.asked_at) else None
-    )
-    ended_before = 0.0
-    if not seen.has_quorum and seen.is_write_stop_seen:
-        ended_before = account.ended_before or choose_stop_time(
-            follower.unserved_since if follower else 0.0, seen.asked_at
-        )
-    return replace(account.end_at(ended_before), revisions=count_revisions_since(seen, cluster_id, revision))
+    stop = find_write_stop(seen, seen.writes.earlier_stop)
+    account = account.end_at(stop.stopped_at if stop else 0.0)
+    return replace(account, revisions=count_revisions_since(seen, cluster_id, revision))
 
 
 def account_backup_loss(seen: ClusterState, backup: Manifest) -> LossAccount:
-    """Account for a backup. If its time is a guess, the beginning of the loss is unknown."""
+    """Account for a backup. If its time is a guess, the beginning of the loss is unknown.
+
+    With a change log, the result does not count heartbeats as writes. So no earlier figure may rest on one.
+    """
     account = account_source_loss(seen, backup.cluster_id, backup.revision, backup.complete_at)
-    return replace(account, began_after=0.0, began_before=0.0) if backup.is_time_guessed else account
+    if backup.is_time_guessed:
+        return replace(account, began_after=0.0, began_before=0.0)
+    return account.without_heartbeats() if seen.writes.follower or seen.writes.latest_moment else account
 
 
 def account_moment_loss(seen: ClusterState, moment: Moment) -> LossAccount:

@@ -74,6 +74,15 @@ class OutageDetails:
 
 
 @dataclass(frozen=True, slots=True)
+class WriteStop:
+    """A cluster takes no writes. The times are those of this machine."""
+
+    stopped_at: float  # it has taken none after this time
+    seen_at: float  # of the last look
+    log_ends: dict[str, tuple[str, int]]  # by member, the cluster id and the last index of its log at that look
+
+
+@dataclass(frozen=True, slots=True)
 class LastWrites:
     """The last writes, which show what each source would lose. A survey asks if a restore may be needed."""
 
@@ -81,6 +90,7 @@ class LastWrites:
     suspect_moment: Answer[MomentSurvey | None] = NOT_ASKED  # that moment; None unless too many of its keys are gone
     samples: Answer[tuple[RevisionSample, ...]] = NOT_ASKED  # of the revision clock, since the newest backup
     follower: FollowerState | NotAsked | None = NOT_ASKED  # None: this machine knows no follower
+    earlier_stop: WriteStop | None = None  # as an earlier look from this machine has seen it
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from quorate.etcd.revision_clock import NO_QUORUM, SAMPLE_EVERY_S, RevisionSampl
 from quorate.text.age import format_age, format_age_limit
 
 STOP_VALID_S = 3 * SAMPLE_EVERY_S  # after so long without a look, the cluster may have served again
+CLOCK_ERROR_S = 5.0  # a beginning that lies further ahead was dated by a clock that was wrong
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,8 +61,9 @@ class LossAccount:
         return LossEstimate(round(min(least_s, most_s), 3), round(most_s, 3))
 
     def build_write_loss(self, extent: str, now: float) -> WriteLoss:
-        """Return the loss as of `now`. It has no time if `now` or its beginning is unknown."""
-        estimate = self.estimate(now) if now and self.began_after else None
+        """Return the loss as of `now`. It has no time if its beginning is unknown, or lies in the future."""
+        is_dated = 0 < self.began_after <= now + CLOCK_ERROR_S
+        estimate = self.estimate(now) if is_dated else None
         return WriteLoss(extent, estimate, is_growing=not self.ended_before, revisions=self.revisions)
 
     def narrow(self, closer: "LossAccount") -> "LossAccount":

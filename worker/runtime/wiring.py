@@ -50,6 +50,7 @@ from worker.state.follower_states import read_follower_states
 from worker.state.left_out_records import LeftOutRecords
 from worker.state.passed_drills import list_drilled_clusters
 from worker.state.removed_members import RemovedMemberNotes
+from worker.state.write_stops import WriteStopFiles
 
 if TYPE_CHECKING:
     from activities.adapters.crypto.x509_renewal import X509Composer
@@ -228,6 +229,8 @@ class Wiring(StoreWiring):
             link_surveyor=self.link_surveyor,
             read_own_key=self.read_own_key,
             read_samples=self.revision_samples.since,
+            read_write_stop=WriteStopFiles(self.settings.state).read,
+            keep_write_stop=WriteStopFiles(self.settings.state).write,
             read_follower=lambda name: read_follower_states(self.settings.state).get(name),
             releases=self.releases,
             read_removed=self.removed_members.read,

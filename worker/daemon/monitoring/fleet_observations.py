@@ -132,7 +132,7 @@ def update_loss(finding: Finding, health: ClusterHealth) -> Finding:
     best = MOMENT_OPTION if health.uses_log else "backup"
     ways = tuple(
         way.with_write_loss(replace(way.source.write_loss, estimate=health.loss))
-        if way.id == best and way.source and way.source.write_loss.estimate
+        if way.id == best and way.source and way.source.write_loss.estimate and way.source.write_loss.is_growing
         else way
         for way in finding.ways
     )

@@ -1,0 +1,29 @@
+"""Date the end of a cluster's writes in the same way at each look, so that its loss does not grow between looks."""
+
+from quorate.cluster.answers import get_answer
+from quorate.cluster.state import ClusterState, WriteStop
+from quorate.database.wal import LogPosition
+from quorate.etcd.data_loss import choose_stop_time, find_stop_time
+
+VALID_S = 3600.0  # after so long without a look, the cluster may have been repaired and lost again
+
+
+def find_write_stop(seen: ClusterState, earlier: WriteStop | None = None) -> WriteStop | None:
+    """Return since when the cluster takes no writes; None if it may take some.
+
+    The time of an earlier look counts if no member's log has changed since.
+    """
+    if seen.has_quorum or not seen.is_write_stop_seen:
+        return None
+    follower, now = seen.writes.follower, seen.asked_at
+    unserved_since = follower.unserved_since if follower and not follower.is_stale(now) else 0.0
+    stopped_at = find_stop_time(get_answer(seen.writes.samples, ()), now) or choose_stop_time(unserved_since, now)
+    log_ends = list_log_ends(seen)
+    if earlier and earlier.log_ends == log_ends and 0 <= now - earlier.seen_at <= VALID_S:
+        stopped_at = min(stopped_at, earlier.stopped_at)
+    return WriteStop(stopped_at, seen_at=now, log_ends=log_ends)
+
+
+def list_log_ends(seen: ClusterState) -> dict[str, tuple[str, int]]:
+    positions = seen.log_positions.items()
+    return {name: (each.cluster_id, each.index) for name, each in positions if isinstance(each, LogPosition)}

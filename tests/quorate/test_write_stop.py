@@ -1,0 +1,67 @@
+"""A later figure of loss lies within the earlier one, unless the cluster could take writes between them."""
+
+from dataclasses import replace
+
+import pytest
+
+from quorate.cluster.revision_loss import account_backup_loss
+from quorate.cluster.state import LastWrites, OutageDetails
+from quorate.cluster.write_stop import VALID_S, find_write_stop
+from quorate.database.wal import LogPosition
+from quorate.errors import NoAnswer
+from quorate.etcd.data_loss import LossAccount
+from quorate.etcd.revision_clock import RevisionSample
+from tests.support.cluster_states import HEALTHY, QUORUM_LOST
+from tests.support.manifests import manifest
+from tests.support.moment_on_fakes import MOMENT
+from worker.state.write_stops import WriteStopFiles
+
+BACKUP = manifest()
+TAKEN_AT = BACKUP.created_at.timestamp()
+REFUSED = NoAnswer("Connection refused")
+
+
+def look(after_s, *, index=90, **writes):
+    return replace(
+        QUORUM_LOST,
+        etcd={**QUORUM_LOST.etcd, "b": REFUSED, "c": REFUSED},
+        asked_at=TAKEN_AT + after_s,
+        outage=OutageDetails(disks={"a": LogPosition(BACKUP.cluster_id, index=index)}),
+        writes=LastWrites(**writes),
+    )
+
+
+def estimate_loss(seen):
+    return account_backup_loss(seen, BACKUP).estimate(seen.asked_at)
+
+
+def test_loss_of_a_lost_quorum_does_not_grow_between_commands_without_a_daemon(tmp_path):
+    files, figures = WriteStopFiles(tmp_path), []
+    for after_s in (60, 200, 3000, 6000):
+        seen = look(after_s, earlier_stop=files.read("demo"))
+        files.write("demo", find_write_stop(seen, seen.writes.earlier_stop))
+        figures.append(estimate_loss(seen).most_s)
+    assert figures == [60] * 4
+    files.write("demo", find_write_stop(HEALTHY, files.read("demo")))
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize(("after_s", "index"), [(200, 91), (61 + VALID_S, 90), (30, 90)])
+def test_earlier_stop_does_not_count_after_a_write_a_long_time_or_a_step_of_the_clock(after_s, index):
+    assert estimate_loss(look(after_s, index=index, earlier_stop=find_write_stop(look(60)))).most_s == after_s
+
+
+def test_result_lies_within_the_plan_although_heartbeats_came_before_the_first_lost_write():
+    samples = tuple(
+        RevisionSample(TAKEN_AT + at, TAKEN_AT + at, BACKUP.cluster_id, BACKUP.revision + at, led=True)
+        for at in range(5, 50, 10)
+    )
+    assert estimate_loss(look(47, samples=samples)).least_s == 30  # without a log, heartbeats count everywhere
+    planned = account_backup_loss(look(47, samples=samples, latest_moment=MOMENT), BACKUP)
+    from_log = LossAccount(TAKEN_AT + 19, TAKEN_AT + 20, ended_after=TAKEN_AT + 45)
+    plan, result = planned.estimate(0.0), planned.narrow(from_log).estimate(0.0)
+    assert (plan.least_s, result.least_s, result.most_s, plan.most_s) == (0, 25, 28, 47)
+
+
+def test_source_that_is_dated_in_the_future_has_no_bound():
+    assert LossAccount(TAKEN_AT).build_write_loss("after 5", TAKEN_AT - 600).estimate is None
