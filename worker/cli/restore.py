@@ -44,7 +44,7 @@ def restore(
     store: StoreName = "",
     shared: SharedOptions,
 ) -> int:
-    """Restore a cluster from a backup, a file, a moment or a member.
+    """Restore from a backup, a snapshot file, a moment or a member.
 
     Quorate shows the plan and asks before it changes anything. The present data is kept on the nodes. If a step fails
     before etcd starts, everything is undone.

@@ -13,7 +13,6 @@ WIDTH_MIN, WIDTH_MAX = 50, 79
 TERM_WIDTH_MAX = 24  # a longer option has its text on the next line
 UNGROUPED = "Commands"
 SHORT_HELP_HINTS = (
-    "To restore from your own file: `quorate restore CLUSTER --snapshot FILE`.",
     "`quorate` alone runs `status`. `quorate help COMMAND` explains one command.",
     "`quorate --help-all` lists all commands and the global options.",
 )
