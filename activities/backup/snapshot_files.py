@@ -106,9 +106,10 @@ class SnapshotFiles:
 
     @contextmanager
     def _copy_snapshot(self, saved: OpenedFile, pieces: Iterator[bytes], tick: Heartbeat) -> Iterator[OpenedFile]:
-        first = next(pieces, b"")
+        if not (first := next(pieces, b"")):
+            raise Corrupt("it is cut short, or an empty file was compressed")
         refuse_other_form(first, saved.location)
-        size_bytes = read_meta_page(first).db_bytes + TRAILER_BYTES if first else 0
+        size_bytes = read_meta_page(first).db_bytes + TRAILER_BYTES
         with open_file_copy(chain((first,), pieces), size_bytes, self.directory, tick) as copy:
             yield OpenedFile(saved.location, copy.read, copy.size_bytes, saved.modified_at)
 

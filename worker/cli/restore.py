@@ -94,7 +94,7 @@ def restore(
 def import_confirmed_file(cli: CliContext, planned: "PlannedRequest", output: OutputForm) -> "PlannedRequest":
     """Import the file of the plan, and show that as one step."""
     from worker.cli.common.local_progress import open_local_progress
-    from worker.service.operations.file_restore import import_planned_file
+    from worker.service.backups.file_restore import import_planned_file
 
     wiring, store = cli.build_wiring(settings=cli.settings), planned.request.store.place
     titles = {IMPORT_STEP: "Import the file into the store"}

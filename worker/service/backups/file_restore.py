@@ -1,5 +1,6 @@
 """Import the file of a confirmed restore, so that the daemon needs no access to it."""
 
+import secrets
 import time
 from dataclasses import replace
 
@@ -8,6 +9,7 @@ from quorate.backup.snapshot_file import SnapshotFile
 from quorate.converge import Heartbeat
 from quorate.engine.options import RestoreOptions
 from quorate.errors import NotApproved
+from quorate.operation_ids import format_operation_id, parse_operation_time
 from quorate.runbooks.backup import ImportedSnapshot
 from worker.runtime.wiring import Wiring
 from worker.service.backups.requests import prepare_backup
@@ -34,5 +36,11 @@ def import_planned_file(wiring: Wiring, planned: PlannedRequest, tick: Heartbeat
         return ImportedSnapshot(file, chosen.snapshot.cluster_id, file.version)
 
     backup = prepare_backup(wiring.settings, request.cluster, request.actor, kind="import")
-    manifest = store_file(wiring, replace(backup, store=request.store), approved.location, describe, {}, tick=tick)
+    backup = replace(backup, store=request.store, operation=make_import_id(request.operation))
+    manifest = store_file(wiring, backup, approved.location, describe, {}, tick=tick)
     return replace(planned, request=replace(request, options=replace(options, snapshot=manifest.id)))
+
+
+def make_import_id(restore: str) -> str:
+    """Date the import just before its restore, so that `latest` means the restore afterwards."""
+    return format_operation_id("import", round(parse_operation_time(restore) * 1000) - 1, secrets.randbits(80))
