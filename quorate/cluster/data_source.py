@@ -12,9 +12,8 @@ from quorate.cluster.revision_loss import count_revisions_since, describe_lost_r
 from quorate.cluster.state import ClusterState
 from quorate.database.wal import LogPosition
 from quorate.digest_fields import Added
-from quorate.engine.recovery_option import RestoreSource
 from quorate.errors import BadInput, NoAnswer, Unreachable
-from quorate.etcd.data_loss import WriteLoss
+from quorate.etcd.data_loss import RestoreSource, WriteLoss
 from quorate.etcd.members import EtcdStatus, get_minor_version
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
@@ -204,11 +203,11 @@ def describe_uncommitted(reach: LogPosition, log: str = "its log") -> str:
 
 def build_member_source(source: MemberSource, holdings: MemberHoldings, seen: ClusterState) -> RestoreSource:
     """Say which writes are lost if a member's data is restored."""
-    data = (seen, holdings.cluster_id, holdings.revision)
+    data, position = (seen, holdings.cluster_id, holdings.revision), seen.log_positions.get(source.member)
     return replace(
         name_member_source(source.member, revisions=count_revisions_since(*data) if holdings.revision else 0),
         other_losses=tuple(describe_member_risks(source, seen)),
-        revision=holdings.revision,
+        revision=max(holdings.revision, position.applied_revision if isinstance(position, LogPosition) else 0),
         revisions_text=describe_lost_revisions(*data) if holdings.revision else "",
     )
 

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from quorate.diagnosis.snapshot_files import FOUND_FILE_OPTION
 from quorate.engine.plan import Plan
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.restore.moments import BEFORE_SHRINK_OPTION, MOMENT_OPTION
@@ -74,7 +75,20 @@ def compare_recovery_options(plan: Plan) -> OptionComparison:
     better = tuple(way for way in (lossless if rank is None else plan.ways[:rank]) if is_alternative(plan, way))
     newer = list_newer_restores(plan) if rank is None else ()
     others = tuple(way for place, way in enumerate(plan.ways) if place != rank and way not in (*better, *newer))
-    return OptionComparison(better, others, is_best=rank is not None and not better, newer=newer)
+    is_best = not better and (rank is not None or is_newest_file(plan))
+    return OptionComparison(better, others, is_best=is_best, newer=newer)
+
+
+def is_newest_file(plan: Plan) -> bool:
+    """Tell whether the plan restores a file, and every other source surely has no more.
+
+    Of a member only the lowest revision is known, and of another file none.
+    """
+    rivals = (way for way in plan.ways if way.id in {*RESTORE_OPTIONS, FOUND_FILE_OPTION})
+    is_file = plan.chosen.file is not None and not plan.had_quorum
+    return is_file and all(
+        not way.member and 0 < get_restored_data(way).revision <= plan.chosen.snapshot.revision for way in rivals
+    )
 
 
 def is_alternative(plan: Plan, way: RecoveryOption) -> bool:

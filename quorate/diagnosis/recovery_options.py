@@ -38,8 +38,9 @@ from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.diagnosis.snapshot_files import offer_snapshot_files
 from quorate.diagnosis.startup import START_WAIT_S, advise_waiting, is_member_starting, list_restarting_members
 from quorate.diagnosis.timeouts import is_state_undecided, list_slow_members, offer_longer_look
-from quorate.engine.recovery_option import NO_LOSS, RecoveryOption, RestoreSource, build_restore_option
+from quorate.engine.recovery_option import NO_LOSS, RecoveryOption, build_restore_option
 from quorate.errors import BadInput, NoAnswer
+from quorate.etcd.data_loss import RestoreSource
 from quorate.restore.moments import MOMENT_OPTION, find_newer_moment, offer_moment_before_shrink
 from quorate.runbooks.restore import build_backup_source
 from quorate.text.age import format_age_limit

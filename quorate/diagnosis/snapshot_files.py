@@ -5,9 +5,9 @@ from datetime import UTC, datetime
 from quorate.advice import Advice, advise
 from quorate.backup.snapshot_file import FoundSnapshot
 from quorate.cluster.state import ClusterState
-from quorate.engine.recovery_option import RecoveryOption, RestoreSource, build_restore_option
+from quorate.engine.recovery_option import RecoveryOption, build_restore_option
 from quorate.errors import NoAnswer
-from quorate.etcd.data_loss import WriteLoss
+from quorate.etcd.data_loss import RestoreSource, WriteLoss
 from quorate.text.quantities import format_size
 
 FOUND_FILE_OPTION, OWN_FILE_OPTION = "found-file", "own-file"

@@ -13,7 +13,7 @@ from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.engine.undeletion import Untouched
 from quorate.etcd.data_loss import LossAccount, WriteLoss
 from quorate.link import Link
-from quorate.text.released_strings import format_write_loss, parse_loss_extent
+from quorate.text.released_strings import parse_loss_extent
 
 
 class HoldChoice(StrEnum):
@@ -37,9 +37,20 @@ class Gate:
     overridable: bool = True
 
 
+def merge_gates(gates: Iterable[Gate]) -> tuple[Gate, ...]:
+    """Join the gates that have one id, so that a refusal names each once."""
+    merged: dict[str, Gate] = {}
+    for gate in gates:
+        first = merged.setdefault(gate.id, gate)
+        if first != gate:
+            evidence = f"{first.evidence}; {gate.evidence}"
+            merged[gate.id] = Gate(gate.id, evidence, overridable=first.overridable and gate.overridable)
+    return tuple(merged.values())
+
+
 def split_gates(gates: Iterable[Gate], overrides: Collection[str]) -> tuple[tuple[Gate, ...], tuple[Gate, ...]]:
     """Return the gates that refuse, and those that a person has overridden."""
-    all_gates = tuple(gates)
+    all_gates = merge_gates(gates)
     refusals = tuple(gate for gate in all_gates if gate.id not in overrides or not gate.overridable)
     return refusals, tuple(gate for gate in all_gates if gate not in refusals)
 
@@ -102,7 +113,7 @@ class Plan:
         loss = aged.write_loss
         if not (self.surveyed_at and loss and loss.estimate and loss.is_growing):
             return self
-        return replace(aged, losses=(format_write_loss(loss), *self.losses[1:]))
+        return replace(aged, losses=(loss.describe(), *self.losses[1:]))
 
     def list_source_options(self) -> tuple[str, ...]:
         """Return options that name the source of a restore, because `latest` may be another backup tomorrow."""

@@ -4,25 +4,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from quorate.advice import Advice, decode_advice
-from quorate.etcd.data_loss import WriteLoss
-from quorate.text.released_strings import format_write_loss
+from quorate.etcd.data_loss import RestoreSource, WriteLoss
 
 NO_LOSS = "nothing"
-
-
-@dataclass(frozen=True, slots=True)
-class RestoreSource:
-    """The data that a recovery option restores, and what that loses."""
-
-    name: str  # for a table of sources, such as "member etcd-1" or "the change log"
-    write_loss: WriteLoss
-    other_losses: tuple[str, ...] = ()  # one sentence each, without the revisions that `write_loss` counts
-    backup: str = ""  # its id, if a backup is restored as it is
-    revision: int = 0  # 0 if it is unknown
-    revisions_text: str = ""  # the lost revisions in a sentence, with the numbers that they are counted from
-
-    def list_losses(self) -> tuple[str, ...]:
-        return tuple(filter(None, (format_write_loss(self.write_loss), self.revisions_text, *self.other_losses)))
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 from quorate.etcd.revision_clock import NO_QUORUM, SAMPLE_EVERY_S, RevisionSample
 from quorate.text.age import format_age, format_age_limit
+from quorate.text.released_strings import format_write_loss
 
 STOP_VALID_S = 3 * SAMPLE_EVERY_S  # after so long without a look, the cluster may have served again
 CLOCK_ERROR_S = 5.0  # a beginning that lies further ahead was dated by a clock that was wrong
@@ -35,6 +36,10 @@ class WriteLoss:
     is_growing: bool = False  # the cluster may still take writes
     revisions: int = 0  # at least so many
 
+    def describe(self) -> str:
+        bounds = self.estimate.describe() if self.estimate else ""
+        return format_write_loss(extent=self.extent, bounds=bounds, is_growing=self.is_growing)
+
     def summarize(self) -> str:
         """Give the figures in few words, for a table of sources. Without a figure, say which writes are lost."""
         revisions = f"at least {self.revisions:,} revision{'s' * (self.revisions > 1)}" if self.revisions else ""
@@ -42,6 +47,21 @@ class WriteLoss:
             return ", ".join(filter(None, (f"writes {self.extent}", revisions)))
         time = f"at most {format_age_limit(self.estimate.most_s)}"
         return (f"{revisions}, {time}" if revisions else f"{time} of writes") + " so far" * self.is_growing
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreSource:
+    """The data that a recovery option restores, and what that loses."""
+
+    name: str  # for a table of sources, such as "member etcd-1" or "the change log"
+    write_loss: WriteLoss
+    other_losses: tuple[str, ...] = ()  # one sentence each, without the revisions that `write_loss` counts
+    backup: str = ""  # its id, if a backup is restored as it is
+    revision: int = 0  # the source has at least this one; 0 if it is unknown
+    revisions_text: str = ""  # the lost revisions in a sentence, with the numbers that they are counted from
+
+    def list_losses(self) -> tuple[str, ...]:
+        return tuple(filter(None, (self.write_loss.describe(), self.revisions_text, *self.other_losses)))
 
 
 @dataclass(frozen=True, slots=True)

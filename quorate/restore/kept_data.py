@@ -21,7 +21,6 @@ from quorate.node.facts.probe import NodeState
 from quorate.node.leftovers import list_live_paths, parse_leftover_name
 from quorate.node.programs.restore_tool import find_restore_tool
 from quorate.node.programs.temporary_etcd import build_temporary_etcd
-from quorate.text.released_strings import format_write_loss
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +106,7 @@ def describe_kept_data_losses(source: MemberSource, seen: ClusterState) -> Itera
     now = max((etcd.revision for etcd in seen.answering.values()), default=0)
     both = f": it started at {first}, the cluster is now at {now}" if now - first == written else ""
     since = f", at least {written} revisions{both}" if written else ""
-    yield format_write_loss(WriteLoss(f"since {source.operation} admitted clients{since}"))
+    yield WriteLoss(f"since {source.operation} admitted clients{since}").describe()
 
 
 def _describe_holders(operation: str, there: dict[str, KeptData]) -> str:

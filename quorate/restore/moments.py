@@ -14,8 +14,8 @@ from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.continuous.moment_survey import MomentSurvey
 from quorate.continuous.moment_text import describe_moment_in_utc
 from quorate.engine.approved_plan import NO_SNAPSHOT, MomentSource, SnapshotRef, Step
-from quorate.engine.recovery_option import RecoveryOption, RestoreSource, build_restore_option
-from quorate.etcd.data_loss import WriteLoss
+from quorate.engine.recovery_option import RecoveryOption, build_restore_option
+from quorate.etcd.data_loss import RestoreSource, WriteLoss
 from quorate.inventory.models import Cluster
 
 MOMENT_OPTION, BEFORE_SHRINK_OPTION = "moment", "before-shrink"

@@ -32,10 +32,9 @@ from quorate.engine.approved_plan import ApprovedPlan, BundleRef, NodePlan, Snap
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan, split_gates
-from quorate.engine.recovery_option import RestoreSource
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Outcome, Runbook
 from quorate.errors import BadInput, NoAnswer, Refusal, Unreachable
-from quorate.etcd.data_loss import LossAccount
+from quorate.etcd.data_loss import LossAccount, RestoreSource
 from quorate.etcd.members import compute_revision_bump
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster

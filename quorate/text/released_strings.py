@@ -9,7 +9,6 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from quorate.etcd.data_loss import WriteLoss
 from quorate.text.actor_names import NOT_PROVED, PROVING_LOGINS, Actor
 
 REQUESTED, APPROVED, CANCELLED, BREAK_GLASS, ADOPTED = "requested", "approved", "cancelled", "break-glass", "adopted"
@@ -108,10 +107,9 @@ def has_acceptance(findings: Iterable[str]) -> bool:
     return any(_ACCEPTANCE in each for each in findings)
 
 
-def format_write_loss(loss: WriteLoss) -> str:
-    """Return the first of the losses of a restore."""
-    time = f": {loss.estimate.describe()}{' so far' * loss.is_growing}" if loss.estimate else ""
-    return f"every write {loss.extent}{time}"
+def format_write_loss(*, extent: str, bounds: str, is_growing: bool) -> str:
+    """Return the first of the losses of a restore. `bounds` is "" if no time is known."""
+    return f"every write {extent}" + (f": {bounds}{' so far' * is_growing}" if bounds else "")
 
 
 def parse_loss_extent(text: str) -> str:

@@ -11,7 +11,6 @@ from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.engine.approved_plan import MomentSource
 from quorate.engine.recovery_option import NO_LOSS, RecoveryOption
 from quorate.etcd.data_loss import LossEstimate, WriteLoss
-from quorate.text.released_strings import format_write_loss
 from tests.support.cluster_states import QUORUM_LOST
 from tests.support.demo_plans import plan_from_member
 from tests.support.manifests import manifest
@@ -102,4 +101,15 @@ def test_comparison_does_not_depend_on_the_words_of_a_way():
 )
 def test_loss_has_a_short_form_and_is_found_again_in_a_stored_plan(loss, summary):
     assert loss.summarize() == summary
-    assert replace(PLAN, losses=(format_write_loss(loss), "more")).write_loss.extent == loss.extent
+    assert replace(PLAN, losses=(loss.describe(), "more")).write_loss.extent == loss.extent
+
+
+@pytest.mark.parametrize(
+    ("rivals", "ahead", "word"),
+    [((), 0, "No"), (("backup",), 0, "No"), (("backup",), -1, "Yes"), (("from-member",), 10**6, "Unknown")],
+)
+def test_file_is_the_best_way_only_if_no_other_source_can_have_more(rivals, ahead, word):
+    snapshot = replace(PLAN.snapshot, id="demo/file", revision=manifest().revision + ahead)
+    chosen = replace(PLAN.chosen, source=None, snapshot=snapshot, file=object())
+    ways = tuple(way for way in WAYS if way.id in rivals)
+    assert judge_other_ways(replace(PLAN, chosen=chosen, ways=ways)).word == word

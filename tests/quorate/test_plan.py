@@ -12,7 +12,7 @@ from quorate.cluster.state import ClusterState, Lineage
 from quorate.digest_fields import Coverage, read_digest_fields
 from quorate.engine.approved_plan import NodePlan, Step
 from quorate.engine.operation_records import encode_plan, get_type_adapter
-from quorate.engine.plan import HoldChoice, Plan
+from quorate.engine.plan import Gate, HoldChoice, Plan, split_gates
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import NoAnswer
 from quorate.etcd.consistency_checks import find_wrong_revision
@@ -365,3 +365,8 @@ def test_continued_writes_do_not_change_planned_bump() -> None:
 def test_old_restore_tools_have_no_bump() -> None:
     versions = ("3.4.26", "3.4.27", "3.5.9", "3.5.10", "3.6.0", "3.7.1")
     assert [can_bump_revision(each) for each in versions] == [False, True, False, True, True, True]
+
+
+def test_gate_that_closes_on_two_nodes_is_named_once():
+    gates = (Gate("a", "x"), Gate("a", "y", overridable=False))
+    assert split_gates(gates, ("a",)) == ((Gate("a", "x; y", overridable=False),), ())

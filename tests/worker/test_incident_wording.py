@@ -12,9 +12,9 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import offer_backup_restore
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation import OperationResult
-from quorate.engine.recovery_option import RestoreSource, build_restore_option
+from quorate.engine.recovery_option import build_restore_option
 from quorate.engine.runbook import Outcome
-from quorate.etcd.data_loss import WriteLoss
+from quorate.etcd.data_loss import RestoreSource, WriteLoss
 from quorate.etcd.hash_comparison import describe_hashes
 from quorate.etcd.members import HashKV
 from quorate.node.facts.probe import NodeState, UnitState
