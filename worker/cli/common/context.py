@@ -79,6 +79,12 @@ class CliContext:
             advice = complete_advice(
                 advice, lambda: (self.settings or self.read_settings()).inventory, self.rebuild_command()
             )
+        if (settings := self.settings) and self.context:
+            from worker.runtime.daemon_service import find_owning_unit
+            from worker.service.installation_advice import fit_to_installation
+
+            name = self.context.params.get("actor_option") or ""
+            advice = fit_to_installation(advice, settings.inventory, lambda: find_owning_unit(settings), name)
         if self.context and self.context.info_name != "init" and (store := self.context.params.get("store")):
             advice = keep_store(advice, store)
         return advice.format_line(config=str(self.config.resolve()) if self.config else "", timeout_s=self.timeout_s)

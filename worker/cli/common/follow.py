@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from quorate.advice import advise
 from quorate.errors import Detached, Held, StillRunning
 from worker.cli.common.context import CliContext
+from worker.cli.common.diagnosed_advice import replace_inspection
 from worker.cli.common.output import OutputForm, can_redraw, print_json, print_text, print_warning
 from worker.cli.common.status_line import StatusLine
 from worker.cli.views.format import ViewStyle
@@ -21,7 +22,7 @@ from worker.cli.views.terminal import format_error_lines, format_next, prepare_f
 from worker.service.json.open_operation import held_json, steps_json
 from worker.service.json.results import result_json
 from worker.service.operations.waiting import Waiting, follow_operation, run_operation
-from worker.service.records.results import get_result_exit_code
+from worker.service.records.results import advise_after_failure, get_result_exit_code, is_operation_result
 from worker.service.text.steps import ByteRates
 
 if TYPE_CHECKING:
@@ -223,8 +224,9 @@ def print_result(result: "RunbookResult", cli: CliContext, output: OutputForm) -
         print_json(data)
     else:
         print_text(render_result(result, cli.style))
-        if data.get("error"):
-            print_warning(format_error_lines(data["error"]["message"], data["error"]["next"]))
+        if is_operation_result(result) and result.error:
+            advice = replace_inspection(cli, advise_after_failure(result))
+            print_warning(format_error_lines(result.error.message, cli.format_advice(advice)))
         elif repair := get_next_repair(result, cli.style):
             print_text(format_next(cli.format_advice(repair)))
         elif data.get("next"):
