@@ -8,7 +8,7 @@ from types import MappingProxyType
 
 import pytest
 
-from activities.cluster.discovery import ClusterDiscovery, NodeFileSecrets, format_node_reference
+from activities.cluster.discovery import AskForHosts, ClusterDiscovery, NodeFileSecrets, format_node_reference
 from activities.engine.audited import AuditedHosts
 from quorate.audit import AuditedAct
 from quorate.converge import ActRun
@@ -105,9 +105,12 @@ class FakeNodes(AuditJournal):
         first: str = "a",
         own: tuple[str, str, str] | None = None,
         elsewhere: Mapping[str, str] = MappingProxyType({}),
+        ask: AskForHosts = lambda _: None,
     ) -> tuple[VisitedNode, ...]:
         discovery = ClusterDiscovery(self, self, self, node, own)  # type: ignore[arg-type]
-        return discovery.walk(node_address(first), elsewhere, lambda hosts: self.trusted.append(tuple(hosts)))
+        return discovery.walk(
+            node_address(first), elsewhere, lambda hosts: self.trusted.append(tuple(hosts)), "", ask
+        )
 
 
 @dataclass
@@ -237,3 +240,24 @@ def test_node_file_reference_accepts_ipv6_address() -> None:
 
 def test_other_file_references_are_read_on_this_machine() -> None:
     assert FakeNodes().borrowed.resolve("file:/k") == b"own file:/k"
+
+
+@pytest.mark.parametrize(
+    ("nodes", "asked"),
+    [
+        (FakeNodes(dead="abc", begun_alone=True), [("a",)]),
+        (FakeNodes(dead="abc"), []),
+        (FakeNodes(begun_alone=True), []),
+    ],
+    ids=["only-itself", "flags-name-three", "etcd-answers"],
+)
+def test_person_is_asked_for_the_members_that_no_node_can_name(nodes: FakeNodes, asked: list[tuple[str]]) -> None:
+    questions: list[tuple[str, ...]] = []
+
+    def name_all(known: tuple[str, ...]) -> tuple[str, ...]:
+        questions.append(known)
+        return tuple(HOSTS)
+
+    met = nodes.walk(ask=name_all)
+    assert (questions, [each.name for each in met]) == (asked, list("abc"))
+    assert [each.name for each in build_roster(met).members] == list("abc")

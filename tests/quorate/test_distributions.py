@@ -1,5 +1,6 @@
 """Distributions that run etcd themselves: named, backed up, and left alone."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -7,8 +8,15 @@ import pytest
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_findings
 from quorate.discovery.credential_files import DraftValue
+from quorate.discovery.installation import build_installation
 from quorate.discovery.inventory_draft import DraftInput, InventoryDraft, draft_inventory
-from quorate.discovery.node_survey import ClientCredential, VisitedNode, find_distribution, list_client_credentials
+from quorate.discovery.node_survey import (
+    ClientCredential,
+    VisitedNode,
+    find_distribution,
+    list_client_credentials,
+    list_servers_as_members,
+)
 from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
@@ -109,3 +117,21 @@ def test_healthy_distribution_has_no_findings_about_missing_units(tmp_path: Path
         manifests=(manifest(),),
     )
     assert collect_findings(DiagnosisContext("demo", cluster, seen, BACKUP_TIME)) == ()
+
+
+def test_wiped_servers_that_a_person_has_named_are_the_members() -> None:
+    own = next(each for each in DISTRIBUTIONS if each.id == "k3s")
+    servers = tuple(
+        replace(
+            node(name, own, SILENT, with_etcd=False),
+            installed=replace(build_installation(own), node_name=name, is_etcd_member=True, node_ip=address),
+        )
+        for name, address in (("a", "192.168.0.1"), ("b", ""))
+    )
+    text = format_inventory(drafted(*list_servers_as_members(servers)).entries)
+    assert [
+        (each.name, each.host, each.peer_urls) for each in parse_inventory(text, "q").cluster("prod").members
+    ] == [
+        ("a", "10.0.0.1", ("https://192.168.0.1:2380",)),
+        ("b", "10.0.0.2", ("https://10.0.0.2:2380",)),
+    ]

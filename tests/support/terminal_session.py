@@ -14,7 +14,11 @@ TIMEOUT_S = 120.0
 
 
 def run_on_terminal(
-    words: Sequence[str], answers: Sequence[tuple[str, str]], folder: Path, environment: Mapping[str, str]
+    words: Sequence[str],
+    answers: Sequence[tuple[str, str]],
+    folder: Path,
+    environment: Mapping[str, str],
+    timeout_s: float = TIMEOUT_S,
 ) -> tuple[int, str]:
     """Type each answer when its question appears. Return the exit code and the whole screen."""
     ours, theirs = pty.openpty()
@@ -22,7 +26,7 @@ def run_on_terminal(
         [QUORATE, *words], stdin=theirs, stdout=theirs, stderr=theirs, cwd=folder, env=environment
     )
     os.close(theirs)
-    screen, answered_at, waiting, deadline = b"", 0, list(answers), time.monotonic() + TIMEOUT_S
+    screen, answered_at, waiting, deadline = b"", 0, list(answers), time.monotonic() + timeout_s
     try:
         while chunk := read_screen(ours, deadline, screen):
             screen += chunk

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from quorate.backup.catalogue import ManifestBundle
 from quorate.discovery.backup_settings import build_bundle_entries
 from quorate.discovery.installation import build_installation
 from quorate.discovery.node_survey import VisitedNode
@@ -12,6 +13,7 @@ from quorate.errors import BadInput
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID
 from quorate.inventory.writer import format_inventory
 from quorate.node.facts.probe import NodeState
+from tests.support.manifests import manifest
 from tests.support.visited_nodes import visited_node
 from worker.cli.common.init_questions import TerminalDialog
 from worker.service.setup.ca_keys import QUESTION, choose_ca_keys
@@ -49,3 +51,21 @@ def test_k3s_is_not_asked_and_cannot_leave_the_keys_out(capsys: pytest.CaptureFi
     assert capsys.readouterr().err == ""
     with pytest.raises(BadInput, match="the bundle has the token that opens them"):
         choose_ca_keys(K3S_NODES, TerminalDialog(may_ask=False), flag=False, has_store=True)
+
+
+@pytest.mark.parametrize(
+    ("path", "flag", "is_chosen"),
+    [
+        ("/etc/kubernetes/pki/ca.key", None, True),
+        ("/etc/kubernetes/pki/ca.key", False, False),
+        ("/etc/ca.crt", None, False),
+    ],
+)
+def test_new_machine_keeps_the_keys_in_the_backups_if_the_newest_has_them(
+    path: str, flag: bool | None, is_chosen: bool
+) -> None:
+    bundle = ManifestBundle(
+        key="k", size_bytes=1, sha256="0" * 64, stored_bytes=1, stored_sha256="0" * 64, files={path: ("a",)}
+    )
+    newest = manifest().model_copy(update={"bundle": bundle})
+    assert choose_ca_keys(NODES, TerminalDialog(may_ask=False), flag=flag, has_store=True, newest=newest) is is_chosen

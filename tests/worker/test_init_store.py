@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
+import paramiko
 import pytest
 
 from activities.adapters.crypto.signing_key import Ed25519SigningKey, load_signing_key
@@ -13,14 +14,23 @@ from deploy.lab import s3 as lab_s3
 from deploy.lab.binaries import VERSITYGW, make_recipe
 from quorate.backup.catalogue import Encryption
 from quorate.backup.manifest_signature import sign_manifest
+from quorate.backup.restore_tools import NodeTool
+from quorate.discovery.credential_files import DraftValue
+from quorate.discovery.inventory_draft import draft_inventory
 from quorate.errors import BadInput, Denied
+from quorate.inventory.writer import format_inventory
+from quorate.remote.known_hosts import HostKey
 from quorate.ssh_signatures import format_fingerprint
+from tests.fakes.sshd import sshd
+from tests.support.demo_cluster import SSH
 from tests.support.in_process_cli import Capture
 from tests.support.manifests import STORED_BYTES, prod_manifest
 from tests.support.signing import FOREIGN_KEY, SIGNING_KEY
 from tests.support.terminal_session import run_on_terminal
+from tests.support.visited_nodes import visited_node
 from worker.__main__ import run_command_line
 from worker.cli.common.init_questions import TerminalDialog
+from worker.service.setup.discovery import InitOptions, add_local_store, build_draft_input
 from worker.service.setup.files import replace_inventory, write_secret_files
 from worker.service.setup.findings import describe_newer_backups
 from worker.service.setup.keys import AgeKey, make_age_key, read_age_key, record_signer
@@ -145,6 +155,40 @@ def test_one_error_names_every_flag_that_a_store_with_backups_needs(home: Path, 
     assert (" ".join(words[-6:]), list_files(home)) == ("--cluster prod --age-key FILE --trust SIGNER", before)
     assert run_command_line([{"FILE": str(key.path), "SIGNER": OLD}.get(word, word) for word in words[1:]]) == 6
     assert "another member" in capsys.readouterr().err
+
+
+def test_the_same_error_asks_for_the_host_key_of_the_first_node(home: Path, key: AgeKey, capsys: Capture) -> None:
+    store_backup(0, SIGNING_KEY, key)
+    before, host_key = list_files(home), paramiko.ECDSAKey.generate()
+    with sshd(host_key) as machine:
+        assert run_command_line([*INIT, "--store", "./store", "--port", str(machine.port)]) == 2
+    fingerprint = HostKey(host_key.get_name(), host_key.get_base64()).fingerprint
+    assert f"--trust SIGNER --fingerprint {fingerprint}" in capsys.readouterr().err
+    assert (list_files(home), machine.logins) == (before, [])
+
+
+def test_broken_cluster_gets_a_directory_with_keys_and_a_finding(home: Path) -> None:
+    draft = InitOptions(DraftValue("main", decide="Name it."), *(home / each for each in ("q", "state", "pki", "h")))
+    options = add_local_store(draft, TerminalDialog(may_ask=False))
+    assert options.plan
+    assert (options.cluster, options.copies_from_node) == (DraftValue("main"), True)
+    assert (options.plan.store.settings.directory, options.plan.keys[0].is_new) == (str(home / "backups"), True)
+    assert "not off site" in options.plan.store.finding
+
+
+@pytest.mark.parametrize("has_tool", [True, False])
+def test_restore_tool_of_the_store_needs_no_decision(home: Path, key: AgeKey, *, has_tool: bool) -> None:
+    store_backup(0, SIGNING_KEY, key)
+    bare = visited_node("a", tools="")
+    assert bare.there
+    nodes = (replace(bare, seen=replace(bare.there, architecture="x86_64")),)
+    tool = NodeTool("a", "/bin/etcdutl", prod_manifest(0).source.version, "x86_64" if has_tool else "aarch64")
+    Path("store", tool.name).parent.mkdir(parents=True)
+    Path("store", f"{tool.name}.json").write_text("{}")
+    plan = settle(age_keys=("safe.key",), trust=(OLD,))
+    options = InitOptions(DraftValue("prod"), home / "q", home / "state", home / "pki", home / "h", plan=plan)
+    text = format_inventory(draft_inventory(build_draft_input(options, SSH, nodes), nodes).entries)
+    assert ("None was found" in text, "takes it from the store" in text) == (not has_tool, has_tool)
 
 
 def test_suggested_command_trusts_only_the_signer_that_the_key_file_names(key: AgeKey) -> None:

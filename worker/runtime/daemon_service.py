@@ -1,11 +1,12 @@
 """Find the systemd unit that runs the daemon of a state directory, also while that unit is stopped."""
 
+import os
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from worker.inventory_file import CONFIG_PLACES, STATE_DIR_LINE, HasState
+from worker.inventory_file import CONFIG_PLACES, STATE_DIR_LINE, HasState, Settings
 
 UNIT_FOLDERS = (Path("/etc/systemd/system"), Path("/run/systemd/system"), Path("/usr/lib/systemd/system"))
 _DAEMON_COMMAND = re.compile(r"^ExecStart=.*(?:\bquorate|-m worker)\b.*\bup\b", re.MULTILINE)
@@ -13,6 +14,16 @@ _CONFIG = re.compile(
     r"""^(?:ExecStart=.*\s(?:--config|-c)[ =]|Environment=.*QUORATE_CONFIG=)["']?([^\s"']+)""", re.MULTILINE
 )
 _DIRECTORY = re.compile(r"^WorkingDirectory=-?(\S+)", re.MULTILINE)
+
+
+def may_start_daemon(settings: Settings) -> bool:
+    """Tell whether a command may start a daemon that nobody has asked for.
+
+    With a Temporal server of the user, the daemon may belong on another machine. A state directory of another account
+    belongs to that account's service, and a daemon of root would take its place.
+    """
+    is_foreign = settings.state.exists() and settings.state.stat().st_uid != os.geteuid()
+    return not (settings.inventory.temporal.address or is_foreign or find_owning_unit(settings))
 
 
 def find_owning_unit(settings: HasState, folders: Sequence[Path] = UNIT_FOLDERS) -> str:

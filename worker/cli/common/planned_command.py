@@ -5,6 +5,7 @@ Commands import this module when they run, because `--help` does not need the se
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import typer
@@ -19,6 +20,7 @@ from quorate.runbooks import get_runbook
 from quorate.text.actor_names import NAME_PLACEHOLDER
 from worker.cli.common.confirmation import ask_for_name, check_confirmation
 from worker.cli.common.context import CliContext, get_cli_context, json_errors
+from worker.cli.common.diagnosed_advice import replace_inspection
 from worker.cli.common.dry_run import advise_real_command, end_dry_run
 from worker.cli.common.follow import OperationFollower, print_result
 from worker.cli.common.operation_options import SOURCE_PARAMETERS, SharedOptions, is_source_named
@@ -26,7 +28,8 @@ from worker.cli.common.output import OutputForm, print_json, print_text, print_w
 from worker.cli.views.plan import render_plan
 from worker.cli.views.terminal import format_next
 from worker.inventory_file import Settings
-from worker.service.daemon.start import ensure_daemon, may_start_daemon
+from worker.runtime.daemon_service import may_start_daemon
+from worker.service.daemon.start import ensure_daemon
 from worker.service.exit_codes import REFUSED_EXIT
 from worker.service.inputs import parse_duration_option
 from worker.service.json.plans import dry_run_plan_json, planned_result_json, refusal_json
@@ -136,6 +139,7 @@ def print_refusal(cli: CliContext, output: OutputForm, fields: dict[str, Any], p
     if output is OutputForm.JSON:
         print_json(fields | refusal_json(plan, next_command, cli.format_advice))
     else:
+        next_command = replace(next_command, advice=replace_inspection(cli, next_command.advice))
         print_text(render_plan(plan, cli.style))
         print_warning(f"error: refused, nothing was changed: {', '.join(gate.id for gate in plan.refusals)}")
         print_warning(format_next(next_command.format_line(cli.format_advice)))

@@ -1,7 +1,6 @@
 """Start the daemon in the background, and wait until it is ready and has taken its first backups."""
 
 import json
-import os
 import subprocess
 import sys
 import time
@@ -12,7 +11,6 @@ from activities.private_directory import make_private_directory
 from quorate.advice import Advice, advise, decode_advice
 from quorate.errors import BadInput, NoDaemon, QuorateError, StillRunning, list_error_kinds
 from worker.inventory_file import Settings
-from worker.runtime.daemon_service import find_owning_unit
 from worker.runtime.daemon_status import get_log_path, is_daemon_ready, is_daemon_running, is_standby
 from worker.runtime.first_backup_status import RUNNING, FirstBackup, read_first_backups
 
@@ -27,16 +25,6 @@ def check_standby_possible(settings: Settings) -> None:
             "--standby needs `temporal.address`: a server that both daemons can reach",
             next=advise("page", "temporal"),
         )
-
-
-def may_start_daemon(settings: Settings) -> bool:
-    """Tell whether a command may start a daemon that nobody has asked for.
-
-    With a Temporal server of the user, the daemon may belong on another machine. A state directory of another account
-    belongs to that account's service, and a daemon of root would take its place.
-    """
-    is_foreign = settings.state.exists() and settings.state.stat().st_uid != os.geteuid()
-    return not (settings.inventory.temporal.address or is_foreign or find_owning_unit(settings))
 
 
 def ensure_daemon(settings: Settings, *, standby: bool = False) -> str:

@@ -11,7 +11,7 @@ from quorate.diagnosis.advisor import (
     get_command_name,
 )
 from quorate.errors import NoDaemon, StillRunning
-from worker.runtime.daemon_service import find_owning_unit
+from worker.runtime.daemon_service import may_start_daemon
 from worker.runtime.daemon_status import is_daemon_running
 from worker.service.health.cluster_summary import UNKNOWN, ClusterSummary, sort_worst_first
 from worker.service.health.overview import Overview
@@ -76,5 +76,4 @@ def read_daemon_presence(settings: "Settings") -> DaemonPresence:
 
 
 def describe_missing_daemon(settings: "Settings") -> DaemonPresence:
-    is_own = not (settings.inventory.temporal.address or find_owning_unit(settings))
-    return DaemonPresence(is_running=False, is_started_by_restore=is_own)
+    return DaemonPresence(is_running=False, is_started_by_restore=may_start_daemon(settings))

@@ -68,6 +68,12 @@ class NodeAccess:
     def build_node(self, host: str) -> Node:
         return self._build_node(self.routes[host])
 
+    def list_missing_answers(self) -> list[tuple[str, list[str]]]:
+        """Say what the first node would ask. Behind a jump host that is unknown, because it needs a login there."""
+        route = rename_host(self.destinations.first, self.first_host)
+        keys = None if route.hops else self.pins.scan_keys(self._build_node(route), route.known_hosts_files)
+        return self.pins.list_missing_answers(keys) if keys else []
+
     def open_hosts(self, members_by_host: Mapping[str, str]) -> None:
         """Prepare the login to these nodes. Only the first node must be usable; the survey reports the others."""
         is_first = not self.routes

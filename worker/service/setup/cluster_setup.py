@@ -1,5 +1,6 @@
 """Set up the protection of a cluster: settle the options, read the nodes, and write the inventory."""
 
+from contextlib import closing
 from dataclasses import replace
 
 from quorate.advice import Advice
@@ -15,7 +16,7 @@ from worker.service.health.cluster_health import survey_cluster
 from worker.service.health.overview import Overview
 from worker.service.setup.destinations import Destinations, SshFlags
 from worker.service.setup.dialog import SetupDialog, advise_repeat
-from worker.service.setup.discovery import InitOptions, InitResult, create_inventory
+from worker.service.setup.discovery import InitOptions, InitResult, create_inventory, open_node_access
 from worker.service.setup.lost_site import create_site_inventory
 from worker.service.setup.options import InitFlags, settle_options
 from worker.service.setup.restore_tool import provide_restore_tool
@@ -27,7 +28,13 @@ def set_up_cluster(
     """Return the options that were settled, and what was written."""
     destinations = Destinations(ssh)
     destinations.check_first()
-    options = settle_options(flags, dialog)
+
+    def list_node_questions(options: InitOptions) -> list[tuple[str, list[str]]]:
+        wiring, access = open_node_access(options, destinations, dialog, operation, actor)
+        with closing(wiring.hosts):
+            return access.list_missing_answers()
+
+    options = settle_options(flags, dialog, list_node_questions)
     try:
         if options.is_lost_site:
             result = create_site_inventory(options, destinations, dialog, operation, actor)

@@ -60,6 +60,16 @@ class HostKeyPins:
         for name, keys in accepted.items():
             self._pin_keys(unknown[name].node, keys)
 
+    def list_missing_answers(self, machine: ShownKeys) -> list[tuple[str, list[str]]]:
+        """Return the explanation and the flags for a host key that only a flag can confirm. Nothing is pinned."""
+        name = machine.node.known_host_name
+        pins = [read_user_pins(path, name) for path in (str(self.file), *machine.user_files)]
+        is_known = any(each.authorities or set(each.keys) & set(machine.keys) for each in pins)
+        if is_known or self.dialog.may_confirm_host_keys or self.fingerprints & {k.fingerprint for k in machine.keys}:
+            return []
+        explanation = f"{name} has the host key {machine.keys[0]}. Compare it on its console: {HOST_KEY_COMMAND}"
+        return [(explanation, ["--fingerprint", machine.keys[0].fingerprint])]
+
     def _copy_user_pins(self, machine: ShownKeys) -> bool:
         """Copy the lines by which ssh trusts this machine. The daemon then needs no file of the user."""
         node = machine.node

@@ -1,7 +1,8 @@
 """Settle the options of `quorate init` before any node is asked: the files, the store, the name and the keys."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from activities.user_files import read_user_file
@@ -54,7 +55,9 @@ class InitFlags:
     release: ReleaseSource | None = None  # None if no flag allows a download
 
 
-def settle_options(flags: InitFlags, dialog: SetupDialog) -> InitOptions:
+def settle_options(
+    flags: InitFlags, dialog: SetupDialog, list_node_questions: Callable[[InitOptions], list[tuple[str, list[str]]]]
+) -> InitOptions:
     """Check the flags, ask for what is missing, and try the store."""
     check_lost_site_flags(flags)
     inventory_path = find_target(flags)
@@ -71,32 +74,38 @@ def settle_options(flags: InitFlags, dialog: SetupDialog) -> InitOptions:
     store = store or choose_local_store(flags, inventory_path.parent, dialog)
     if existing and store and store.is_new:
         check_extensible(existing, str(inventory_path), "stores")
-    plan = None
-    if store:
-        enter_state_directory(state_dir, inventory_path)
-        questions = ProtectionQuestions(store, inventory_path.parent, state_dir, taken_names, dialog)
-        plan = questions.settle_plan(flags.lost_cluster or flags.cluster, flags.age_keys, flags.trust)
-        if flags.lost_cluster:
-            require_usable_backup(plan)
-        name = name or plan.cluster
-    return InitOptions(
+    options = InitOptions(
         cluster=DraftValue(name) if name else DraftValue(DEFAULT_NAME, decide=NAME_DECISION),
         inventory_path=inventory_path,
         state_dir=state_dir,
-        pki=(flags.fetch_pki or inventory_path.parent / "pki" / (name if flags.add else "")).resolve(),
+        pki=choose_pki(flags, inventory_path, name),
         known_hosts=(flags.known_hosts or inventory_path.parent / "known_hosts").resolve(),
-        copies_from_node=flags.fetch_pki is not None or plan is not None,
+        copies_from_node=flags.fetch_pki is not None or store is not None,
         fingerprints=flags.fingerprints,
         addresses_by_member=flags.addresses_by_member,
         own_tls=flags.own_tls,
         own_kubeconfig=flags.own_kubeconfig,
         etcd=flags.etcd,
         existing=existing,
-        plan=plan,
         ca_keys=flags.ca_keys,
         is_lost_site=bool(flags.lost_cluster),
         unnamed_addresses=flags.unnamed_addresses,
     )
+    if store is None:
+        return options
+    enter_state_directory(state_dir, inventory_path)
+    questions = ProtectionQuestions(
+        store, inventory_path.parent, state_dir, taken_names, dialog, partial(list_node_questions, options)
+    )
+    plan = questions.settle_plan(flags.lost_cluster or flags.cluster, flags.age_keys, flags.trust)
+    if flags.lost_cluster:
+        require_usable_backup(plan)
+    name = name or plan.cluster
+    return replace(options, cluster=DraftValue(name), pki=choose_pki(flags, inventory_path, name), plan=plan)
+
+
+def choose_pki(flags: InitFlags, inventory_path: Path, name: str) -> Path:
+    return (flags.fetch_pki or inventory_path.parent / "pki" / (name if flags.add else "")).resolve()
 
 
 def choose_local_store(flags: InitFlags, folder: Path, dialog: SetupDialog) -> ChosenStore | None:

@@ -1,7 +1,7 @@
 """Settle how `quorate init` protects a cluster: its name, its age key, and the earlier signers to trust."""
 
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field, replace
 from itertools import chain
 from pathlib import Path
@@ -70,6 +70,7 @@ class ProtectionQuestions:
     state_dir: Path
     taken_names: Collection[str]  # of the clusters that the inventory has
     dialog: SetupDialog
+    list_node_questions: Callable[[], list[tuple[str, list[str]]]] = list  # they come in the same error
     missing_answers: list[tuple[str, list[str]]] = field(default_factory=list)  # explanation and flags
 
     def settle_plan(self, cluster: str, age_keys: tuple[str, ...], trust: tuple[str, ...]) -> ProtectionPlan:
@@ -87,7 +88,7 @@ class ProtectionQuestions:
         signers = list_signers(earlier.manifests, build_signatures())
         trusted = self._choose_signers(cluster, signers, keys, trust)
         if self.missing_answers:
-            explanations, flags = zip(*self.missing_answers, strict=True)
+            explanations, flags = zip(*self.missing_answers, *self.list_node_questions(), strict=True)
             raise BadInput(
                 "\n".join(("the store has backups, and there is no terminal to ask about them on", *explanations)),
                 next=advise_repeat(*chain(*flags), comment="after you checked these values"),
