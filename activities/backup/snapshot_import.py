@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from activities.backup.snapshot_files import OpenedFile
 from activities.backup.snapshot_upload import SnapshotActivities, SnapshotToImport
+from activities.cluster.snapshot_files import OpenedFile
 from activities.engine.step_tracker import StepTracker
 from activities.streams.checksums import StreamChecksum, check_before_last
 from quorate.backup.catalogue import Manifest

@@ -6,6 +6,7 @@ from activities.attempt import AttemptThreads
 from activities.cluster.queries import ask_all, try_asking
 from activities.streams.compression import decompress_any
 from quorate.backup.snapshot_file import FoundSnapshot
+from quorate.backup.snapshot_search import build_snapshot_search, parse_found_snapshots
 from quorate.cluster.answers import NOT_ASKED
 from quorate.cluster.connectivity import list_dial_targets, needs_connection_tests
 from quorate.cluster.history import find_impostor_evidence
@@ -21,7 +22,6 @@ from quorate.database.wal import (
 from quorate.errors import NoAnswer
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import Probe
-from quorate.node.facts.snapshot_search import build_snapshot_search, parse_found_snapshots
 from quorate.ports import RemoteNodes
 from quorate.remote.command import Node, build_node
 from quorate.runbooks.restore import get_wal_directory

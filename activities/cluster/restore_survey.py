@@ -10,12 +10,12 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from activities.backup.snapshot_files import SnapshotFiles, check_snapshot_file
 from activities.cluster.image_trial import add_image_problems
 from activities.cluster.leave_survey import add_leave_gate
 from activities.cluster.link_survey import LinkSurveyor
 from activities.cluster.outage_survey import read_data_position
 from activities.cluster.queries import ask_all
+from activities.cluster.snapshot_files import SnapshotFiles, check_snapshot_file
 from activities.cluster.start_survey import survey_start
 from activities.cluster.survey import ClusterSurveyor, get_running_version, ignore_message
 from activities.continuous.fold_file import check_fold_room

@@ -14,9 +14,9 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from activities.attempt import track_transfer
-from activities.backup.snapshot_files import SnapshotFiles
 from activities.cluster.bundle_reader import read_bundled_token
 from activities.cluster.rejoin_survey import read_servers
+from activities.cluster.snapshot_files import SnapshotFiles
 from activities.cluster.survey import ClusterSurveyor, ignore_message
 from activities.continuous.fold_file import open_database_copy
 from activities.continuous.moment_snapshot import open_snapshot

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 import zstandard
 
-from activities.backup.snapshot_files import SnapshotFiles, check_snapshot_file
 from activities.backup.snapshot_import import SnapshotImport
+from activities.cluster.snapshot_files import SnapshotFiles, check_snapshot_file
 from activities.cluster.survey import ignore_message
 from activities.engine.step_tracker import track_nothing
 from quorate.admission.requests import admit_request

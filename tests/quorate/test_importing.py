@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import zstandard
 
-from activities.backup.snapshot_files import decompress_file, open_local_file
+from activities.cluster.snapshot_files import decompress_file, open_local_file
 from quorate.backup.catalogue import SnapshotSource, find_newest_backup, parse_manifest
 from quorate.backup.snapshot_file import FileLocation
 from quorate.cluster.history import ClusterHistory, MemberData

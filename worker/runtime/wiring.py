@@ -22,10 +22,10 @@ from activities.adapters.ssh.commands import SshHosts
 from activities.adapters.ssh.proxy import choose_proxy_shell
 from activities.adapters.ssh.rate_probe import measure_rate
 from activities.attempt import report_progress
-from activities.backup.snapshot_files import SnapshotFiles
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from activities.cluster.link_survey import LinkSurveyor
 from activities.cluster.restore_survey import RestoreSurveyor
+from activities.cluster.snapshot_files import SnapshotFiles
 from activities.cluster.survey import PatientClients, SurveyTimeouts, ignore_message
 from activities.cluster.tunnels import ForwardedDisks, ForwardedEtcds, forwarding_refusal
 from activities.engine.audited import AuditWriter

@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass
 from datetime import UTC
 from typing import Any
 
-from activities.backup.snapshot_files import SnapshotFiles, check_snapshot_file
+from activities.cluster.snapshot_files import SnapshotFiles, check_snapshot_file
 from activities.engine.step_tracker import StepTracker, track_nothing
 from quorate.backup.catalogue import Manifest
 from quorate.backup.request import BackupRequest

@@ -28,8 +28,8 @@ from quorate.converge import Heartbeat
 from quorate.database.bbolt import read_meta_page
 from quorate.database.last_revision import ReadAt
 from quorate.database.snapshot_check import PIECE_BYTES, TRAILER_BYTES, SnapshotCheck, join_blobs
-from quorate.database.snapshot_origin import read_snapshot_origin
 from quorate.errors import BadInput, CommandFailed, Corrupt
+from quorate.etcd.snapshot_origin import read_snapshot_origin
 from quorate.inventory.models import Cluster
 from quorate.ports import RemoteNodes
 from quorate.remote.command import Command, Node, build_node
