@@ -270,7 +270,7 @@ class DrillActivities:
             self.services.stores.at(request.store, ticket), request.store, request.cluster
         )
         found = next((each for each in index.manifests if each.id == task.snapshot), None)
-        if found is None:
+        if found is None or (found.is_time_guessed and not task.moment):
             return DataLoss()
         ticks = self.ticks.since(request.cluster, found.created_at.timestamp())
         if task.moment:

@@ -51,7 +51,6 @@ class StartFindings:
     differing: Mapping[str, DifferingFiles] = field(default_factory=dict)  # by member
     join_ports: tuple[int, ...] = ()  # of the URLs at which the servers ask for the keys before they read the data
     has_changed_token: bool = False  # on any server; only the one that rotates a token writes it down at once
-    agents: tuple[str, ...] = ()  # Nodes in the data that are no servers
     unknown: tuple[str, ...] = ()  # what could not be checked, and why
 
 

@@ -10,7 +10,6 @@ from quorate.engine.step_detail import StepDetail
 from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES
 from quorate.restore.distribution_gates import SERVER_GATES
 
-NAMES_MAX = 10
 BOOTSTRAP_STEP = Step(
     "bootstrap",
     "Check the servers' tokens and keys against the data",
@@ -67,14 +66,3 @@ def describe_key_changes(findings: StartFindings | NotAsked) -> Iterator[str]:
         )
     if BOOTSTRAP_FILES["ServiceKey"] in names:
         yield "the key of the service accounts goes back: restart the pods that got their token with the newer key"
-
-
-def list_agent_followups(findings: StartFindings | NotAsked) -> Iterator[str]:
-    """Name the remedy for a reinstalled agent. Quorate has no login on agents, so it cannot compare passwords."""
-    if findings is NOT_ASKED or (not findings.agents and not findings.unknown):
-        return
-    names = ", ".join(findings.agents[:NAMES_MAX]) + (", …" if len(findings.agents) > NAMES_MAX else "")
-    yield (
-        f"if an agent{f' ({names})' if names else ''} was reinstalled after this data was written, the servers "
-        f"reject its password: run `kubectl -n kube-system delete secret NODE.node-password.{findings.program}`"
-    )

@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterator
 
 from quorate.distributions import start_checks
 from quorate.distributions.start_checks import StartFindings, StartSituation
-from quorate.distributions.stored_nodes import CONTROL_PLANE_ROLE, ETCD_ROLE
 from quorate.engine.gates import GateRule, GateTable, Override, list_gates
 
 
@@ -33,6 +32,5 @@ def judge_start(situation: StartSituation) -> StartFindings:
         differing={name: server.differing_files for name, server in situation.servers.items()},
         join_ports=tuple(sorted({each.state.settings.join_port for each in situation.servers.values()} - {0})),
         has_changed_token=any(server.state.has_changed_token for server in situation.servers.values()),
-        agents=tuple(node.name for node in situation.nodes if not node.labels & {ETCD_ROLE, CONTROL_PLANE_ROLE}),
         unknown=(f"{unreadable} Nodes in the data are encrypted, and are not checked",) if unreadable else (),
     )

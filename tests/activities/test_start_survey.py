@@ -13,7 +13,7 @@ from quorate.distributions.server_settings import Setting
 from quorate.distributions.server_state import ServerState, read_server_state
 from quorate.distributions.start_checks import StartFindings
 from quorate.distributions.stored_nodes import CONTROL_PLANE_ROLE, NODES_PREFIX, StoredNode
-from quorate.restore.bootstrap_steps import describe_key_changes, list_agent_followups
+from quorate.restore.bootstrap_steps import describe_key_changes
 from tests.support.k3s_data import RECORDING, build_snapshot
 
 RECORDED = json.loads(RECORDING.read_text())
@@ -48,13 +48,6 @@ def test_healthy_cluster_has_no_gate_and_no_differing_file() -> None:
     assert (findings.evidence, list(describe_key_changes(findings)), findings.join_ports) == ({}, [], (6443,))
     assert len(SERVER.file_hashes) == 15
     assert set(NODE.internal_addresses) & SERVER.addresses
-
-
-def test_plan_names_the_agent_and_the_secret_with_its_password() -> None:
-    (agent,) = {node.name for node in DATA.nodes} - {each.node_name for each in SERVERS.values()}
-    (followup,) = list_agent_followups(examine())
-    assert f"({agent})" in followup
-    assert "delete secret NODE.node-password.k3s" in followup
 
 
 def test_only_the_server_with_another_token_is_named() -> None:
