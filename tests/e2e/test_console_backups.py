@@ -78,11 +78,11 @@ async def test_copied_commands_undo_a_deletion_and_restore_the_time_before_it(qu
     timeline = page.url
     for link, text in (("Show the plan", "secrets/db"), ("Plan the exact way", "secret/db")):
         await page.get_by_role("link", name=link).click()
-        await expect(page.locator(".facts")).to_contain_text(text, timeout=120_000)
+        await expect(page.locator("#planned")).to_contain_text(text, timeout=120_000)
         content = await page.content()
         assert [each for each in (PASSWORD, secret["data"]["password"]) if each in content] == []
     exact = shlex.split(await page.locator("#command code").inner_text())[3:]
-    assert quorate.json(*exact, "--dry-run")["plan"]["digest"] in await page.locator(".facts").inner_text()
+    assert quorate.json(*exact, "--dry-run")["plan"]["digest"] in await page.locator("#planned").text_content()
     assert not list(quorate.state.glob("operations/browse-*")), "a sandbox leaves such a record"
     await page.goto(timeline)
     quorate.json(*undelete, *confirm)

@@ -54,7 +54,7 @@ async def read_plan(page):
     words = shlex.split(await page.locator("#command .cmd code").inner_text())[3:]
     assert words[-2:] == ["--as", "kim"], await page.locator("main").inner_text()
     assert VALUE not in await page.content()
-    return words, await page.locator("dt:text-is('Digest') + dd").inner_text()
+    return words, await page.locator("dt:text-is('Digest') + dd").text_content()
 
 
 async def check_dry_run(quorate, page):
@@ -85,7 +85,7 @@ async def test_mistake_on_the_timeline_is_undone_by_the_command_of_its_plan(quor
     await page.get_by_role("link", name=title).click()
     await page.get_by_role("link", name="Show the plan").click()
     await read_plan(page)
-    await expect(page.locator(".facts")).to_contain_text(mistake[1])
+    await expect(page.locator("#planned")).to_contain_text(mistake[1])
     await check_appearance(page, f"plan-{mistake[0]}")
     assert get_key(quorate, mistake[1]) != VALUE
     await run_shown_command(quorate, page)

@@ -1,6 +1,7 @@
 """The content of an operation's page. It is the same for every person, so that open pages can share it."""
 
 import time
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -22,18 +23,25 @@ from quorate.report.input import get_operation_title
 from quorate.report.objectives import explain_outcome, judge_outcome
 from quorate.text.released_strings import CANCELLED, format_actor, parse_decision
 from quorate.undelete.rejections import cut_after_denial
-from worker.console.step_rows import StepRow, build_recorded_progress, list_step_rows
+from worker.console.step_rows import PhaseRow, StepRow, build_recorded_progress, list_phase_rows, list_step_rows
 from worker.service.console.operation_detail import OperationDetail
 from worker.service.operations.open_operation import list_slow_steps
 from worker.service.records.results import advise_after_failure, is_done_by_command, read_recorded_result
 from worker.service.text import plan as plan_text
-from worker.service.text.results import Fact, list_outcome_fields, list_result_facts
+from worker.service.text.plan_summary import summarize_plan
+from worker.service.text.results import Fact, list_outcome_fields, list_result_facts, summarize_operation
 from worker.service.text.steps import ByteRates, describe_slow_step
+
+# The page has places of its own for these facts of a plan's summary.
+LOSS_LABELS = ("loses", "warning", "exists, but differs", "cannot come back")
+PLACED_LABELS = frozenset({*LOSS_LABELS, "overridden", "break-glass", "reason", "approval", "digest"})
 
 
 @dataclass(frozen=True, slots=True)
 class PlanView:
     digest: str
+    failure_notes: str
+    facts: list[plan_text.PlanSection]  # what a person has to know before the losses; the rest is in `actions`
     source: list[str]
     actions: list[plan_text.PlanSection]
     estimate: str
@@ -50,6 +58,7 @@ class EndingView:
     sentence: str
     result: Any  # None if it has failed without one, or if a command did the work itself
     facts: list[tuple[str, list[str]]]
+    details: list[tuple[str, list[str]]]  # all facts, if `facts` has only those that matter most
     error: str
     advice: Advice
 
@@ -61,6 +70,7 @@ class OperationPageView:
     plan: PlanView | None
     ending: EndingView | None
     steps: list[StepRow]
+    phases: list[PhaseRow]
     slow_steps: list[tuple[str, Advice]]
     child_steps: list[StepRow]  # of the operation that a drill runs now
     read_at: float = field(default_factory=time.time)
@@ -104,12 +114,14 @@ def build_page_view(detail: OperationDetail) -> OperationPageView:
         {step.key: detail.plan.get_expected_s(step) for step in detail.plan.chosen.steps} if detail.plan else None
     )
     slow_steps = list_slow_steps(replace(status, expected_s=expected_s)) if status else []
+    steps = list_step_rows(detail.plan, progress, measure(status) if status else (), attempts)
     return OperationPageView(
         detail=detail,
         title=format_operation_title(detail.kind, detail.cluster),
         plan=build_plan_view(detail.plan, detail.requested_at or time.time()) if detail.plan else None,
         ending=ending,
-        steps=list_step_rows(detail.plan, progress, measure(status) if status else (), attempts),
+        steps=steps,
+        phases=list_phase_rows(detail.plan, steps, progress.steps, is_open=ending is None),
         slow_steps=[(describe_slow_step(progress, each), each.advice) for each in slow_steps],
         child_steps=list_step_rows(None, child.progress, measure(child)) if child and child.progress else [],
     )
@@ -131,19 +143,24 @@ def build_plan_view(plan: Plan, requested_at: float) -> PlanView:
         source = plan_text.describe_restore_source(plan, requested_at)
     elif plan.chosen.undeletion:
         source = [f"{plan_text.describe_undelete_scope(plan)}: {plan_text.describe_undelete_source(plan)}"]
+    summary = summarize_plan(plan, requested_at)
     return PlanView(
         digest=plan.chosen.digest(),
+        failure_notes=" ".join(summary.failure_notes),
+        facts=[build_section(each.label, each.lines) for each in summary.facts if each.label not in PLACED_LABELS],
         source=source,
-        actions=[  # a viewer of the console need not have the right to read the objects
-            plan_text.PlanSection(each.heading, list(map(cut_after_denial, each.lines)))
-            for each in plan_text.list_plan_actions(plan)
-        ],
+        actions=[build_section(each.heading, each.lines) for each in plan_text.list_plan_actions(plan)],
         estimate=plan_text.estimate_plan_time(plan),
         undo=plan_text.describe_undo(plan),
         comparison=compare_recovery_options(plan) if is_restore else None,
         other_way=judge_other_ways(plan),
         main_loss=summarize_losses(plan),
     )
+
+
+def build_section(heading: str, lines: Iterable[str]) -> plan_text.PlanSection:
+    """Cut the text of a webhook: a viewer of the console need not have the right to read the objects."""
+    return plan_text.PlanSection(heading, list(map(cut_after_denial, lines)))
 
 
 def build_ending_view(kind: str, outcome: dict[str, Any]) -> EndingView:
@@ -163,7 +180,10 @@ def build_ending_view(kind: str, outcome: dict[str, Any]) -> EndingView:
         why = f", with this reason: “{cancel.reason}”" if cancel.reason else ""
         sentence = f"It was cancelled by {person} before its first step{why}. Its outcome on record is {word}."
         word, error = "cancelled", ""
-    return EndingView(word, tone, sentence, result, group_facts(facts), error, advice)
+    short, details = (
+        (list(summarize_operation(result)), facts) if isinstance(result, OperationResult) else (facts, [])
+    )
+    return EndingView(word, tone, sentence, result, group_facts(short), group_facts(details), error, advice)
 
 
 def group_facts(facts: list[Fact]) -> list[tuple[str, list[str]]]:

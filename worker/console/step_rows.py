@@ -9,6 +9,7 @@ from quorate.text.quantities import format_seconds
 from quorate.text.released_strings import describe_decision, parse_decisions
 from worker.service.operations.plans import list_step_hosts
 from worker.service.text.plan import format_estimate, mark_undo_limits
+from worker.service.text.plan_summary import list_planned_phases
 from worker.service.text.steps import PlaceActivity, combine_states, get_step_title
 
 
@@ -24,6 +25,44 @@ class StepRow:
     undo_limit: str  # what a failure leads to from this step on, if that changes here
     activities: dict[str, str]  # by node, while the step runs or after it has failed; further lines are output
     setbacks: tuple[str, ...] = ()  # its earlier failures, and the choices of people at its holds
+
+
+@dataclass(frozen=True, slots=True)
+class PhaseRow:
+    name: str
+    summary: str
+    state: str
+    duration: str  # expected before it begins, and measured after it has ended
+    steps: list[StepRow]
+
+    @property
+    def needs_attention(self) -> bool:
+        return self.state in {"running", "failed"} or any(step.setbacks for step in self.steps)
+
+
+def list_phase_rows(
+    plan: Plan | None, rows: Sequence[StepRow], records: Sequence[StepRecord] = (), *, is_open: bool = False
+) -> list[PhaseRow]:
+    """Group the planned steps. A phase that is between two steps runs, unless the operation is undone or over."""
+    phases = []
+    for phase in list_planned_phases(plan) if plan else ():
+        keys = {step.key for step in phase.steps}
+        steps = [row for row in rows if row.key in keys]
+        states = {row.state for row in steps}
+        if states == {"pending"}:
+            state, duration = "pending", phase.duration
+        elif states <= {"done", "skipped"}:
+            state, duration = "done", format_elapsed([each for each in records if each.id in keys])
+        else:
+            is_left = not is_open or any(each.id.startswith("undo-") for each in records)
+            state, duration = "failed" if "failed" in states else "stopped" if is_left else "running", ""
+        phases.append(PhaseRow(phase.name, phase.summary, state, duration, steps))
+    return phases
+
+
+def format_elapsed(records: Sequence[StepRecord]) -> str:
+    spans = [(each.started, each.started + (each.duration_s or 0)) for each in records if each.started]
+    return format_seconds(max(end for _, end in spans) - min(start for start, _ in spans)) if spans else ""
 
 
 def build_recorded_progress(

@@ -11,11 +11,15 @@ from playwright.async_api import expect
 from quorate.advice import advise
 from quorate.diagnosis.finding import Finding, Remedy
 from quorate.etcd.data_loss import LossEstimate
+from quorate.etcd.latencies import ClusterVitals
+from quorate.inventory.machines import Component
 from quorate.inventory.remedy_policy import FaultKind
+from quorate.node.facts.probe import UnitState
 from tests.support.browser import check_appearance
-from tests.support.cluster_states import QUORUM_LOST
+from tests.support.cluster_states import HEALTHY, QUORUM_LOST
 from tests.support.console import run_fleet_console
 from tests.support.sample_fleet import HOSTILE_TEXT, build_fleet, build_health, build_mixed_fleet
+from tests.support.state_changes import change_state
 from worker.service.health.cluster_health import summarize_health
 from worker.service.health.fleet import Fleet
 from worker.service.records.operation_history import FinishedOperation, RunOutcome
@@ -53,7 +57,8 @@ async def test_open_page_shows_a_lost_quorum_with_its_command_and_asks_for_one_s
     source.set_fleet(build_mixed_fleet())
     await expect(page.locator(".verdict")).to_contain_text("Quorum LOST")
     await expect(page.locator("#running")).to_contain_text("1 of 2 approvals")
-    await expect(page.locator("#members")).to_contain_text("Revision unknown")
+    await expect(page.locator("#members td.silent")).to_have_text(["✕ silent Nothing else is known."] * 2)
+    await expect(page.locator(".ways > .advised")).to_contain_text(["--from-member a"])
     await expect(page.locator(".findings .id").first).to_have_attribute("href", "/runbooks/findings/quorum-lost")
     await check_appearance(page, "cluster")
     text, label = await page.locator(".findings .cmd button").first.evaluate(CLICK_AND_READ_LABELS)
@@ -63,6 +68,20 @@ async def test_open_page_shows_a_lost_quorum_with_its_command_and_asks_for_one_s
     assert copied.startswith(command)
     assert (text, label) == ("Copied", f"Copied {copied}")
     assert source.requested_surveys == ["prod-eu"]
+
+
+@pytest.mark.parametrize(
+    ("survey", "silent_apis", "green", "red"),
+    [(HEALTHY, (), 6, 0), (HEALTHY, ("https://127.0.0.2:6443",), 5, 1), (QUORUM_LOST, (), 0, 4)],
+)
+def test_process_that_runs_and_does_not_serve_is_not_green(console, survey, silent_apis, green, red):
+    api_server = Component(role="kube-apiserver", unit="kube-apiserver.service")
+    running = {api_server.process: UnitState(api_server.process, "loaded", "active")}
+    nodes = {name: replace(node, units={**node.units, **running}) for name, node in survey.nodes.items()}
+    survey = change_state(survey, nodes=nodes, vitals=ClusterVitals(silent_apis=silent_apis))
+    text = read_page(console, build_fleet(build_health(survey=survey, control_plane=(api_server,))))
+    marks = re.findall(r'"mark (\w+)"><span[^>]*>.</span> (active|not serving)<', text)
+    assert sorted(marks) == [("bad", "not serving")] * red + [("good", "active")] * green
 
 
 def test_cluster_that_was_never_observed_is_unknown(console):

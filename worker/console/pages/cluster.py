@@ -8,7 +8,9 @@ from starlette.responses import Response
 
 from quorate.advice import Advice
 from quorate.backup.catalogue import Manifest
+from quorate.diagnosis.advisor import list_causes
 from quorate.diagnosis.finding import Finding
+from quorate.engine.recovery_option import RecoveryOption
 from quorate.monitoring.metrics import RunOutcome
 from quorate.monitoring.record_retention import ROUTINE_KINDS
 from quorate.report.input import get_operation_title
@@ -25,7 +27,7 @@ from worker.service.text import health as health_text
 from worker.service.text.remedies import describe_remedy
 
 RUNS_SHOWN = 8
-TONE_BY_STATE = {"ok": "good", "active": "good", "silent": "bad", "failed": "bad"}
+TONE_BY_STATE = {"ok": "good", "active": "good", "silent": "bad", "failed": "bad", "not serving": "bad"}
 
 
 async def show_cluster(request: ConsoleRequest) -> Response:
@@ -43,6 +45,8 @@ async def show_cluster(request: ConsoleRequest) -> Response:
         cluster=cluster,
         settings=settings,
         health=health,
+        causes=list_causes(cluster.findings),
+        find_advised_way=find_advised_way,
         loss_text=format_shown_loss(cluster),
         link_plan=link_plan,
         meets_rpo=is_objective_met(loss, cluster.rpo_objective_s),
@@ -93,6 +97,11 @@ def choose_shown_runs(newest_first: Sequence[RunOutcome]) -> list[RunOutcome]:
         runs.setdefault((run.kind, run.result) if run.kind in ROUTINE_KINDS else run.operation, run)
     restores = [run for run in runs.values() if run.kind == "restore"][: RUNS_SHOWN // 2]
     return sorted(runs.values(), key=lambda run: (run not in restores, run.kind in ROUTINE_KINDS))[:RUNS_SHOWN]
+
+
+def find_advised_way(finding: Finding) -> RecoveryOption | None:
+    """Find the way that the finding advises; None if something else has to be done first."""
+    return next((way for way in finding.ways if way.advice.format_command() == finding.advice.format_command()), None)
 
 
 def list_further_advice(finding: Finding) -> list[Advice]:

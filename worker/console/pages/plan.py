@@ -14,7 +14,7 @@ from worker.console.pages.backups import read_chosen_burst
 from worker.console.plan_links import link_plan
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
-from worker.console.step_rows import StepRow, build_recorded_progress, list_step_rows
+from worker.console.step_rows import PhaseRow, StepRow, build_recorded_progress, list_phase_rows, list_step_rows
 from worker.service.console.plan_commands import GATE_FLAGS, PlanCommand, find_plan_command, parse_plan_command
 from worker.service.console.plan_preview import PlanPreview, preview_plan
 from worker.service.operations.plans import choose_next_command
@@ -28,11 +28,8 @@ PLAN_THREADS = "plans"  # all clusters share this one group of reads, and nothin
 class PlanPageView:
     plan: PlanView
     steps: list[StepRow]
+    phases: list[PhaseRow]
     advice: Advice  # the complete command, or what to do about a gate that cannot be overridden
-
-    @property
-    def step_count(self) -> int:
-        return len(self.steps)
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +106,7 @@ def build_plan_page_view(preview: PlanPreview, reason: str) -> PlanPageView:
     elif plan.chosen.overrides or reason:
         advice = advice.with_arguments("--reason", reason)
     steps = list_step_rows(plan, build_recorded_progress(plan))
-    return PlanPageView(build_plan_view(plan, preview.made_at), steps, advice)
+    return PlanPageView(build_plan_view(plan, preview.made_at), steps, list_phase_rows(plan, steps), advice)
 
 
 def advise_exact_way(command: PlanCommand) -> Advice:

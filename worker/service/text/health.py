@@ -1,5 +1,7 @@
 """The health of one cluster in words. In the row of a table, None stands for an unknown value."""
 
+from urllib.parse import urlsplit
+
 from quorate.diagnosis.change_log import describe_change_log, describe_stored_log
 from quorate.diagnosis.versions import get_etcd_versions, get_kubernetes_versions, group_by_version
 from quorate.errors import NoAnswer
@@ -115,7 +117,7 @@ def build_node_row(health: ClusterHealth, name: str) -> list[str | None]:
     return [
         name,
         StateWord("ok"),
-        StateWord(health.context.unit(node).state),
+        describe_process(health.context.unit(node).state, is_serving=name in health.survey.reads),
         None if free_bytes is None else format_size(free_bytes),
         fsync,
         f"{certificate.days_left:.0f} d  {certificate.path.rpartition('/')[2]}" if certificate else None,
@@ -126,8 +128,25 @@ def build_unit_rows(health: ClusterHealth) -> list[list[str | None]]:
     components = health.context.settings.control_plane
     rows: list[list[str | None]] = [["Node", *(each.role for each in components)]]
     for name, node in health.survey.nodes.items():
-        states = [
-            None if isinstance(node, NoAnswer) else get_process_state(node, each.process) for each in components
-        ]
-        rows.append([name, *(StateWord(state) if state else None for state in states)])
+        states = (
+            None
+            if isinstance(node, NoAnswer)
+            else describe_process(
+                get_process_state(node, each.process), is_serving=can_serve(health, name, each.role)
+            )
+            for each in components
+        )
+        rows.append([name, *states])
     return rows
+
+
+def describe_process(state: str, *, is_serving: bool) -> StateWord:
+    """Tell a process that only runs from one that serves."""
+    return StateWord("not serving" if state == "active" and not is_serving else state)
+
+
+def can_serve(health: ClusterHealth, name: str, role: str) -> bool:
+    """Tell whether the quorum holds, and for an API server, that its own URL was not silent."""
+    hosts = {host for each in health.context.settings.members if each.name == name for host in each.hosts}
+    is_silent = any(urlsplit(url).hostname in hosts for url in health.survey.known_vitals.silent_apis)
+    return health.survey.has_quorum and not (role == "kube-apiserver" and is_silent)
