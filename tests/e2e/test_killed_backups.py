@@ -79,7 +79,7 @@ def test_backup_completes_after_processes_are_killed_at_any_command(
 
 
 def test_finished_backup_shows_no_running_step(quorate: QuorateCli) -> None:
-    done = quorate.run("backup", quorate.cluster)
+    done = quorate.run("backup", quorate.cluster, "--verbose")
     shown = re.findall(r"^(running|done) +([A-Z][^,\n]+)", done.stdout, re.MULTILINE)
     assert done.returncode == 0
     assert all("so far" in line for line in done.stdout.splitlines() if line.startswith("running"))

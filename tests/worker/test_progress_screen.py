@@ -19,7 +19,7 @@ from tests.support.recorded_plans import read_request_and_plan
 from tests.support.sample_fleet import build_open_operation
 from worker.cli.common.context import CliContext
 from worker.cli.common.follow import OperationFollower, print_result
-from worker.cli.common.output import OutputForm
+from worker.cli.common.output import OutputForm, print_text
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.phase_lines import format_ended_lines, format_running_line
 from worker.cli.views.results import render_result
@@ -106,6 +106,17 @@ def test_wait_for_approval_stays_on_a_terminal(capsys: Capture, monkeypatch: pyt
     display.close()
     waits, command = read_rows(capsys.readouterr().out)
     assert waits.startswith("waits for approval") and awaiting.digest in command
+
+
+def test_line_that_is_printed_meanwhile_stays_above_the_running_phase(
+    capsys: Capture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    use_terminal(monkeypatch, 80)
+    display = OperationFollower(CliContext(), OutputForm.TABLE, 60, {}).choose_display()
+    for line in ("first", "second"):
+        display.show_status(build_open_operation("prod", progress=run_step(1)))
+        print_text(line)
+    assert read_rows(capsys.readouterr().out) == ["first", "second"]
 
 
 @pytest.mark.parametrize("columns", [79, 99])

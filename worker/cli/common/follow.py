@@ -11,7 +11,7 @@ from quorate.errors import Detached, Held, StillRunning
 from worker.cli.common.context import CliContext
 from worker.cli.common.diagnosed_advice import replace_inspection
 from worker.cli.common.output import OutputForm, can_redraw, print_json, print_text, print_warning
-from worker.cli.common.status_line import StatusLine
+from worker.cli.common.status_line import STATUS_LINE
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.long_steps import LongSteps
 from worker.cli.views.open_operation import format_notes, format_progress_lines
@@ -89,29 +89,23 @@ class LineDisplay:
 class PhaseDisplay(LineDisplay):
     """The display on a terminal: the same lines, and below them the running phase, which changes in place."""
 
-    status_line: StatusLine = field(default_factory=StatusLine)
-
     def show_status(self, status: "OperationStatus") -> None:
         style = self.cli.style
-        self.print_new_lines(format_progress_lines(status, style), self.print_line)
+        self.print_new_lines(format_progress_lines(status, style), print_text)
         self.progress = progress = status.progress
         if status.is_closed or status.hold or status.awaiting or progress is None:
-            self.status_line.erase()
+            STATUS_LINE.erase()
             return
-        activities, columns = self.rates.measure_activities(status), self.status_line.columns
+        activities, columns = self.rates.measure_activities(status), STATUS_LINE.columns
         line = format_running_line(status.run.kind, progress, activities, now=time.time(), columns=columns)
         hint = DETACH_HINT
         if not progress.cancel_refusal:
             with_cancel = f"{DETACH_HINT} To stop: {style.format_advice(advise('cancel', status.run.operation))}"
             hint = with_cancel if len(with_cancel) <= columns else hint
-        self.status_line.draw(style.paint(line, "cyan"), style.paint(hint, "dim"))
-
-    def print_line(self, line: str) -> None:
-        self.status_line.erase()
-        print_text(line)
+        STATUS_LINE.draw(style.paint(line, "cyan"), style.paint(hint, "dim"))
 
     def close(self) -> None:
-        self.status_line.erase()
+        STATUS_LINE.erase()
         LineDisplay.close(self)
 
 

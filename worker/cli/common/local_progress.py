@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Self
 
 from quorate.engine.operation import OperationProgress, StepRecord
 from worker.cli.common.output import OutputForm, can_redraw, get_colours, print_text, print_warning
-from worker.cli.common.status_line import StatusLine
+from worker.cli.common.status_line import STATUS_LINE
 from worker.cli.views.format import TextColours
 from worker.cli.views.long_steps import LongSteps
 from worker.cli.views.phase_lines import format_running_line
@@ -136,25 +136,19 @@ class LineProgress(LocalProgress):
 class StatusProgress(LineProgress):
     """The display on a terminal: the same lines, and below them the running step, which changes in place."""
 
-    status_line: StatusLine = field(default_factory=StatusLine)
     poll_s: float = REDRAW_S
 
     def show_long_step(self, now: float) -> None:
         with self.lock:
             if self.steps and self.steps[-1].state == "running":
-                activities, columns = (self.activity,) if self.activity else (), self.status_line.columns
+                activities, columns = (self.activity,) if self.activity else (), STATUS_LINE.columns
                 line = format_running_line("", self.build_progress(), activities, now=now, columns=columns)
-                self.status_line.draw(get_colours()(line, "cyan"))
+                STATUS_LINE.draw(get_colours()(line, "cyan"))
 
     def show_step_end(self) -> None:
         with self.lock:
-            self.status_line.erase()
+            STATUS_LINE.erase()
         LineProgress.show_step_end(self)
-
-    def show_note(self, note: str) -> None:
-        with self.lock:
-            self.status_line.erase()
-            print_warning(note)
 
 
 def print_progress_line(line: str) -> None:

@@ -7,6 +7,7 @@ import sys
 from enum import StrEnum
 from typing import Any
 
+from worker.cli.common.status_line import STATUS_LINE
 from worker.cli.views.format import TextColours
 from worker.cli.views.terminal import prepare_for_terminal
 
@@ -34,11 +35,15 @@ def get_columns() -> int:
 
 
 def print_text(text: str = "") -> None:
-    print(prepare_for_terminal(text), flush=True)
+    with STATUS_LINE.lock:
+        STATUS_LINE.erase()
+        print(prepare_for_terminal(text), flush=True)
 
 
 def print_warning(text: str, *, end: str = "\n") -> None:
-    print(prepare_for_terminal(text), end=end, file=sys.stderr, flush=True)
+    with STATUS_LINE.lock:
+        STATUS_LINE.erase()
+        print(prepare_for_terminal(text), end=end, file=sys.stderr, flush=True)
 
 
 def print_json(data: dict[str, Any]) -> None:

@@ -23,7 +23,7 @@ class TextColours:
         good, bad = (
             {"OK", "ok", "active", "done", "verified", "restored", "thawed", "tidied", "laid", "maintained"}
             | {"rotated", "scaled", "migrated", "updated", "upgraded", "started", "good"},
-            {"FAIL", "failed", "held", "silent"},
+            {"FAIL", "failed", "held", "silent", "not serving"},
         )
         colour = "green" if word in good else "red" if word in bad else "cyan" if word == "NOTE" else "yellow"
         return self(word, colour)

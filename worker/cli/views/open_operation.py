@@ -40,7 +40,9 @@ def format_progress_lines(status: "OperationStatus", style: ViewStyle) -> Iterat
     """Yield a line for each phase that has ended, or with `--verbose` for each step, and the notes."""
     if status.progress:
         runbook = "" if style.is_verbose else status.run.kind
-        yield from format_ended_lines(runbook, status.progress, is_closed=status.is_closed)
+        yield from format_ended_lines(
+            runbook, status.progress, is_closed=status.is_closed, has_all_steps=status.run.has_step_history
+        )
     yield from format_notes(status, style.format_advice, style.console_url)
     if status.note:
         yield status.note

@@ -27,8 +27,13 @@ def group_steps(runbook: str, progress: "OperationProgress") -> list[Phase]:
     return [*phases, Phase("Undo", "", keys=undone)] if phases and undone else phases
 
 
-def format_ended_lines(runbook: str, progress: "OperationProgress", *, is_closed: bool) -> Iterator[str]:
-    """Yield a line for each phase that is done, and for each step that has failed, was skipped or has no phase."""
+def format_ended_lines(
+    runbook: str, progress: "OperationProgress", *, is_closed: bool, has_all_steps: bool = True
+) -> Iterator[str]:
+    """Yield a line for each phase that is done, and for each step that has failed, was skipped or has no phase.
+
+    Without `has_all_steps`, the last steps of a closed operation may have passed unseen.
+    """
     phases, states = group_steps(runbook, progress), list_step_states(progress)
     grouped = {key for phase in phases for key in phase.keys}
     yield from (format_step_line(progress, key) for key in states if key not in grouped and states[key] != "running")
@@ -36,7 +41,8 @@ def format_ended_lines(runbook: str, progress: "OperationProgress", *, is_closed
         begun = [key for key in phase.keys if key in states]
         yield from (format_step_line(progress, key) for key in begun if states[key] in {"failed", "skipped"})
         is_over = is_closed or any(key in states for later in phases[place + 1 :] for key in later.keys)
-        if is_over and phase.keys[-1] in states and all(states[key] in {"done", "skipped"} for key in begun):
+        has_last_step = phase.keys[-1] in states or (begun and not has_all_steps)
+        if is_over and has_last_step and all(states[key] in {"done", "skipped"} for key in begun):
             duration_s = measure_duration_s([step for step in progress.steps if step.id in begun])
             yield f"done     {phase.name}{'' if duration_s is None else f', {format_seconds(duration_s)}'}"
 
