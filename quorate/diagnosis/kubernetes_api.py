@@ -6,13 +6,11 @@ from quorate.advice import Advice, advise
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.control_plane import diagnose_parked_manifests, diagnose_stopped_components
 from quorate.diagnosis.finding import Finding
-from quorate.diagnosis.startup import list_stale_leases
-from quorate.errors import CredentialUnreadable, Denied, Forbidden, NoAnswer
+from quorate.diagnosis.startup import API_REFUSAL_KINDS, advise_waiting, is_api_silent, list_stale_leases
+from quorate.errors import CredentialUnreadable, Forbidden, NoAnswer
 from quorate.kubernetes.api_health import WEBHOOK_KINDS, ApiHealth, WebhookRejection
 from quorate.node.supervision.supervised_processes import get_process
 from quorate.text.quantities import format_seconds
-
-REFUSAL_KINDS = frozenset({Denied.kind, Forbidden.kind, CredentialUnreadable.kind})
 
 
 def diagnose_kubernetes_api(case: DiagnosisContext) -> Iterator[Finding]:
@@ -23,9 +21,9 @@ def diagnose_kubernetes_api(case: DiagnosisContext) -> Iterator[Finding]:
     rejections = (each.rejection for each in case.apis.values() if isinstance(each, ApiHealth) and each.rejection)
     if rejection := next(rejections, None):
         yield report_webhook(case, rejection)
-    if refusal := next((each for each in failures if each.kind in REFUSAL_KINDS), None):
+    if refusal := next((each for each in failures if each.kind in API_REFUSAL_KINDS), None):
         yield report_refused_kubeconfig(refusal)
-    elif failures and len(failures) == len(case.apis):
+    elif is_api_silent(case):
         evidence = "; ".join(each.reason for each in failures)
         advice = advise_starting_component(case) or advise("doctor", case.name)
         facts = (("", "etcd serves, so do NOT restore"),)
@@ -67,8 +65,10 @@ def diagnose_stale_leases(case: DiagnosisContext) -> Iterator[Finding]:
 
 
 def advise_starting_component(case: DiagnosisContext) -> Advice | None:
-    stopped = (*diagnose_stopped_components(case), *diagnose_parked_manifests(case))
-    return stopped[0].advice if stopped else None
+    """Advise what starts a stopped component. If all run, wait once: after an outage of etcd, they need some time."""
+    if stopped := (*diagnose_stopped_components(case), *diagnose_parked_manifests(case)):
+        return stopped[0].advice
+    return None if case.waited else advise_waiting(case)
 
 
 def advise_controller_log(case: DiagnosisContext, role: str, holder: str) -> Advice:

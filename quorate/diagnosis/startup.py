@@ -6,7 +6,7 @@ from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.member_data import find_damage_message
-from quorate.errors import NoAnswer, Unreachable
+from quorate.errors import CredentialUnreadable, Denied, Forbidden, NoAnswer, Unreachable
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.api_health import ApiHealth, LeaderLease
@@ -16,6 +16,7 @@ from quorate.node.supervision.log_errors import reports_failure
 from quorate.node.supervision.supervised_processes import get_process
 
 START_WAIT_S = 120.0  # a kubelet pauses 10, 20, 40, then 80 s before it starts a container again
+API_REFUSAL_KINDS = frozenset({Denied.kind, Forbidden.kind, CredentialUnreadable.kind})
 LEASE_STALE_S = 60.0  # a leader renews its Lease every 2 s, and another one takes it after 15 s
 
 
@@ -86,12 +87,19 @@ def list_stale_leases(case: DiagnosisContext) -> dict[str, LeaderLease]:
     }
 
 
+def is_api_silent(case: DiagnosisContext) -> bool:
+    """Tell whether no API server answers although Kubernetes should work. A refusal is an answer."""
+    silences = (isinstance(each, NoAnswer) and each.kind not in API_REFUSAL_KINDS for each in case.apis.values())
+    return case.expects_api and bool(case.apis) and all(silences)
+
+
 def describe_awaited(case: DiagnosisContext) -> str:
     """Say what is about to start; "" if waiting would change nothing."""
     seen = case.seen
     awaited = [f"etcd on {name}" for name in list_starting_members(case)]
     awaited += [f"{role} on {name}" for name in sorted(seen.reachable) for role in list_restarting_pods(case, name)]
     awaited += [f"a leader of {role}" for role in list_stale_leases(case)]
+    awaited += ["an API server"] * is_api_silent(case)
     electing = not seen.has_quorum and len(seen.answering) >= seen.quorum and len(seen.cluster_ids) == 1
     return ", ".join(awaited) or "a leader" * (electing and not any(each.alarms for each in seen.answering.values()))
 

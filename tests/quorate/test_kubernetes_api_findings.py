@@ -11,22 +11,24 @@ from quorate.diagnosis.kubernetes_api import diagnose_kubernetes_api
 from quorate.errors import Denied, Forbidden, NoAnswer
 from quorate.inventory.machines import Kubernetes
 from quorate.kubernetes.api_health import ApiHealth, LeaderLease, parse_leader_lease, parse_webhook_rejection
+from quorate.node.facts.probe import UnitState
 from tests.support.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST, node_with_etcd
-from tests.support.command_lines import cluster_with_api_servers
+from tests.support.command_lines import API_SERVER_UNIT, cluster_with_api_servers
 from tests.support.manifests import BACKUP_TIME
 
 NOW = 1000.0
-SERVING = replace(HEALTHY, nodes=dict.fromkeys("abc", replace(node_with_etcd(), now=NOW)))
+UNITS = {**node_with_etcd().units, API_SERVER_UNIT: UnitState(API_SERVER_UNIT, "loaded", "active", pid=8)}
+SERVING = replace(HEALTHY, nodes=dict.fromkeys("abc", replace(node_with_etcd(), now=NOW, units=UNITS)))
 FRESH = ApiHealth({"kube-scheduler": LeaderLease("a_1", NOW - 2)})
 STALE = ApiHealth({"kube-scheduler": LeaderLease("a_1", NOW - 75)})
 FAILED_CALL = 'Internal error occurred: failed calling webhook "all.example.com": service "gone" not found'
 
 
-def diagnose(tmp_path, *answers, seen=SERVING):
+def diagnose(tmp_path, *answers, seen=SERVING, waited=False):
     apis = {f"https://{number}": each for number, each in enumerate(answers)}
     kubernetes = Kubernetes(kubeconfig="file:/k", api_urls=("https://127.0.0.1:6443",))
     settings = cluster_with_api_servers(tmp_path).model_copy(update={"kubernetes": kubernetes})
-    case = DiagnosisContext("demo", settings, seen, BACKUP_TIME, apis=apis)
+    case = DiagnosisContext("demo", settings, seen, BACKUP_TIME, waited, apis)
     return list(diagnose_kubernetes_api(case))
 
 
@@ -45,6 +47,14 @@ def diagnose(tmp_path, *answers, seen=SERVING):
 )
 def test_answers_of_api_servers_give_findings(tmp_path, answers, ids):
     assert [each.id for each in diagnose(tmp_path, *answers)] == ids
+
+
+@pytest.mark.parametrize(
+    ("answer", "later"), [(STALE, "quorate page leader-stale"), (NO_ANSWER, "quorate doctor demo")]
+)
+def test_kubernetes_gets_time_to_come_back_once(tmp_path, answer, later):
+    advice = [str(diagnose(tmp_path, answer, waited=each)[0].advice) for each in (False, True)]
+    assert advice == ["quorate inspect demo --wait", later]
 
 
 def test_lost_quorum_explains_a_silent_api(tmp_path):
