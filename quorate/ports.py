@@ -526,7 +526,10 @@ class ControllerLease:
 
 class ApiHealthReader(Protocol):
     def read_health(self, kubeconfig: str, url: str, dial: str = "") -> ApiHealth:
-        """Read the leaders' Leases, and try writes as dry runs. Denied or Forbidden if the kubeconfig is refused."""
+        """Read the leaders' Leases, and try writes as dry runs.
+
+        Denied or Forbidden if the server refuses the kubeconfig; CredentialUnreadable if that cannot be used.
+        """
 
 
 class ApiServerClient(Protocol):

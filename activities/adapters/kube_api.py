@@ -14,7 +14,16 @@ import urllib3
 from activities.adapters.local.kubeconfig_files import read_kubeconfig
 from activities.adapters.tls import build_tls_context, open_memory_file
 from activities.links import MeasuredLinks
-from quorate.errors import AlreadyThere, Denied, Failed, Forbidden, Refusal, Unreachable
+from quorate.errors import (
+    AlreadyThere,
+    CredentialUnreadable,
+    Denied,
+    Failed,
+    Forbidden,
+    QuorateError,
+    Refusal,
+    Unreachable,
+)
 from quorate.kubernetes.api_health import (
     WEBHOOK_KINDS,
     ApiHealth,
@@ -89,7 +98,10 @@ class KubeApis:
         return self._connect(kubeconfig, url, dial, OBJECT_TIMEOUT)
 
     def read_health(self, kubeconfig: str, url: str, dial: str = "") -> ApiHealth:
-        reader = self._connect(kubeconfig, url, dial, self.timeout)
+        try:
+            reader = self._connect(kubeconfig, url, dial, self.timeout)
+        except QuorateError as error:
+            raise CredentialUnreadable(str(error)) from error
         try:
             found = {role: reader.read_object(build_lease_path(role)) or {} for role in sorted(LEASE_CONTROLLERS)}
         except Forbidden:

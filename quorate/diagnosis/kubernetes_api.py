@@ -45,11 +45,10 @@ def report_webhook(case: DiagnosisContext, rejection: WebhookRejection) -> Findi
 
 
 def report_refused_kubeconfig(refusal: NoAnswer) -> Finding:
-    causes = {
-        Forbidden.kind: "its user lacks rights",
-        CredentialUnreadable.kind: "Quorate cannot read it",
-    }
-    cause = causes.get(refusal.kind, "its credential is not accepted")
+    if refusal.kind == CredentialUnreadable.kind:
+        message = "the kubeconfig of the inventory cannot be used, so a restore would be refused"
+        return Finding("no-kubeconfig", "WARN", message, refusal.reason, advise("page", "no-kubeconfig"))
+    cause = "its user lacks rights" if refusal.kind == Forbidden.kind else "its credential is not accepted"
     fact = f"{cause}: other users may be locked out too, and a restore could not be verified"
     advice = advise("page", "kubeconfig-refused", comment="says how to get access again")
     message = "the kubeconfig of the inventory is refused"

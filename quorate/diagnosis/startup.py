@@ -88,9 +88,12 @@ def list_stale_leases(case: DiagnosisContext) -> dict[str, LeaderLease]:
 
 
 def is_api_silent(case: DiagnosisContext) -> bool:
-    """Tell whether no API server answers although Kubernetes should work. A refusal is an answer."""
+    """Tell whether no API server answers although Kubernetes should work. A refusal is an answer.
+
+    A member that hangs also holds up the API servers that use it.
+    """
     silences = (isinstance(each, NoAnswer) and each.kind not in API_REFUSAL_KINDS for each in case.apis.values())
-    return case.expects_api and bool(case.apis) and all(silences)
+    return case.expects_api and not case.gone and bool(case.apis) and all(silences)
 
 
 def describe_awaited(case: DiagnosisContext) -> str:

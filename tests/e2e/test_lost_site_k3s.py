@@ -115,7 +115,7 @@ def test_lost_k3s_serves_on_blank_machines_and_controllers_wait_for_a_thaw(
             lambda: all(count_controllers(lab, node) == 2 and has_pod(lab, node) for node in lab.spares), WAIT_S, 1
         )
         assert quorate.json("backup", NEW)["outcome"] == "verified"
-        assert "FAIL" not in quorate.run("inspect", NEW).stdout
+        assert "FAIL" not in quorate.run("inspect", NEW, "--wait").stdout
         Caller(first.api_url, api_identity(lab)).call("DELETE", f"{SECRETS}/kept")
         assert quorate.json("restore", NEW, "--confirm", NEW, *HEALTHY)["outcome"] == "restored"
         assert read_secret(lab, first, "kept") == "kept"

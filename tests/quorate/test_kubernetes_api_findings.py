@@ -8,7 +8,7 @@ import pytest
 from quorate.diagnosis.advisor import list_causes
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.kubernetes_api import diagnose_kubernetes_api
-from quorate.errors import Denied, Forbidden, NoAnswer
+from quorate.errors import CredentialUnreadable, Denied, Forbidden, NoAnswer
 from quorate.inventory.machines import Kubernetes
 from quorate.kubernetes.api_health import ApiHealth, LeaderLease, parse_leader_lease, parse_webhook_rejection
 from quorate.node.facts.probe import UnitState
@@ -42,6 +42,7 @@ def diagnose(tmp_path, *answers, seen=SERVING, waited=False):
         ((STALE,), ["leader-stale"]),
         ((NoAnswer("401", Denied.kind),), ["kubeconfig-refused"]),
         ((NoAnswer("403", Forbidden.kind), NO_ANSWER), ["kubeconfig-refused"]),
+        ((NoAnswer("no such file", CredentialUnreadable.kind),), ["no-kubeconfig"]),
         ((NO_ANSWER, NO_ANSWER), ["api-unreachable"]),
     ],
 )
@@ -57,8 +58,9 @@ def test_kubernetes_gets_time_to_come_back_once(tmp_path, answer, later):
     assert advice == ["quorate inspect demo --wait", later]
 
 
-def test_lost_quorum_explains_a_silent_api(tmp_path):
-    assert diagnose(tmp_path, NO_ANSWER, seen=QUORUM_LOST) == []
+@pytest.mark.parametrize("seen", [QUORUM_LOST, replace(SERVING, etcd={**SERVING.etcd, "c": NO_ANSWER})])
+def test_silent_members_explain_a_silent_api(tmp_path, seen):
+    assert diagnose(tmp_path, NO_ANSWER, seen=seen) == []
 
 
 @pytest.mark.parametrize(

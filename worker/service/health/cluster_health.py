@@ -36,6 +36,7 @@ from quorate.etcd.readiness import SETTLED_S
 from quorate.etcd.revision_clock import NO_QUORUM, RevisionSample
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState
+from quorate.ports import ApiHealthReader
 from worker.runtime.open_regressions import find_regression_findings
 from worker.runtime.wiring import Wiring
 from worker.service.health.cluster_summary import (
@@ -230,7 +231,7 @@ def examine_cluster(wiring: Wiring, name: str) -> DiagnosisContext:
     """Survey etcd and ask Kubernetes at the same time. Its answers are awaited only if it should work."""
     settings = wiring.settings
     cluster = shorten_timeouts(settings.get_cluster(name))
-    asked = ask_api_servers(wiring.kube_apis, wiring.hosts, cluster) if cluster.kubernetes else {}
+    asked = ask_api_servers(build_api_reader(wiring), wiring.hosts, cluster) if cluster.kubernetes else {}
     survey, now = survey_cluster(wiring, name, cluster), datetime.now(UTC)
     context = DiagnosisContext(name, settings.get_cluster(name), survey, now, store=settings.get_store(name))
     if not survey.has_quorum:
@@ -238,7 +239,14 @@ def examine_cluster(wiring: Wiring, name: str) -> DiagnosisContext:
         return replace(context, failed_restores=failures)
     if not context.expects_api:
         return context
-    return replace(context, apis=collect_answers(asked, time.monotonic(), wiring.links.extend_wait(WEBHOOK_S)))
+    # An API server may hang on a member that does, and that member has a finding already.
+    within_s = 0.0 if context.gone else wiring.links.extend_wait(max(WEBHOOK_S, wiring.timeout_s))
+    return replace(context, apis=collect_answers(asked, time.monotonic(), within_s))
+
+
+def build_api_reader(wiring: Wiring) -> ApiHealthReader:
+    connect_s, read_s = (max(each, wiring.timeout_s) for each in wiring.kube_apis.timeout)
+    return replace(wiring.kube_apis, timeout=(connect_s, read_s))
 
 
 def await_starting_processes(wiring: Wiring, name: str, report_progress: Callable[[str], None]) -> None:

@@ -6,30 +6,38 @@ from pathlib import Path
 
 from quorate.diagnosis.failed_restores import FailedRestore
 from quorate.engine.operation import OperationResult
+from quorate.engine.plan import Plan
 from quorate.engine.runbook import Outcome
-from quorate.errors import Corrupt, QuorateError
+from quorate.errors import CommandFailed, Corrupt, DidNotConverge, Failed, QuorateError
 from worker.service.records.results import read_recorded_result
 from worker.state.operation_record import OperationRecord, parse_start_time, read_operation_cluster, read_plan
 
 RECENT_S = 6 * 3600.0
 READING_STEPS = frozenset({"replay", "take"})
+# A cancel, a full disk or a silent node or store says nothing about the data.
+DATA_ERROR_KINDS = frozenset({Corrupt.kind, Failed.kind, CommandFailed.kind, DidNotConverge.kind})
 
 
 def read_failed_restores(root: Path, cluster: str, now: float) -> Iterator[FailedRestore]:
-    """Yield the failures since the last restore that has succeeded, the newest first. Skip unreadable records."""
-    for directory in sorted(root.glob("restore-*"), reverse=True):
-        if now - parse_start_time(directory.name) > RECENT_S:
+    """Yield the failures since the last restore that has succeeded, the newest first."""
+    for plan, result in read_recent_restores(root, cluster, now):
+        if result.served_revision is not None:
+            return
+        source, error = plan.chosen.source, result.error
+        if not (source and error) or source.operation or result.outcome != Outcome.UNDONE:
             continue
+        failed_steps = {each.id for each in result.steps if each.state == "failed"}
+        if failed_steps & READING_STEPS and error.kind in DATA_ERROR_KINDS:
+            yield FailedRestore(result.operation, source.member, is_damage=error.kind == Corrupt.kind)
+
+
+def read_recent_restores(root: Path, cluster: str, now: float) -> Iterator[tuple[Plan, OperationResult]]:
+    """Yield the restores that have ended, the newest first. Skip unreadable records."""
+    for directory in sorted(root.glob("restore-*"), reverse=True):
         with suppress(OSError, ValueError, QuorateError):
-            if read_operation_cluster(directory) != cluster:
-                continue
-            files = {name: (directory / name).read_text() for name in ("plan.json", "outcome.json")}
-            record = OperationRecord(directory.name, str(directory), files)
-            plan, result = read_plan(record), read_recorded_result(record.outcome or {})
-            if not (plan and isinstance(result, OperationResult)):
-                continue
-            if result.served_revision is not None:
-                return
-            has_failed = any(each.state == "failed" and each.id in READING_STEPS for each in result.steps)
-            if plan.chosen.source and result.error and result.outcome == Outcome.UNDONE and has_failed:
-                yield FailedRestore(result.operation, plan.chosen.source.member, result.error.kind == Corrupt.kind)
+            if now - parse_start_time(directory.name) <= RECENT_S and read_operation_cluster(directory) == cluster:
+                files = {name: (directory / name).read_text() for name in ("plan.json", "outcome.json")}
+                record = OperationRecord(directory.name, str(directory), files)
+                plan, result = read_plan(record), read_recorded_result(record.outcome or {})
+                if plan and isinstance(result, OperationResult):
+                    yield plan, result
