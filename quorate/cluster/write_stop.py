@@ -5,7 +5,8 @@ from quorate.cluster.state import ClusterState, WriteStop
 from quorate.database.wal import LogPosition
 from quorate.etcd.data_loss import choose_stop_time, find_stop_time
 
-VALID_S = 3600.0  # after so long without a look, the cluster may have been repaired and lost again
+# After so long without a look, the cluster may have been repaired and lost again. Without any log, nothing shows that.
+VALID_S, VALID_WITHOUT_LOG_S = 3600.0, 300.0
 
 
 def find_write_stop(seen: ClusterState, earlier: WriteStop | None = None) -> WriteStop | None:
@@ -19,7 +20,8 @@ def find_write_stop(seen: ClusterState, earlier: WriteStop | None = None) -> Wri
     unserved_since = follower.unserved_since if follower and not follower.is_stale(now) else 0.0
     stopped_at = find_stop_time(get_answer(seen.writes.samples, ()), now) or choose_stop_time(unserved_since, now)
     log_ends = list_log_ends(seen)
-    if earlier and earlier.log_ends == log_ends and 0 <= now - earlier.seen_at <= VALID_S:
+    valid_s = VALID_S if log_ends else VALID_WITHOUT_LOG_S
+    if earlier and earlier.log_ends == log_ends and 0 <= now - earlier.seen_at <= valid_s:
         stopped_at = min(stopped_at, earlier.stopped_at)
     return WriteStop(stopped_at, seen_at=now, log_ends=log_ends)
 

@@ -3,7 +3,6 @@
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from quorate.diagnosis.snapshot_files import FOUND_FILE_OPTION
 from quorate.engine.plan import Plan
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.restore.moments import BEFORE_SHRINK_OPTION, MOMENT_OPTION
@@ -52,6 +51,8 @@ def judge_other_ways(plan: Plan) -> OtherWayVerdict | None:
         return OtherWayVerdict("Yes", f"Another way has newer data: {comparison.newer[0].what}")
     if comparison.is_best:
         return OtherWayVerdict("No", "Quorate has found no way that loses less")
+    if file := find_later_file(plan):
+        return OtherWayVerdict("Perhaps", f"A file that Quorate has not read may have newer data: {file.what}")
     if plan.had_quorum:
         return OtherWayVerdict("Perhaps", "The cluster had a quorum, and loses nothing without a restore")
     return OtherWayVerdict("Unknown", "Quorate could not rank this plan among the ways to recover")
@@ -75,18 +76,26 @@ def compare_recovery_options(plan: Plan) -> OptionComparison:
     better = tuple(way for way in (lossless if rank is None else plan.ways[:rank]) if is_alternative(plan, way))
     newer = list_newer_restores(plan) if rank is None else ()
     others = tuple(way for place, way in enumerate(plan.ways) if place != rank and way not in (*better, *newer))
-    is_best = not better and (rank is not None or is_newest_file(plan))
+    is_best = not better and not find_later_file(plan) and (rank is not None or is_newest_file(plan))
     return OptionComparison(better, others, is_best=is_best, newer=newer)
+
+
+def find_later_file(plan: Plan) -> RecoveryOption | None:
+    """Find a file on a node that was modified after the plan's backup or moment, or whose order is unknown."""
+    if plan.chosen.source:
+        return None
+    complete_at = plan.loss.began_after if plan.loss else 0.0
+    return next((way for way in plan.ways if way.source and way.source.modified_at > complete_at), None)
 
 
 def is_newest_file(plan: Plan) -> bool:
     """Tell whether the plan restores a file, and every other source surely has no more.
 
-    Of a member only the lowest revision is known, and of another file none.
+    Of a member only the lowest revision is known. Behind a closed gate, the diagnosis may have listed no source.
     """
-    rivals = (way for way in plan.ways if way.id in {*RESTORE_OPTIONS, FOUND_FILE_OPTION})
-    is_file = plan.chosen.file is not None and not plan.had_quorum
-    return is_file and all(
+    is_all_seen = not (plan.refusals or plan.overridden or any(way.id == LONGER_LOOK_OPTION for way in plan.ways))
+    rivals = (way for way in plan.ways if way.id in RESTORE_OPTIONS)
+    return (plan.chosen.file is not None and is_all_seen) and all(
         not way.member and 0 < get_restored_data(way).revision <= plan.chosen.snapshot.revision for way in rivals
     )
 

@@ -153,6 +153,9 @@ def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
         is_late = (case.now - newest.created_at).total_seconds() > allowed_s
         level: Literal["FAIL", "WARN"] = "FAIL" if is_late else "WARN"
         yield Finding("backup-other-id", level, "all backups are from another cluster id", evidence, take)
+    elif newest.is_time_guessed:
+        evidence = f"{newest.id} was imported from a file, and nobody has said when that was saved"
+        yield Finding("backup-late", "WARN", "the age of the newest backup is unknown", evidence, take)
     elif (
         age_s := (case.now - min(newest.created_at, newest.date_by_nodes().created_at)).total_seconds()
     ) > allowed_s:

@@ -35,7 +35,7 @@ def offer_snapshot_files(cluster: str, seen: ClusterState, *, has_other_source: 
 def offer_found_file(cluster: str, file: FoundSnapshot) -> RecoveryOption:
     modified = f"{datetime.fromtimestamp(file.modified_at, UTC):%Y-%m-%d %H:%M}Z"
     what = f"restore the file {file.location}, which has {format_size(file.size_bytes)} and was modified {modified}"
-    source = RestoreSource(f"a file dated {modified}", UNKNOWN_LOSS)
+    source = RestoreSource(f"a file dated {modified}", UNKNOWN_LOSS, modified_at=file.modified_at)
     advice = advise("restore", cluster, "--snapshot", str(file.location))
     return build_restore_option(FOUND_FILE_OPTION, what, source, advice, file.location.member)
 

@@ -58,6 +58,7 @@ class RestoreSource:
     other_losses: tuple[str, ...] = ()  # one sentence each, without the revisions that `write_loss` counts
     backup: str = ""  # its id, if a backup is restored as it is
     revision: int = 0  # the source has at least this one; 0 if it is unknown
+    modified_at: float = 0.0  # of a file whose revision is unknown; it has no later write
     revisions_text: str = ""  # the lost revisions in a sentence, with the numbers that they are counted from
 
     def list_losses(self) -> tuple[str, ...]:

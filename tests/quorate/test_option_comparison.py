@@ -5,12 +5,15 @@ from pathlib import Path
 
 import pytest
 
+from quorate.backup.snapshot_file import FileLocation, FoundSnapshot
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.option_comparison import compare_recovery_options, get_restored_data, judge_other_ways
 from quorate.diagnosis.recovery_options import find_recovery_options
+from quorate.diagnosis.snapshot_files import offer_found_file
 from quorate.engine.approved_plan import MomentSource
+from quorate.engine.plan import Gate
 from quorate.engine.recovery_option import NO_LOSS, RecoveryOption
-from quorate.etcd.data_loss import LossEstimate, WriteLoss
+from quorate.etcd.data_loss import LossAccount, LossEstimate, WriteLoss
 from tests.support.cluster_states import QUORUM_LOST
 from tests.support.demo_plans import plan_from_member
 from tests.support.manifests import manifest
@@ -113,3 +116,17 @@ def test_file_is_the_best_way_only_if_no_other_source_can_have_more(rivals, ahea
     chosen = replace(PLAN.chosen, source=None, snapshot=snapshot, file=object())
     ways = tuple(way for way in WAYS if way.id in rivals)
     assert judge_other_ways(replace(PLAN, chosen=chosen, ways=ways)).word == word
+
+
+def test_file_is_not_called_the_best_way_behind_an_overridden_gate():
+    chosen = replace(PLAN.chosen, source=None, file=object())
+    plan = replace(PLAN, chosen=chosen, ways=(), overridden=(Gate("mixed-ids", "a, b"),))
+    assert judge_other_ways(plan).word == "Unknown"
+
+
+@pytest.mark.parametrize(("modified_at", "word"), [(999, "No"), (1001, "Perhaps")])
+def test_backup_is_not_called_the_best_way_beside_a_later_file(modified_at, word):
+    found = FoundSnapshot(FileLocation(member="a", path="/backup/etcd.db"), size_bytes=1, modified_at=modified_at)
+    chosen = replace(PLAN.chosen, source=None, snapshot=replace(PLAN.snapshot, id=manifest().id))
+    plan = replace(PLAN, chosen=chosen, ways=(WAYS[-1], offer_found_file("demo", found)), loss=LossAccount(1000))
+    assert judge_other_ways(plan).word == word

@@ -65,3 +65,9 @@ def test_result_lies_within_the_plan_although_heartbeats_came_before_the_first_l
 
 def test_source_that_is_dated_in_the_future_has_no_bound():
     assert LossAccount(TAKEN_AT).build_write_loss("after 5", TAKEN_AT - 600).estimate is None
+
+
+@pytest.mark.parametrize(("after_s", "most_s"), [(200, 60), (3000, 3000)])
+def test_stop_of_members_without_logs_counts_only_for_minutes(after_s, most_s):
+    earlier = find_write_stop(replace(look(60), outage=OutageDetails()))
+    assert estimate_loss(replace(look(after_s, earlier_stop=earlier), outage=OutageDetails())).most_s == most_s
