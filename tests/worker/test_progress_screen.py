@@ -23,6 +23,7 @@ from worker.cli.common.output import OutputForm, print_text
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.phase_lines import format_ended_lines, format_running_line
 from worker.cli.views.results import render_result
+from worker.runtime.operation_status import ActivityStatus
 from worker.service.text.steps import PlaceActivity
 
 Capture = pytest.CaptureFixture[str]
@@ -61,15 +62,15 @@ def use_terminal(monkeypatch: pytest.MonkeyPatch, columns: int) -> None:
 
 
 def read_rows(output: str) -> list[str]:
-    """Return what a terminal shows after the output, which moves only up and erases what is below."""
+    """Return what a terminal shows after the output, which moves only up and erases rows."""
     rows = [""]
-    for piece in re.split(r"(\n|\x1b\[A|\r\x1b\[J)", output):
+    for piece in re.split(r"(\n|\x1b\[A|\r\x1b\[K)", output):
         if piece == "\n":
             rows.append("")
         elif piece == "\x1b[A":
             rows.pop()
         else:
-            rows[-1] = "" if piece == "\r\x1b[J" else rows[-1] + piece
+            rows[-1] = "" if piece == "\r\x1b[K" else rows[-1] + piece
     return rows if rows[-1] else rows[:-1]
 
 
@@ -79,7 +80,7 @@ def test_progress_and_result_take_at_most_12_rows(
 ) -> None:
     if is_terminal:
         use_terminal(monkeypatch, 100)
-    monkeypatch.setattr("time.time", lambda: 101.0)
+    monkeypatch.setattr("time.time", lambda: 101.0)  # no step is slow
     follower = OperationFollower(CliContext(), OutputForm.TABLE, 60, {})
     display, closed = follower.choose_display(), build_open_operation("prod", is_closed=True)
     follower.report_start(closed.run)
@@ -119,12 +120,23 @@ def test_line_that_is_printed_meanwhile_stays_above_the_running_phase(
     assert read_rows(capsys.readouterr().out) == ["first", "second"]
 
 
+def test_slow_step_is_reported_on_a_terminal_until_it_ends(capsys: Capture, monkeypatch: pytest.MonkeyPatch) -> None:
+    use_terminal(monkeypatch, 80)
+    display = OperationFollower(CliContext(), OutputForm.TABLE, 60, {}).choose_display()
+    stalled = ActivityStatus("a", "", 1, None, started_at=100.0)
+    display.show_status(build_open_operation("prod", progress=run_step(0), activities=(stalled,)))
+    output = capsys.readouterr().out
+    assert "quorate doctor prod" in "\n".join(read_rows(output))
+    display.show_status(build_open_operation("prod", progress=build_progress(DONE[0])))
+    assert "quorate doctor prod" not in "\n".join(read_rows(output + capsys.readouterr().out))
+
+
 @pytest.mark.parametrize("columns", [79, 99])
-def test_transfer_has_a_bar_its_rate_and_the_time_left(columns: int) -> None:
+def test_slowest_transfer_has_a_bar_its_rate_and_the_time_left(columns: int) -> None:
     sent = [PlaceActivity(host, f"{mib} of 100 MiB sent", 1, 0, 10 * 2**20) for host, mib in (("a", 60), ("b", 20))]
     line = format_running_line("restore", run_step(1), sent, now=0, columns=columns)
     assert line.startswith("running  Prepare: Restore the") and len(line) <= columns
-    assert line.endswith("[####------] 40%, 20.0 MiB/s, 8 s left")
+    assert line.endswith("[##--------] 20%, 10.0 MiB/s, 8 s left")
 
 
 def test_transfer_of_unknown_size_has_no_bar() -> None:

@@ -12,15 +12,17 @@ from worker.cli.common.context import CliContext
 from worker.cli.common.diagnosed_advice import replace_inspection
 from worker.cli.common.output import OutputForm, can_redraw, print_json, print_text, print_warning
 from worker.cli.common.status_line import STATUS_LINE
+from worker.cli.views.facts import wrap_beside
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.long_steps import LongSteps
-from worker.cli.views.open_operation import format_notes, format_progress_lines
+from worker.cli.views.open_operation import format_notes, format_progress_lines, format_slow_steps
 from worker.cli.views.phase_lines import format_running_line
 from worker.cli.views.results import get_next_repair, render_result
 from worker.cli.views.step_tree import OperationView, format_step_line, render_step_tree
 from worker.cli.views.terminal import format_error_lines, format_next, prepare_for_terminal
 from worker.service.json.open_operation import held_json, steps_json
 from worker.service.json.results import result_json
+from worker.service.operations.open_operation import list_slow_steps
 from worker.service.operations.waiting import Waiting, follow_operation, run_operation
 from worker.service.records.results import advise_after_failure, get_result_exit_code, is_operation_result
 from worker.service.text.steps import ByteRates
@@ -91,7 +93,8 @@ class PhaseDisplay(LineDisplay):
 
     def show_status(self, status: "OperationStatus") -> None:
         style = self.cli.style
-        self.print_new_lines(format_progress_lines(status, style), print_text)
+        slow = list(format_slow_steps(status, style.format_advice))  # shown only while they are slow
+        self.print_new_lines((line for line in format_progress_lines(status, style) if line not in slow), print_text)
         self.progress = progress = status.progress
         if status.is_closed or status.hold or status.awaiting or progress is None:
             STATUS_LINE.erase()
@@ -102,7 +105,11 @@ class PhaseDisplay(LineDisplay):
         if not progress.cancel_refusal:
             with_cancel = f"{DETACH_HINT} To stop: {style.format_advice(advise('cancel', status.run.operation))}"
             hint = with_cancel if len(with_cancel) <= columns else hint
-        STATUS_LINE.draw(style.paint(line, "cyan"), style.paint(hint, "dim"))
+        commands = [style.format_advice(each.advice) for each in list_slow_steps(status)]
+        warnings = (
+            style.paint(row, "yellow") for each in slow for row in wrap_beside("", each, columns, " " * 9, commands)
+        )
+        STATUS_LINE.draw(style.paint(line, "cyan"), *warnings, style.paint(hint, "dim"))
 
     def close(self) -> None:
         STATUS_LINE.erase()

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from worker.cli.views.terminal import measure_text, prepare_for_terminal
 
-ROW_UP, ERASE_BELOW = "\x1b[A", "\r\x1b[J"
+ROW_UP, ERASE_ROW = "\x1b[A", "\r\x1b[K"
 
 
 @dataclass(slots=True)
@@ -28,7 +28,7 @@ class StatusLine:
         """Replace the shown rows. A line that is wider than the terminal is left out."""
         fitting = [line for line in lines if line and measure_text(line) <= self.columns]
         with self.lock, suppress(OSError):  # the work continues without its terminal
-            erasure = ROW_UP * (self.rows - 1) + ERASE_BELOW if self.rows else ""
+            erasure = ROW_UP.join([ERASE_ROW] * self.rows)
             self.rows = len(fitting)
             sys.stdout.write(erasure + prepare_for_terminal("\n".join(fitting)))
             sys.stdout.flush()

@@ -7,6 +7,7 @@ from quorate.text.control_characters import show_on_one_line
 from worker.cli.views.terminal import measure_text
 
 LABEL_WIDTH_MAX = 12  # a longer label has a line of its own
+QUANTITY = r"\d (?:s|min|h|d|[KMGT]iB)\b"  # a number stays in the row of its unit
 
 
 def measure_labels(labels: Iterable[str]) -> int:
@@ -31,7 +32,7 @@ def wrap_beside(first: str, text: str, columns: int, further: str, commands: Seq
     text = show_on_one_line(text)
     if not columns or measure_text(first + text) <= columns:
         return [first + text]
-    whole = "|".join((*(re.escape(each) for each in commands if each), "`[^`]*`", r"\S"))
+    whole = "|".join((*(re.escape(each) for each in commands if each), "`[^`]*`", QUANTITY, r"\S"))
     word, *words = re.findall(rf"\s*(?:{whole})+", text) or [""]
     rows = [first + word]
     for word in words:

@@ -79,22 +79,22 @@ def format_running_line(
 
 
 def describe_transfers(activities: Sequence[PlaceActivity]) -> str:
-    """Sum up what all nodes transfer: a bar, the rate and the time left, as far as they are known."""
-    transfers = [(each, report) for each in activities if (report := parse_transfer(each.text))]
+    """Describe the transfer that lags most, with a bar, the rate and the time left as far as they are known."""
+    transfers = [(report, each.rate) for each in activities if (report := parse_transfer(each.text))]
     if not transfers:
         return ""
-    count_bytes, rate = sum(report.count_bytes for _, report in transfers), sum(each.rate for each, _ in transfers)
+    (count_bytes, total_bytes, _), rate = min(
+        transfers, key=lambda each: (not each[0].total_bytes, each[0].count_bytes)
+    )
     speed = [f"{format_size(rate)}/s"] if rate else []
-    if not all(report.total_bytes for _, report in transfers):
+    if not total_bytes:
         return ", ".join((format_size(count_bytes), *speed))
-    share = min(1.0, count_bytes / sum(report.total_bytes for _, report in transfers))
+    share = min(1.0, count_bytes / total_bytes)
     bar = f"[{'#' * int(share * BAR_WIDTH):-<{BAR_WIDTH}}] {int(share * 100)}%"
-    unfinished = [(report.total_bytes - report.count_bytes, each.rate) for each, report in transfers]
-    unfinished = [(left_bytes, own_rate) for left_bytes, own_rate in unfinished if left_bytes > 0]
-    if not unfinished or not all(own_rate for _, own_rate in unfinished):
+    if not rate or share == 1:
         return ", ".join((bar, *speed))
-    left_s = math.ceil(max(left_bytes / own_rate for left_bytes, own_rate in unfinished))
-    return ", ".join((bar, *speed, f"{format_seconds(left_s).replace('.0 s', ' s')} left"))
+    left = format_seconds(math.ceil((total_bytes - count_bytes) / rate)).replace(".0 s", " s")
+    return ", ".join((bar, *speed, f"{left} left"))
 
 
 def shorten_text(text: str, columns: int) -> str:
