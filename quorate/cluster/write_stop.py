@@ -5,7 +5,7 @@ from quorate.cluster.state import ClusterState, WriteStop
 from quorate.database.wal import LogPosition
 from quorate.etcd.data_loss import choose_stop_time, find_stop_time
 
-# After so long without a look, the cluster may have been repaired and lost again. Without any log, nothing shows that.
+# After so long without a look, the cluster may have been repaired and lost again. Only a log would show that.
 VALID_S, VALID_WITHOUT_LOG_S = 3600.0, 300.0
 
 

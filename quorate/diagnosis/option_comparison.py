@@ -51,6 +51,10 @@ def judge_other_ways(plan: Plan) -> OtherWayVerdict | None:
         return OtherWayVerdict("Yes", f"Another way has newer data: {comparison.newer[0].what}")
     if comparison.is_best:
         return OtherWayVerdict("No", "Quorate has found no way that loses less")
+    return judge_unranked_plan(plan)
+
+
+def judge_unranked_plan(plan: Plan) -> OtherWayVerdict:
     if file := find_later_file(plan):
         return OtherWayVerdict("Perhaps", f"A file that Quorate has not read may have newer data: {file.what}")
     if plan.had_quorum:

@@ -2,10 +2,11 @@
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from datetime import datetime
 from typing import Literal
 
 from quorate.advice import Advice, advise
-from quorate.backup.catalogue import LATEST, format_cluster_id
+from quorate.backup.catalogue import LATEST, Manifest, format_cluster_id
 from quorate.cluster.late_answers import list_undecided
 from quorate.cluster.outage_causes import advise_freeing_space, list_etcd_certificates
 from quorate.diagnosis import (
@@ -124,6 +125,16 @@ def diagnose_certificates(case: DiagnosisContext) -> Iterator[Finding]:
                 yield Finding("certificate", "WARN", f"{member.name}: {problem}", evidence, advice)
 
 
+def diagnose_backup_age(newest: Manifest, now: datetime, allowed_s: float, take: Advice) -> Iterator[Finding]:
+    age_s = (now - min(newest.created_at, newest.date_by_nodes().created_at)).total_seconds()
+    if newest.is_time_guessed:
+        evidence = f"{newest.id} was imported from a file, and nobody has said when that was saved"
+        yield Finding("backup-late", "WARN", "the age of the newest backup is unknown", evidence, take)
+    elif age_s > allowed_s:
+        evidence = f"{newest.id} is {age_s / 60:.0f} minutes old, {allowed_s / 60:.0f} are allowed"
+        yield Finding("backup-late", "WARN", "the newest backup is too old", evidence, take)
+
+
 def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
     if case.seen.store_error:
         message = "the backup store cannot be read"
@@ -153,14 +164,8 @@ def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
         is_late = (case.now - newest.created_at).total_seconds() > allowed_s
         level: Literal["FAIL", "WARN"] = "FAIL" if is_late else "WARN"
         yield Finding("backup-other-id", level, "all backups are from another cluster id", evidence, take)
-    elif newest.is_time_guessed:
-        evidence = f"{newest.id} was imported from a file, and nobody has said when that was saved"
-        yield Finding("backup-late", "WARN", "the age of the newest backup is unknown", evidence, take)
-    elif (
-        age_s := (case.now - min(newest.created_at, newest.date_by_nodes().created_at)).total_seconds()
-    ) > allowed_s:
-        evidence = f"{newest.id} is {age_s / 60:.0f} minutes old, {allowed_s / 60:.0f} are allowed"
-        yield Finding("backup-late", "WARN", "the newest backup is too old", evidence, take)
+    else:
+        yield from diagnose_backup_age(newest, case.now, allowed_s, take)
     for untrusted in case.seen.list_passed_over(newest):
         message = f"{untrusted.manifest.id} does not count: no signer listed in `trust` has signed it"
         evidence = ". ".join(filter(None, (untrusted.reason, untrusted.format_trust_advice(case.settings.trust))))
