@@ -144,7 +144,7 @@ class RestoreSurveyor(ClusterSurveyor):
         if not request.options.file_location:
             seen = self._try_opening_backup(request, self._reload_manifest(request, seen))
             backup = find_backup(seen.manifests, request.options.snapshot, request.cluster, ())
-            require_same_snapshot(file, backup)
+            require_same_snapshot(file, backup, seen)
             source = FileSource(file, backup)
         seen = omit_import(seen, source)
         if seen.answering:

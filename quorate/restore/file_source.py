@@ -21,6 +21,8 @@ from quorate.database.wal import LogPosition
 from quorate.errors import Corrupt
 from quorate.inventory.models import Cluster
 
+FILE_FACTS = ("sha256", "db_sha256", "size_bytes", "revision", "source", "members", "auth")
+
 
 @dataclass(frozen=True, slots=True)
 class FileSource:
@@ -28,9 +30,11 @@ class FileSource:
     backup: Manifest | None = None  # the import of the file; None before the confirmation
 
 
-def require_same_snapshot(file: SnapshotFile, backup: Manifest) -> None:
-    approved = (file.sha256, file.db_sha256, file.size_bytes, file.revision)
-    if (backup.sha256, backup.db_sha256, backup.size_bytes, backup.revision) != approved:
+def require_same_snapshot(file: SnapshotFile, backup: Manifest, seen: ClusterState) -> None:
+    """Accept only a sound import with the file's facts. Any other backup has gates that a file would pass by."""
+    described = build_file_manifest(file, backup.cluster, seen)
+    is_sound = backup.counts and backup.id not in seen.backups.quarantined
+    if not is_sound or any(getattr(backup, name) != getattr(described, name) for name in FILE_FACTS):
         raise Corrupt(f"{backup.id} is not the snapshot that was read from {file.location}; nothing was changed")
 
 

@@ -138,6 +138,15 @@ def test_daemon_refuses_another_backup_in_place_of_the_file(restore: FileRestore
         restore.plan_as_daemon(restore.plan(OWN), other)
 
 
+def test_daemon_refuses_an_import_with_other_members_than_were_shown(restore: FileRestore) -> None:
+    own = restore.plan(OWN).chosen.file
+    shown = restore.plan(build_snapshot(STRANGER))
+    backup = restore.store(shown.chosen.file)
+    shown = replace(shown, chosen=replace(shown.chosen, file=replace(shown.chosen.file, members=own.members)))
+    with pytest.raises(Corrupt, match="is not the snapshot that was read"):
+        restore.plan_as_daemon(shown, backup)
+
+
 def test_daemon_reads_no_file_that_a_request_names(restore: FileRestore) -> None:
     restore.path.write_bytes(OWN)
     with pytest.raises(Refusal, match="reads no snapshot file"):

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from quorate.backup.snapshot_file import FileLocation, FoundSnapshot
-from quorate.backup.snapshot_search import SEARCH, USUAL_PLACES, parse_found_snapshots
+from quorate.backup.snapshot_search import LIST_FILES, RANCHER_CONFIGS, SEARCH, USUAL_PLACES, parse_found_snapshots
 from quorate.cluster.answers import NOT_ASKED
 from quorate.cluster.state import OutageDetails
 from quorate.database.sample_snapshot import build_sample_snapshot
@@ -31,17 +31,33 @@ def test_search_finds_snapshots_and_nothing_else(tmp_path: Path) -> None:
         "backup.log.1.gz": gzip.compress(os.urandom(99)),
         "files.tar.gz": gzip.compress(os.urandom(99)),
         "notes.db": b"text" * 200,
-        "two\n1 544 lines.db": SNAPSHOT,
+        "two\n1 544 lines/snapshot.db": SNAPSHOT,
+        "open.db": SNAPSHOT,
+        "future.db": SNAPSHOT,
+        **{f"{number}.db.sha256": b"a checksum" for number in range(50)},
     }
     for age, (name, data) in enumerate(files.items(), 1):
         path = tmp_path / "etcd" / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(data)
         os.utime(path, (age, age))
-    script = SEARCH.replace(" ".join(USUAL_PLACES), f"{tmp_path}/missing*")
-    output = subprocess.run(("sh", "-c", script, "search", tmp_path / "etcd"), capture_output=True, check=True).stdout
+    (tmp_path / "etcd" / "open.db").chmod(0o666)
+    os.utime(tmp_path / "etcd" / "future.db", (4e9, 4e9))
+    script = LIST_FILES.replace(" ".join(RANCHER_CONFIGS), "/dev/null").replace(
+        " ".join(USUAL_PLACES), f"{tmp_path}/missing*"
+    )
+    output = subprocess.run(("sh", "-c", SEARCH, script, tmp_path / "etcd"), capture_output=True, check=True).stdout
     found = [(str(each.location), each.modified_at) for each in parse_found_snapshots("a", output)]
     assert found == [(f"a:{tmp_path}/etcd/{name}", age) for age, name in enumerate(files, 1) if age <= 3][::-1]
+
+
+def test_search_includes_the_folder_that_k3s_is_set_to(tmp_path: Path) -> None:
+    (tmp_path / "config.yaml").write_text(f'etcd-snapshot-dir: "{tmp_path}"\n')
+    (tmp_path / "etcd-snapshot-a-1").write_bytes(SNAPSHOT)
+    script = LIST_FILES.replace(" ".join(RANCHER_CONFIGS), f"{tmp_path}/config.yaml")
+    argv = ("sh", "-c", SEARCH, script.replace(" ".join(USUAL_PLACES), ""))
+    (found,) = parse_found_snapshots("a", subprocess.run(argv, capture_output=True, check=True).stdout)
+    assert found.location.path == f"{tmp_path}/etcd-snapshot-a-1"
 
 
 def test_last_modified_files_of_all_nodes_are_offered_without_a_bound_of_the_loss() -> None:

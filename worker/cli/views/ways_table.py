@@ -1,5 +1,6 @@
 """Render the ways to recover, the least loss first. The advised one is marked."""
 
+import shlex
 from collections.abc import Iterator, Sequence
 
 from quorate.advice import Advice, advise
@@ -62,7 +63,7 @@ def build_source_row(way: RecoveryOption) -> tuple[str, str, str]:
     assert way.source
     advice = way.advice
     if advice.command == advise("restore").command:
-        option = " ".join(advice.arguments[1:]) or f"--snapshot {LATEST}"
+        option = shlex.join(advice.arguments[1:]) or f"--snapshot {LATEST}"
     else:
         option = f"after `{advice.format_command()}`"
     return way.source.name, way.source.write_loss.summarize(), option
