@@ -84,9 +84,8 @@ def format_outcome(result: "OperationResult", style: ViewStyle) -> list[str]:
         if result.outcome == "undone" and (result.findings or result.worse):
             sentence = "Everything was undone, except for what the next lines name."
         return wrap_beside(f"{word}  ", sentence, style.columns, "  ")
-    cluster = result.snapshot.partition("/")[0]
     took = "" if result.duration_s is None else f" in {format_seconds(result.duration_s)}"
-    sentence = f"{cluster} is {word}{took}, at revision {result.revision}. All members agree, and take writes."
+    sentence = f"The cluster is {word}{took}, at revision {result.revision}. All members agree, and take writes."
     return wrap_beside("", sentence, style.columns, "  ")
 
 
