@@ -77,7 +77,7 @@ def test_up_waits_for_no_backup_of_a_dead_cluster_and_takes_it_later(quorate: Qu
 @pytest.mark.long
 def test_failed_first_backup_is_not_repeated_and_is_reported_until_a_backup_exists(quorate: QuorateCli) -> None:
     key = make_age_key(quorate.config.parent / "age.key")
-    policy = {"store": "here", "schedule": RARELY, "first_at_once": True}
+    policy = {"store": "here", "schedule": RARELY, "first_at_once": True, "bundle": "off"}
     edit_cluster(quorate, backup=policy | {"recipients": list(key.recipients), "identities": [key.reference]})
     key.path.write_text(make_age_key(key.path).text)
     quorate.up()

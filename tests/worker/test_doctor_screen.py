@@ -66,9 +66,17 @@ def test_cluster_that_cannot_be_used_fails_and_gets_the_advice_of_the_diagnosis(
         ("no-backup", advise("backup", "demo"), [], advise("backup", "demo")),
         ("no-backup", advise("backup", "demo"), NO_TOOL, advise("fetch-etcd", "demo")),
         ("majority-unreachable", advise("doctor", "demo"), DEAD_NODE, LOGIN),
+        ("log-stuck", advise("doctor", "demo"), [], Advice()),
+        (
+            "api-unreachable",
+            advise("doctor", "demo"),
+            [],
+            advise("page", "api-unreachable", comment="says what to do"),
+        ),
     ],
 )
 def test_remedy_of_a_check_is_taken_where_the_diagnosis_sees_less(
     finding_id: str, advice: Advice, failed: list[DoctorCheck], expected: Advice
 ) -> None:
-    assert choose_next_command(build_overview(finding_id, advice), failed) == expected
+    overview = build_overview(finding_id, advice)
+    assert choose_next_command(overview, [*check_usable(overview), *failed]) == expected

@@ -32,7 +32,13 @@ def check_usable(overview: Overview) -> Iterator[DoctorCheck]:
     """Fail for each cluster that cannot be used."""
     for cluster in overview.clusters:
         if finding := next((each for each in cluster.findings if each.id in OUTAGE_FINDINGS), None):
-            yield DoctorCheck("usable", cluster.name, ok=False, evidence=finding.message, advice=finding.advice)
+            advice = skip_doctor(finding.advice) or advise("page", finding.id, comment="says what to do")
+            yield DoctorCheck("usable", cluster.name, ok=False, evidence=finding.message, advice=advice)
+
+
+def skip_doctor(advice: Advice) -> Advice:
+    """Drop the advice to run `doctor`, which would lead from its checks back to them."""
+    return NO_ADVICE if advice.command == advise("doctor").command else advice
 
 
 def has_outage(overview: Overview) -> bool:
@@ -42,13 +48,10 @@ def has_outage(overview: Overview) -> bool:
 def choose_next_command(overview: Overview, checks: Sequence[DoctorCheck]) -> Advice:
     """Take the advice of the diagnosis. A failed check sees what the diagnosis does not, so its remedy comes first.
 
-    That does not hold while a cluster or a member is down: then the failed checks are consequences. The diagnosis may
-    advise `doctor` to find a cause, which the failed checks have found already.
+    That does not hold while a cluster or a member is down: then the failed checks are consequences.
     """
-    failed, advice = [each for each in checks if not each.ok], advise_next(overview)
-    if failed and advice.command == advise("doctor").command:
-        advice = NO_ADVICE
+    failed, advice = [each for each in checks if not each.ok], skip_doctor(advise_next(overview))
     is_down = has_outage(overview) or any(each.id == "etcd" for each in failed)
-    remedies = [each.advice for each in failed if each.id != "usable"]
+    remedies = [each.advice for each in sorted(failed, key=lambda each: each.id == "usable")]
     candidates = (advice, *remedies) if is_down else (*remedies, advice)
     return next(filter(None, (*candidates, *(each.advice for each in checks if each.is_warning))), NO_ADVICE)
