@@ -2,6 +2,7 @@
 
 import json
 import ssl
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -83,6 +84,8 @@ REFUSAL_STATUSES = {401: Denied, 403: Forbidden}
 TIMEOUT = (2.0, 5.0)
 PROMPT_TIMEOUT = (1.0, 2.0)  # for a probe
 OBJECT_TIMEOUT = (2.0, 40.0)  # an admission webhook may take 30 s
+TRIAL_TIMEOUT = (2.0, 31.0)
+SLOW_TRIAL_S = 3.0  # after a slower dry run, no further one is tried
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +111,7 @@ class KubeApis:
             reader.ready()  # a server that has just started refuses everybody
             raise
         leases = {role: lease for role, each in found.items() if (lease := parse_leader_lease(each))}
-        return ApiHealth(leases, self._connect(kubeconfig, url, dial, OBJECT_TIMEOUT).find_blocking_webhook())
+        return ApiHealth(leases, self._connect(kubeconfig, url, dial, TRIAL_TIMEOUT).find_blocking_webhook())
 
     def _connect(self, kubeconfig: str, url: str, dial: str, waits_s: tuple[float, float]) -> "KubeApi":
         connect_s, read_s = map(self.links.find_farthest((urlsplit(url).hostname or "",)).extend_wait, waits_s)
@@ -231,17 +234,20 @@ class KubeApi:
 
         Many webhooks spare kube-system or see only Pods. One that denies this Pod may only enforce its policy.
         """
-        for collection, manifest in TRIAL_WRITES:
-            status, answer = self._ask("POST", f"{collection}?dryRun=All", manifest)
-            resource = collection.rpartition("/")[2]
-            rejection = parse_webhook_rejection(resource, answer) if status >= 400 else None
-            if rejection and (collection == LEASES or not rejection.is_denial):
-                return replace(rejection, configurations=tuple(self._list_webhook_owners(rejection.webhook)))
-        return None
+        began, found = time.monotonic(), None
+        with suppress(Unreachable):  # slow webhooks that the server ignores in the end block nothing
+            for collection, manifest in TRIAL_WRITES:
+                status, answer = self._ask("POST", f"{collection}?dryRun=All", manifest)
+                rejection = parse_webhook_rejection(collection.rpartition("/")[2], answer) if status >= 400 else None
+                if rejection and (collection == LEASES or not rejection.is_denial):
+                    found = rejection
+                if (found and not found.is_denial) or time.monotonic() - began > SLOW_TRIAL_S:
+                    break
+        return found and replace(found, configurations=tuple(self._list_webhook_owners(found.webhook)))
 
     def _list_webhook_owners(self, webhook: str) -> Iterator[str]:
         for kind in WEBHOOK_KINDS:
-            with suppress(Forbidden):
+            with suppress(Unreachable):
                 listing = self._call("GET", f"{ADMISSION}/{kind}s") or {}
                 yield from (f"{kind}/{name}" for name in list_webhook_owners(listing, webhook))
 

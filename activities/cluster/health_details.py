@@ -1,6 +1,7 @@
 """Collect details beside a survey for a person who waits. Late answers are left out."""
 
 from concurrent.futures import Future, ThreadPoolExecutor, wait
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
@@ -102,7 +103,11 @@ def ask_api_servers(
     def read_health(url: str) -> ApiHealth:
         assert cluster.kubernetes, "there is a URL of it"
         nodes = [build_node("", cluster, member) for member in cluster.members]
-        with tunnel_to_api_server(tunnels, url, nodes) as dial:
+        with ExitStack() as stack:
+            try:
+                dial = stack.enter_context(tunnel_to_api_server(tunnels, url, nodes))
+            except QuorateError as error:  # a refusal of SSH is no refusal of the kubeconfig
+                raise Unreachable(str(error)) from error
             return reader.read_health(cluster.kubernetes.kubeconfig, url, dial)
 
     pool = ThreadPoolExecutor(PARALLEL, "api-health")

@@ -23,7 +23,7 @@ WITHOUT_API = ("leader-stale", "api-unreachable")
 CONSEQUENCES = {
     "quorum-lost": (*WITHOUT_WRITES, "timed-out", "node-unreachable"),
     "majority-unreachable": WITHOUT_WRITES,
-    "frozen": (*WITHOUT_WRITES, "quorum-lost", "member-lost", "control-plane"),
+    "frozen": (*WITHOUT_WRITES, "quorum-lost", "control-plane"),
     "impostor": ("backup-suspect", "backup-other-id", "backup-late", "schedule-run", "log-gap", *WITHOUT_API),
     "nospace": ("quota", *WITHOUT_API),
     "no-daemon": ("backup-late", "log-stuck", "log-behind"),

@@ -6,7 +6,14 @@ from quorate.advice import Advice, advise
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.control_plane import diagnose_parked_manifests, diagnose_stopped_components
 from quorate.diagnosis.finding import Finding
-from quorate.diagnosis.startup import API_REFUSAL_KINDS, advise_waiting, is_api_silent, list_stale_leases
+from quorate.diagnosis.startup import (
+    API_REFUSAL_KINDS,
+    advise_waiting,
+    compute_lease_age_s,
+    is_api_silent,
+    list_elections,
+    list_stale_leases,
+)
 from quorate.errors import CredentialUnreadable, Forbidden, NoAnswer
 from quorate.kubernetes.api_health import WEBHOOK_KINDS, ApiHealth, WebhookRejection
 from quorate.node.supervision.supervised_processes import get_process
@@ -18,29 +25,35 @@ def diagnose_kubernetes_api(case: DiagnosisContext) -> Iterator[Finding]:
     if not case.expects_api:
         return
     failures = [each for each in case.apis.values() if isinstance(each, NoAnswer)]
-    rejections = (each.rejection for each in case.apis.values() if isinstance(each, ApiHealth) and each.rejection)
-    if rejection := next(rejections, None):
-        yield report_webhook(case, rejection)
+    for url, answer in case.apis.items():
+        rejection = answer.rejection if isinstance(answer, ApiHealth) else None
+        if rejection and (not rejection.is_denial or list_stale_leases(case)):  # a policy may deny only our write
+            yield report_webhook(case, url, rejection)
+            break
     if refusal := next((each for each in failures if each.kind in API_REFUSAL_KINDS), None):
         yield report_refused_kubeconfig(refusal)
     elif is_api_silent(case):
         evidence = "; ".join(each.reason for each in failures)
-        advice = advise_starting_component(case) or advise("doctor", case.name)
+        advice = advise_starting_component(case) or advise("page", "api-unreachable")
         facts = (("", "etcd serves, so do NOT restore"),)
         yield Finding("api-unreachable", "WARN", "no API server of Kubernetes answers", evidence, advice, facts=facts)
     yield from diagnose_stale_leases(case)
 
 
-def report_webhook(case: DiagnosisContext, rejection: WebhookRejection) -> Finding:
+def report_webhook(case: DiagnosisContext, url: str, rejection: WebhookRejection) -> Finding:
+    """The command names the cluster, because the current context of kubectl may be that of another one."""
+    assert case.settings.kubernetes
     message = f"the admission webhook {rejection.webhook} blocks writes"
     verb = "denies" if rejection.is_denial else "cannot be called, so the API server rejects"
     fact = f"it {verb} a write of {rejection.resource}; etcd serves, so do NOT restore"
+    kind, _, path = case.settings.kubernetes.kubeconfig.partition(":")
+    cluster = (*(("--kubeconfig", path) if kind == "file" else ()), "--server", url)
     if owners := rejection.configurations:
-        comment = f"on {case.name}, if you cannot repair the webhook; save it first with `kubectl get -o yaml`"
-        advice = Advice("kubectl delete", owners, comment)
+        comment = "only if you cannot repair the webhook; save it first with `get -o yaml`"
+        advice = Advice("kubectl delete", (*owners, *cluster), comment)
     else:
-        comment = f"on {case.name}; delete the configuration that has {rejection.webhook}"
-        advice = Advice("kubectl get", (",".join(WEBHOOK_KINDS), "-o", "yaml"), comment)
+        comment = f"delete the configuration that has {rejection.webhook}"
+        advice = Advice("kubectl get", (",".join(WEBHOOK_KINDS), "-o", "yaml", *cluster), comment)
     return Finding("webhook-blocks", "FAIL", message, rejection.reason, advice, facts=(("", fact),))
 
 
@@ -56,11 +69,14 @@ def report_refused_kubeconfig(refusal: NoAnswer) -> Finding:
 
 
 def diagnose_stale_leases(case: DiagnosisContext) -> Iterator[Finding]:
+    """A controller whose flags were not read may be switched off on purpose, so that is only a warning."""
+    unread = {each.role for each in list_elections(case) if not each.certain}
     for role, lease in list_stale_leases(case).items():
-        age = format_seconds(case.seen.now - lease.renewed_at)
-        evidence = f"nobody has renewed its Lease for {age}, so it does no work on any node"
+        age = format_seconds(compute_lease_age_s(case, lease))
+        effect = "it does no work, or it was switched off" if role in unread else "it does no work on any node"
+        evidence = f"nobody has renewed its Lease for {age}: {effect}"
         advice = advise_starting_component(case) or advise_controller_log(case, role, lease.holder)
-        yield Finding("leader-stale", "FAIL", f"{role} has no leader", evidence, advice)
+        yield Finding("leader-stale", "WARN" if role in unread else "FAIL", f"{role} has no leader", evidence, advice)
 
 
 def advise_starting_component(case: DiagnosisContext) -> Advice | None:

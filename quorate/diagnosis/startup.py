@@ -10,7 +10,7 @@ from quorate.errors import CredentialUnreadable, Denied, Forbidden, NoAnswer, Un
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.api_health import ApiHealth, LeaderLease
-from quorate.node.controllers.controller_leases import list_leader_elections
+from quorate.node.controllers.controller_leases import LeaderElection, list_leader_elections
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.supervision.log_errors import reports_failure
 from quorate.node.supervision.supervised_processes import get_process
@@ -70,21 +70,30 @@ def list_restarting_pods(case: DiagnosisContext, name: str) -> tuple[str, ...]:
 
 
 def list_stale_leases(case: DiagnosisContext) -> dict[str, LeaderLease]:
-    """Return by role the Leases that stand still, by the clocks of the nodes.
+    """Return by role the Leases that stand still.
 
     A controller that takes another Lease or none may have left its old one behind.
     """
-    if not case.expects_api:
+    if not case.expects_api or not case.seen.reachable:
         return {}
-    elections = (each for node in case.seen.reachable.values() for each in list_leader_elections(case.settings, node))
-    elsewhere = {each.role for each in elections if each.lease != each.role}
+    elsewhere = {each.role for each in list_elections(case) if each.lease != each.role}
     answers = (each for each in case.apis.values() if isinstance(each, ApiHealth))
     leases = sorted((pair for each in answers for pair in each.leases.items()), key=lambda each: each[1].renewed_at)
     return {
         role: lease
         for role, lease in sorted(dict(leases).items())
-        if role not in elsewhere and case.seen.now - lease.renewed_at > LEASE_STALE_S
+        if role not in elsewhere and compute_lease_age_s(case, lease) > LEASE_STALE_S
     }
+
+
+def list_elections(case: DiagnosisContext) -> list[LeaderElection]:
+    return [each for node in case.seen.reachable.values() for each in list_leader_elections(case.settings, node)]
+
+
+def compute_lease_age_s(case: DiagnosisContext, lease: LeaderLease) -> float:
+    """Count by the earliest clock, so that neither a wrong clock nor a slow node makes a Lease look old."""
+    times = (case.seen.asked_at, *(node.now for node in case.seen.reachable.values()))
+    return min(filter(None, times), default=0.0) - lease.renewed_at
 
 
 def is_api_silent(case: DiagnosisContext) -> bool:

@@ -64,7 +64,8 @@ def test_webhook_that_blocks_writes_is_named_and_its_command_removes_it(single, 
     wait_until(lambda: "webhook-blocks" in read_findings(single), poll_s=1)
     finding = read_findings(single)["webhook-blocks"]
     assert (finding["level"], "policy.example.com" in finding["message"]) == ("FAIL", True)
-    run_kubectl(single, *shlex.split(finding["next"], comments=True)[1:])
+    _, *words = shlex.split(finding["next"], comments=True)
+    subprocess.run([CONTROL_PLANE.path("kubectl"), *words], timeout=60, check=True)
     wait_until_healthy(single)
 
 

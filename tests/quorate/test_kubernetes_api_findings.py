@@ -51,7 +51,7 @@ def test_answers_of_api_servers_give_findings(tmp_path, answers, ids):
 
 
 @pytest.mark.parametrize(
-    ("answer", "later"), [(STALE, "quorate page leader-stale"), (NO_ANSWER, "quorate doctor demo")]
+    ("answer", "later"), [(STALE, "quorate page leader-stale"), (NO_ANSWER, "quorate page api-unreachable")]
 )
 def test_kubernetes_gets_time_to_come_back_once(tmp_path, answer, later):
     advice = [str(diagnose(tmp_path, answer, waited=each)[0].advice) for each in (False, True)]
@@ -76,7 +76,18 @@ def test_webhook_is_named_with_its_removal_and_explains_the_lease(tmp_path, conf
     blocked = replace(STALE, rejection=replace(rejection, configurations=configurations))
     (cause,) = list_causes(diagnose(tmp_path, blocked))
     assert cause.message == "the admission webhook all.example.com blocks writes"
-    assert cause.advice.format_command() == command
+    assert cause.advice.format_command() == f"{command} --kubeconfig /k --server https://0"
+
+
+@pytest.mark.parametrize(("health", "ids"), [(FRESH, []), (STALE, ["webhook-blocks", "leader-stale"])])
+def test_denial_counts_only_if_the_leaders_cannot_write_either(tmp_path, health, ids):
+    rejection = parse_webhook_rejection("leases", json.dumps({"message": 'admission webhook "p" denied the request'}))
+    assert [each.id for each in diagnose(tmp_path, replace(health, rejection=rejection))] == ids
+
+
+def test_clock_that_is_ahead_makes_no_lease_stale(tmp_path):
+    ahead = replace(SERVING, nodes={**SERVING.nodes, "c": replace(SERVING.reachable["c"], now=NOW + 90)})
+    assert diagnose(tmp_path, FRESH, seen=ahead) == []
 
 
 @pytest.mark.parametrize("answer", ["", "<html>", "[]", '{"message": "pods is forbidden"}'])

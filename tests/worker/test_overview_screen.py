@@ -5,8 +5,10 @@ from dataclasses import replace
 import pytest
 
 from quorate.advice import advise
+from quorate.cluster.data_source import name_member_source
 from quorate.diagnosis.advisor import DaemonPresence
 from quorate.diagnosis.daemon_absence import add_missing_daemon
+from quorate.engine.recovery_option import build_restore_option
 from quorate.errors import NoAnswer, NoDaemon
 from quorate.inventory.people import Approval
 from tests.support.cluster_states import QUORUM_LOST
@@ -14,6 +16,7 @@ from tests.support.demo_cluster import inventory
 from tests.support.sample_fleet import build_health
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.status import render_overview
+from worker.cli.views.ways_table import render_ways
 from worker.service.health.cluster_health import summarize_health
 from worker.service.health.overview import Overview, ServerState
 from worker.service.installation_advice import fit_to_installation
@@ -51,6 +54,13 @@ def test_lost_quorum_exceeds_the_width_only_for_its_command(columns):
     assert [line for line in lines if len(line) > columns] == []
     assert any(line.endswith("--snapshot latest") for line in lines)
     assert command == "next: quorate restore prod --from-member a"
+
+
+def test_option_of_a_found_file_is_quoted_for_a_shell():
+    way = build_restore_option(
+        "found-file", "", name_member_source("a"), advise("restore", "prod", "--snapshot", "a:/$(id)")
+    )
+    assert render_ways((way,), way.advice, ViewStyle()).endswith("--snapshot 'a:/$(id)'")
 
 
 def test_slow_survivor_is_advised_once_and_its_error_waits_for_verbose():

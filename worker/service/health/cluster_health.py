@@ -58,7 +58,7 @@ SHORTER_BY_S = 2.0
 ANSWER_S = 10.0
 PEER_TEST_S = 5.0  # nodes test connections to one another for a second
 VITALS_S = 2.0
-WEBHOOK_S = 35.0  # an API server waits up to 30 s for an admission webhook, and only then names it
+WEBHOOK_S = 45.0  # an API server waits up to 30 s for an admission webhook, and only then names it
 SURVEY_PAUSE_S = 2.0
 
 
