@@ -11,7 +11,7 @@ ANSWER_S = 1.0  # a write is committed up to so long before its answer, and one 
 BOUNDS_APART_S = 5.0
 UNIT_S = {"s": 1, "min": 60, "h": 3600, "d": 86400}
 DURATION = r"((?:\d+ (?:s|min|h|d) )+)"
-LOSS_TEXT = re.compile(rf"every write after .*?: at most {DURATION}(?:and at least {DURATION})?of writes")
+LOSS_TEXT = re.compile(rf"every write after .*?: at most {DURATION}(?:and at least {DURATION})?of writes( so far)?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,6 +23,7 @@ class PrintedLoss:
     most_s: float
     asked_at: float = math.inf
     read_at: float = math.inf
+    is_growing: bool = False  # it ends with "so far"
 
     def judge_bounds(self, *, kept: Sequence[float], lost: Sequence[float]) -> Iterator[str]:
         first = min(lost, default=0.0)
@@ -39,9 +40,9 @@ def read_loss(place: str, text: str, asked_at: float) -> PrintedLoss | None:
         return None
     most_s, least_s = (
         sum(int(number) * UNIT_S[unit] for number, unit in re.findall(r"(\d+) (\w+)", each))
-        for each in found.groups("")
+        for each in found.groups("")[:2]
     )
-    return PrintedLoss(place, least_s, most_s, asked_at, time.monotonic())
+    return PrintedLoss(place, least_s, most_s, asked_at, time.monotonic(), is_growing=bool(found[3]))
 
 
 def judge_loss(

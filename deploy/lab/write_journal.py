@@ -39,6 +39,7 @@ class WriteJournal:
     writes: list[Write] = field(default_factory=list)
     numbers: Iterator[int] = field(default_factory=itertools.count)
     pause_s: float = PAUSE_S  # between two writes
+    is_paused: bool = False  # a running writer writes nothing meanwhile
 
     @contextmanager
     def keep_writing(self) -> Iterator[None]:
@@ -86,10 +87,18 @@ class WriteJournal:
             *judge_outage(result, last_before=last_before, first_after=first_after),
         ]
 
-    def _list_lost_writes(self, node: Node) -> list[Write]:
-        request = {"key": encode_base64(PREFIX), "range_end": encode_base64(PREFIX_END)}
+    def list_held_writes(self, node: Node) -> list[Write]:
+        """List the writes that a member has applied. It needs no quorum for that."""
+        stored = self._read_keys(node, serializable=True)
+        return [write for write in self.writes if write.key in stored]
+
+    def _read_keys(self, node: Node, *, serializable: bool) -> dict[bytes, tuple[bytes, int]]:
+        request = {"key": encode_base64(PREFIX), "range_end": encode_base64(PREFIX_END), "serializable": serializable}
         pairs = connect_etcd(self.lab, node.client_url).call("POST", "/v3/kv/range", request).get("kvs", ())
-        stored = {b64decode(each["key"]): (b64decode(each["value"]), int(each["mod_revision"])) for each in pairs}
+        return {b64decode(each["key"]): (b64decode(each["value"]), int(each["mod_revision"])) for each in pairs}
+
+    def _list_lost_writes(self, node: Node) -> list[Write]:
+        stored = self._read_keys(node, serializable=False)
         changed = [each for each in self.writes if stored.get(each.key) not in {None, (each.value, each.revision)}]
         assert changed == [], f"{node.name} has these keys with another value or revision"
         return [write for write in self.writes if write.key not in stored]
@@ -99,6 +108,8 @@ class WriteJournal:
             [connect_etcd(self.lab, each.client_url, WRITE_TIMEOUT_S) for each in self.lab.nodes]
         )
         while not stop.wait(self.pause_s):
+            if self.is_paused:
+                continue
             number = b"%d" % next(self.numbers)
             key, value = PREFIX + number, VALUE_PREFIX + number
             request = {"key": encode_base64(key), "value": encode_base64(value)}

@@ -7,14 +7,25 @@ from typing import Any
 
 import pytest
 
+from deploy.lab.printed_figures import PrintedLoss
 from deploy.lab.spec import Node
+from deploy.lab.write_journal import Write
 from tests.support.repository import ROOT
 from tests.tools.robustness.readings import Listed, MemberReading, NodeReading, Reading
 from tests.tools.year.checker import judge_cluster, judge_overview
 from tests.tools.year.lab_spec import build_spec
 from tests.tools.year.labs import LABS
+from tests.tools.year.loss_checks import judge_least_loss, judge_loss_order
 from tests.tools.year.observations import Certificate, Data, Expected, KubeadmState, Machine, Observation, Server
-from tests.tools.year.sequence import KINDS, SequenceError, draw_sequence, format_sequence, parse_sequence
+from tests.tools.year.sequence import (
+    INCIDENTS,
+    KINDS,
+    SequenceError,
+    draw_sequence,
+    draw_year,
+    format_sequence,
+    parse_sequence,
+)
 from tests.tools.year.steps import STEPS
 
 NODE = Node("a", "10.0.0.1", "container-a")
@@ -48,8 +59,41 @@ def test_drawn_sequence_has_seventeen_possible_steps_of_every_kind(lab: str) -> 
         assert {each.kind for each in steps} == set(KINDS) - LEFT_OUT.get(lab, set()) - (
             set() if lab in {"kubeadm", "k3s"} else {"lose-site"}
         )
-        assert set(KINDS) == set(STEPS)
+        assert {*KINDS, *INCIDENTS} == set(STEPS)
         assert parse_sequence(lab, format_sequence(steps)) == steps
+
+
+@pytest.mark.parametrize("lab", LABS)
+def test_year_ends_with_every_incident(lab: str) -> None:
+    for seed in range(30):
+        steps = draw_year(lab, seed)
+        assert steps[:17] == draw_sequence(lab, seed)
+        assert {each.kind for each in steps[-3:]} == set(INCIDENTS)
+        assert parse_sequence(lab, format_sequence(steps)) == steps
+
+
+def test_one_write_that_could_have_been_kept_is_a_flaw() -> None:
+    held, never_applied = (Write(b"%d" % number, b"value", number, number) for number in (1, 2))
+    assert list(judge_least_loss([never_applied], {held})) == []
+    assert "1 of 1 writes" in str(list(judge_least_loss([held, never_applied], {held})))
+
+
+@pytest.mark.parametrize(
+    ("later", "written_at", "is_flaw"),
+    [
+        ((41, 45), [50], False),
+        ((25, 28), [50], True),
+        ((25, 28), [105], True),
+        ((10, 45), [50], True),
+        ((41, 70), [50], True),
+        ((60, 70), [50, 105], False),
+    ],
+)
+def test_later_figure_lies_within_the_earlier_one_unless_there_were_writes(
+    later: tuple[float, float], written_at: list[float], is_flaw: bool
+) -> None:
+    figures = [PrintedLoss("the plan", 39, 47, asked_at=100, read_at=101), PrintedLoss("the result", *later)]
+    assert bool(list(judge_loss_order(figures, written_at))) == is_flaw
 
 
 def test_seed_decides_the_sequence() -> None:
@@ -61,6 +105,7 @@ def test_seed_decides_the_sequence() -> None:
     [
         ("backup,reboot", "step 2, 'reboot', is of no known kind"),
         ("restore:1", "possible are restore:0$"),
+        ("empty-machine:file,restore:0", "possible are restore:1$"),
         ("upgrade,upgrade", "no upgrade is"),
         ("scale:5,migrate:2", "no migrate is"),
         ("scale:1,lose-member:1", "no lose-member is"),

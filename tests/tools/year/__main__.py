@@ -23,7 +23,7 @@ from tests.tools.year.sequence import (
     LOG_KINDS,
     SequenceError,
     Step,
-    draw_sequence,
+    draw_year,
     format_sequence,
     parse_sequence,
 )
@@ -59,7 +59,9 @@ def build_parser() -> argparse.ArgumentParser:
     parser.add_argument("--lab", choices=LABS, default="kubeadm")
     parser.add_argument("--link", choices=LINKS, default="", help="between Quorate and the lab")
     parser.add_argument("--seed", type=int, default=1, help="draws the sequence")
-    parser.add_argument("--steps", type=int, default=LENGTH, help="how many steps are drawn")
+    parser.add_argument(
+        "--steps", type=int, default=LENGTH, help="how many steps are drawn; from 17 on, the incidents follow"
+    )
     parser.add_argument("--sequence", help="run these steps instead, such as upgrade,restore:0,scale:5")
     parser.add_argument("--dry-run", action="store_true", help="only print the sequence")
     parser.add_argument("--name", default="year", help="of the lab; one that exists is removed first")
@@ -75,7 +77,7 @@ def choose_steps(options: argparse.Namespace) -> tuple[Step, ...]:
         return parse_sequence(options.lab, options.sequence)
     if options.steps < 1:
         raise SequenceError(f"--steps is at least 1, not {options.steps}")
-    return draw_sequence(options.lab, options.seed, options.steps)
+    return draw_year(options.lab, options.seed, options.steps)
 
 
 def run_on_new_lab(options: argparse.Namespace, steps: tuple[Step, ...], results: list[StepResult]) -> None:

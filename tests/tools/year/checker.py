@@ -126,7 +126,13 @@ def check_kubeadm(expected: Expected, state: KubeadmState) -> Iterator[str]:
 
 
 def judge_overview(
-    overview: Mapping[str, Any], exit_code: int, *, members: int, lost: Sequence[str] = (), snapshot: str = ""
+    overview: Mapping[str, Any],
+    exit_code: int,
+    *,
+    members: int,
+    lost: Sequence[str] = (),
+    snapshot: str = "",
+    has_daemon: bool = True,
 ) -> list[str]:
     """Compare `quorate -o json` with the truth: which members are lost, and which backup is the newest."""
     if not overview.get("clusters"):
@@ -136,7 +142,7 @@ def judge_overview(
     answering = members - len(lost)
     pairs = {
         "exit code": (exit_code, EXIT_FINDINGS if lost else 0),
-        "daemon": (overview["daemon"], True),
+        "daemon": (overview["daemon"], has_daemon),
         "state is OK": (cluster["state"] == "OK", not lost),
         "quorum.holds": (cluster["quorum"]["holds"], answering > members // 2),
         "quorum.answering": (cluster["quorum"]["answering"], answering),

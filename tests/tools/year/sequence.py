@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from dataclasses import dataclass, replace
+from functools import reduce
 from typing import TYPE_CHECKING
 
 from tests.tools.year.labs import INSTALLED_LABS, LABS, MEMBERS, SPARES, count_fixed_members
@@ -29,6 +30,7 @@ KINDS = (
     "deletion",
     "lose-site",
 )
+INCIDENTS = ("empty-machine", "corrupt", "two-faults")  # they follow the drawn kinds
 LEFT_TO_K3S = ("certificates", "authority", "upgrade", "scale", "migrate")  # Quorate refuses them there
 LOG_KINDS = ("moment", "deletion")  # they need continuous backup
 CHOICES = {"edit": ("schedule", "recipient"), "restart": ("stop", "kill")}
@@ -58,13 +60,14 @@ class Situation:
     members: int = MEMBERS
     upgraded: bool = False
     site_lost_at: int = 0  # the number of that step; earlier backups are those of another cluster
+    machine_lost_at: int = 0  # likewise: the former installation has no record of that restore
 
     def list_steps(self, kind: str) -> list[Step]:
         """List the steps of one kind that are possible now."""
         return [Step(kind, str(argument)) for argument in self._list_arguments(kind)]
 
     def _list_arguments(self, kind: str) -> Iterable[object]:
-        if kind not in list_kinds(self.lab):
+        if kind not in (*list_kinds(self.lab), *INCIDENTS):
             return ()
         positions, fixed = range(1, self.members + 1), count_fixed_members(LABS[self.lab][1])
         by_kind: dict[str, Iterable[object]] = {
@@ -74,7 +77,10 @@ class Situation:
             "migrate": positions[fixed:] if self.members < MEMBERS + SPARES else (),
             "lose-member": positions if self.members > 1 else (),
             "lose-quorum": ("backup", "member") if self.members > 1 else ("backup",),
-            "restore": range(self.site_lost_at, self.steps_done + 1),
+            "empty-machine": ("file", "member") if self.members > 1 else ("file",),
+            "corrupt": ("all", "majority") if self.members > 1 else ("all",),
+            "two-faults": ("daemon", "corrupt") if self.members > 1 else (),
+            "restore": range(max(self.site_lost_at, self.machine_lost_at), self.steps_done + 1),
             "lose-site": () if self.site_lost_at else ("",),
             "deletion": ("",) if self.members >= MEMBERS else (),
         }
@@ -87,6 +93,7 @@ class Situation:
             members=int(step.argument) if step.kind == "scale" else self.members,
             upgraded=self.upgraded or step.kind == "upgrade",
             site_lost_at=self.steps_done + 1 if step.kind == "lose-site" else self.site_lost_at,
+            machine_lost_at=self.steps_done + 1 if step.kind == "empty-machine" else self.machine_lost_at,
         )
 
 
@@ -104,6 +111,17 @@ def draw_sequence(lab: str, seed: int, length: int = LENGTH) -> tuple[Step, ...]
     while len(steps := tuple(draw_steps(lab, draw_kinds(list_kinds(lab), chance, length), chance))) < length:
         continue
     return steps
+
+
+def draw_year(lab: str, seed: int, length: int = LENGTH) -> tuple[Step, ...]:
+    """Draw a sequence. A whole one ends with each of the incidents, on three members or more."""
+    steps = draw_sequence(lab, seed, length)
+    if length < LENGTH:
+        return steps
+    if reduce(Situation.apply_step, steps, Situation(lab)).members < MEMBERS:
+        steps += (Step("scale", str(MEMBERS)),)
+    chance = random.Random(f"{lab} {seed} incidents")
+    return (*steps, *draw_steps(lab, chance.sample(INCIDENTS, len(INCIDENTS)), chance))
 
 
 def draw_kinds(possible: tuple[str, ...], chance: random.Random, length: int) -> list[str]:
@@ -135,8 +153,8 @@ def parse_sequence(lab: str, text: str) -> tuple[Step, ...]:
     situation, steps = Situation(lab), []
     for number, word in enumerate(text.split(","), 1):
         kind, _, argument = word.strip().partition(":")
-        if kind not in KINDS:
-            raise SequenceError(f"step {number}, {word!r}, is of no known kind; there are {', '.join(KINDS)}")
+        if kind not in (kinds := (*KINDS, *INCIDENTS)):
+            raise SequenceError(f"step {number}, {word!r}, is of no known kind; there are {', '.join(kinds)}")
         if (step := Step(kind, argument)) not in (possible := situation.list_steps(kind)):
             instead = f"possible are {', '.join(map(str, possible))}" if possible else f"no {kind} is"
             raise SequenceError(f"step {number}, {step}, is not possible in its place; {instead}")

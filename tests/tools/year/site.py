@@ -56,6 +56,8 @@ class Site:
     flaws: list[str] = field(default_factory=list)  # of the present step
     wiped: bool = False  # the present step has wiped members, so not everything can be compared with before
     last_result: dict[str, Any] = field(default_factory=dict)  # of the last operation that changed nodes
+    has_daemon: bool = True  # the daemon of the lab's inventory has not been killed
+    drafted_name: str = ""  # of the cluster, while the product is that of an empty machine
 
     @property
     def lab(self) -> Lab:
@@ -64,7 +66,20 @@ class Site:
 
     @property
     def cluster(self) -> str:
-        return self.product.lab.name
+        return self.drafted_name or self.product.lab.name
+
+    def list_events_gates(self) -> tuple[str, ...]:
+        return ("second-etcd",) if self.lab.spec.shape == "kubespray" else ()
+
+    def kill_daemon(self) -> None:
+        self.product.kill("daemon")
+        self.product.kill("temporal")
+        self.has_daemon = False
+
+    def start_daemon(self) -> None:
+        if not self.ask()[1].get("daemon"):
+            self.product.up()
+        self.has_daemon = True
 
     def ask(self, *words: str) -> tuple[int, dict[str, Any]]:
         """Run a command, and return its exit code and its JSON."""
@@ -118,7 +133,9 @@ class Site:
         def judge() -> list[str]:
             code, overview = self.ask()
             members, names = len(self.expected.members), [each.name for each in self.add_ended_servers(lost)]
-            return judge_overview(overview, code, members=members, lost=names, snapshot=snapshot)
+            return judge_overview(
+                overview, code, members=members, lost=names, snapshot=snapshot, has_daemon=self.has_daemon
+            )
 
         self.flaws += poll_flaws(judge, OVERVIEW_S, known)
 

@@ -22,6 +22,7 @@ from tests.tools.year import administrator
 from tests.tools.year.advice import follow_advice
 from tests.tools.year.checker import compare_values
 from tests.tools.year.client_data import NAMESPACES, mark_revision, read_secrets, write_changes, write_secrets
+from tests.tools.year.incidents import begin_with_empty_machine, corrupt_members, lose_quorum, meet_two_faults
 from tests.tools.year.inventory import add_members, format_distant_cron
 from tests.tools.year.labs import NEXT_ETCD, count_fixed_members
 from tests.tools.year.restores import judge_restore
@@ -29,7 +30,7 @@ from tests.tools.year.site import POLL_S, Backup, poll_flaws
 from tests.tools.year.site_loss import lose_site
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable
 
     from deploy.lab.spec import Node
     from tests.tools.year.site import Site
@@ -50,10 +51,6 @@ def maintain_cluster(site: Site, _: str) -> None:
 
 def list_restart_gates(site: Site) -> tuple[str, ...]:
     return ("single-member",) if len(site.expected.members) == 1 else ()
-
-
-def list_events_gates(site: Site) -> tuple[str, ...]:
-    return ("second-etcd",) if site.lab.spec.shape == "kubespray" else ()
 
 
 def rotate_certificates(site: Site, _: str) -> None:
@@ -100,7 +97,7 @@ def change_members(
         administrator.prepare_node(site.lab, node, site.release)
     add_members(site.lab, added)
     removals = [word for node in removed for word in ("--remove", node.name)]
-    gates = (*(SHARED_MACHINE if added else ()), *(list_events_gates(site) if removed else ()))
+    gates = (*(SHARED_MACHINE if added else ()), *(site.list_events_gates() if removed else ()))
     advice = site.run_operation(runbook, *removals, outcome=outcome, gates=gates)
     members = (*(each for each in site.expected.members if each not in removed), *added)
     site.expected, site.free = replace(site.expected, members=members), (*site.free[len(added) :], *removed)
@@ -109,36 +106,18 @@ def change_members(
 
 def lose_member(site: Site, position: str) -> None:
     node = get_member(site, position)
-    wipe_members(site, [node])
-    site.run_operation("replace-member", *follow_advice(site, "replace-member"), outcome="replaced")
-
-
-def wipe_members(site: Site, nodes: Sequence[Node]) -> None:
-    for node in nodes:
-        wipe_data(site.lab, node)
+    wipe_data(site.lab, node)
     site.wiped = True
-    site.check_overview(lost=nodes)
-
-
-def lose_quorum(site: Site, source: str) -> None:
-    """Wipe a majority, or for `backup` all members, and follow the advice. It has to keep all that can be kept."""
-    members, has_survivor = site.expected.members, source == "member"
-    with judge_restore(site, has_log=site.continuous, loses_least=has_survivor or site.continuous) as restore:
-        if site.continuous:
-            site.wait_for_log()
-        wipe_members(site, members[: len(members) // 2 + 1] if has_survivor else members)
-        if not has_survivor:
-            restore.note_overview()
-        restore.run(*follow_advice(site, "restore", list_events_gates(site)), gates=list_events_gates(site))
-    if not (has_survivor or site.continuous):
-        site.expected = replace(site.expected, data=site.backups[max(site.backups)].data)
+    site.check_overview(lost=[node])
+    site.run_operation("replace-member", *follow_advice(site, "replace-member"), outcome="replaced")
 
 
 def restore_backup(site: Site, number: str) -> None:
     """Restore the backup of that step. If the step has failed to take one, take the one before it."""
     backup = site.backups[max(each for each in site.backups if each <= int(number))]
     with judge_restore(site, has_log=False) as restore:
-        restore.run("--snapshot", backup.snapshot, gates=("quorum-healthy", *list_events_gates(site)))
+        restore.pause_writer()
+        restore.run("--snapshot", backup.snapshot, gates=("quorum-healthy", *site.list_events_gates()))
     site.expected = replace(site.expected, data=backup.data)
 
 
@@ -148,7 +127,8 @@ def restore_moment(site: Site, _: str) -> None:
         revision = mark_revision(site.lab)
         write_changes(site.lab, site.expected.data, site.number + 2)  # it deletes what this step has added
         site.wait_for_log()
-        restore.run("--revision", str(revision), gates=("quorum-healthy", *list_events_gates(site)))
+        restore.pause_writer()
+        restore.run("--revision", str(revision), gates=("quorum-healthy", *site.list_events_gates()))
 
 
 def undo_deletion(site: Site, _: str) -> None:
@@ -189,11 +169,10 @@ def edit_inventory(site: Site, what: str) -> None:
 
 def restart_daemon(site: Site, how: str) -> None:
     if how == "kill":
-        site.product.kill("daemon")
-        site.product.kill("temporal")
+        site.kill_daemon()
     else:
         site.require("down")
-    site.product.up()
+    site.start_daemon()
 
 
 STEPS: dict[str, Callable[[Site, str], None]] = {
@@ -212,4 +191,7 @@ STEPS: dict[str, Callable[[Site, str], None]] = {
     "restore": restore_backup,
     "moment": restore_moment,
     "deletion": undo_deletion,
+    "empty-machine": begin_with_empty_machine,
+    "corrupt": corrupt_members,
+    "two-faults": meet_two_faults,
 }
