@@ -66,9 +66,8 @@ async def run_doctor(wiring: Wiring, cluster: str = "") -> tuple[list[DoctorChec
         cluster_ids[name] = result.cluster_id
         return [*daemon.describe_rehearsal(name), *result.checks]
 
-    diagnosis = asyncio.ensure_future(diagnose_clusters(wiring, names))
     checks = await collect_checks(check_own_machine(settings), *map(rehearse_cluster, names))
-    overview = await diagnosis
+    overview = await diagnose_clusters(wiring, names)  # beside the checks, it would make a slow node time out
     checks = [
         DoctorCheck("config", str(settings.path), ok=True, evidence=f"clusters: {', '.join(names)}"),
         *check_usable(overview),
