@@ -44,7 +44,7 @@ def merge_gates(gates: Iterable[Gate]) -> tuple[Gate, ...]:
         first = merged.setdefault(gate.id, gate)
         if first != gate:
             evidence = f"{first.evidence}; {gate.evidence}"
-            merged[gate.id] = Gate(gate.id, evidence, overridable=first.overridable and gate.overridable)
+            merged[gate.id] = replace(first, evidence=evidence, overridable=first.overridable and gate.overridable)
     return tuple(merged.values())
 
 

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from quorate.backup.snapshot_file import FileLocation, SnapshotFile
 from quorate.cluster.data_source import MemberSource
 from quorate.continuous.changes import Moment
 from quorate.engine.approved_plan import ApprovedPlan, BundleRef, MemberReplacement, MomentSource, NodePlan
@@ -94,6 +95,7 @@ def test_plan_difference_covers_every_digest_field(name: str) -> None:
         "replaced": MemberReplacement("a", "a1", JOINING_ETCD),
         "bundle": BundleRef("bundle.tar.zst", "0" * 64, "1" * 64),
         "moment": MomentSource(Moment("demo/b", "chain", 9, "2" * 64, 1.0, 2.0), "manifest.json", "3" * 64),
+        "file": SnapshotFile(FileLocation("/x.db"), 1, "4" * 64, "5" * 64, 9, "3.6", (), auth=False),
         "reversion": Reversion("shop", "", 9),
         "undeletion": Undeletion("shop", (), None, (), (), ()),
     }

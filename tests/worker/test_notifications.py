@@ -286,7 +286,7 @@ class TestDeadMansSwitch:
         (ping,) = [check.run for check in monitor.list_own_thread_checks() if check.name == "dead man's switch"]
         ping()
         assert hook.calls == [("GET", f"/{SECRET}", None)]
-        monitor.temporal.answered_at -= 100.0
+        monitor.temporal.answered_at = time.monotonic() - 100.0
         with pytest.raises(Failed, match="has not answered for 100 s"):
             ping()
         assert len(hook.calls) == 1

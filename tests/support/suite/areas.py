@@ -13,17 +13,17 @@ AREAS = {
     "certificates": "authority certificate rotation tls",
     "change-log": "change_log changes_cli fold follower log_ moment paced_loop released_log segment test_changes",
     "commands": """cli command completion dry_run failure_words formatting help incident_wording line_display
-        local_progress results terminal timeout_messages times worker/test_tables""",
+        local_progress progress_screen results terminal timeout_messages times worker/test_tables""",
     "console": "console phone read_only_api",
     "daemon": """adoption attempt_times cron daemon down e2e/test_systemd embedded free_ports leadership logs
         namespace parallel_requests private_server process_state registry removal request_payload runbook_values
         schedule server_errors soak standby state_ step_ task_ temporal timed_out timeouts watchdog wiring
         wrong_clock""",
     "deployment": "compose container_image demo deployment helm install_page installation kit newest_python",
-    "diagnosis": """advice api_rights before_and_after cluster_history cluster_observer comparison corruption
+    "diagnosis": """advi api_rights before_and_after cluster_history cluster_observer comparison corruption
         data_differs deleted_data diagnosis doctor empty_clusters exit_reason finding health inspect junit
         key_differences next_commands outage preflight probe recovery_options slow_ speed_limits starting_members
-        survey""",
+        survey overview unusable_kubernetes""",
     "distributions": """bootstrap containerd control_plane distribution endpoint_pods external_api installer k0s k3s
         kubeadm kubelet rke2 server_state shapes stand_in start_survey static_pod supervisor uutils virtual_ip""",
     "drill": "drill member_guard member_watch proof prove rehearsal sandbox scenario test_fault timing",
@@ -40,7 +40,7 @@ AREAS = {
         blank_nodes cancel_and_hold cluster_verification containerd data_locations directory_swap disk
         failures far_link file_users firewall freeze from_member gate image installed_version kept_data
         key_lists kubernetes_corrections lay left_out lost_ plan point_of_no_return port_waits process_kinds program
-        recovery restore robustness same_cluster shared_reads site tidy tool wiped""",
+        recovery restore robustness same_cluster shared_reads site tidy tool wiped write_stop""",
     "ssh": """batch converge distance far_link forwarding host machines node_output node_scripts noisy_nodes openssh
         proxy ssh test_guard""",
     "stores": "azure cache directory_marker far_link object_lock s3 store upload",
