@@ -68,7 +68,7 @@ def record_screens(workstation: Workstation) -> dict[str, str]:
 def tidy_screen(screen: str) -> str:
     """Replace the paths of this machine, and drop the lines of running steps, which a terminal overwrites."""
     shown = screen.replace(str(HOME), SHOWN_HOME).replace(sys.prefix, SHOWN_ENVIRONMENT)
-    return re.sub(r"^(running|waits) .*\n", "", shown, flags=re.MULTILINE)
+    return re.sub(r"^(running|waits|still) .*\n", "", shown, flags=re.MULTILINE)
 
 
 def omit_plan(screen: str) -> str:
