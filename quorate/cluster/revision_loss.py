@@ -49,6 +49,14 @@ def account_moment_loss(seen: ClusterState, moment: Moment) -> LossAccount:
     return account
 
 
+def account_member_loss(seen: ClusterState, cluster_id: str, revision: int) -> LossAccount:
+    """Account for a member's data before it is taken. If it has the newest moment, it loses no more than that."""
+    moment = get_answer(seen.writes.latest_moment, None)
+    has_moment = moment and get_chain_cluster_id(moment.chain) == cluster_id and moment.revision <= revision
+    began_after = account_moment_loss(seen, moment).began_after if moment and has_moment else 0.0
+    return LossAccount(began_after, ended_before=account_source_loss(seen, cluster_id, 0, 0.0).ended_before)
+
+
 def count_revisions_since(seen: ClusterState, cluster_id: str, revision: int) -> int:
     """Return how many revisions at least were written since then; 0 if nothing is known."""
     related = seen.related()

@@ -105,7 +105,8 @@ class Plan:
     def write_loss(self) -> WriteLoss | None:
         """The first of `losses` as a value; None unless the plan takes writes back."""
         extent = parse_loss_extent(self.losses[0]) if self.losses else ""
-        return (self.loss or LossAccount(0.0)).build_write_loss(extent, self.surveyed_at) if extent else None
+        account = self.loss if self.loss and not self.chosen.source else LossAccount(0.0)  # a member names no time
+        return account.build_write_loss(extent, self.surveyed_at) if extent else None
 
     def age_losses(self, now: float) -> "Plan":
         """Return the plan as an approver has to read it later: a cluster that takes writes loses more by then."""

@@ -20,8 +20,8 @@ from quorate.cluster.history import find_cluster_id
 from quorate.cluster.power import parse_power_claims
 from quorate.cluster.revision_loss import (
     account_backup_loss,
+    account_member_loss,
     account_moment_loss,
-    account_source_loss,
     describe_lost_revisions,
 )
 from quorate.cluster.state import Absences, ClusterState
@@ -592,9 +592,9 @@ def build_member_snapshot_ref(request: OperationRequest[RestoreOptions], holding
 
 
 def account_restore_loss(origin: RestoreOrigin, seen: ClusterState) -> LossAccount:
-    """Account for the source of a plan. Of a member's data only the end is known before it is taken."""
+    """Account for the source of a plan."""
     if not isinstance(origin, Manifest):
-        return LossAccount(0.0, ended_before=account_source_loss(seen, origin.cluster_id, 0, 0.0).ended_before)
+        return account_member_loss(seen, origin.cluster_id, origin.revision)
     survey = seen.restore.moment_survey
     return (
         account_moment_loss(seen, survey.moment)

@@ -4,9 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.cluster.revision_loss import account_backup_loss
+from quorate.cluster.revision_loss import account_backup_loss, account_member_loss, account_moment_loss
 from quorate.cluster.state import LastWrites, OutageDetails
 from quorate.cluster.write_stop import VALID_S, find_write_stop
+from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.database.wal import LogPosition
 from quorate.errors import NoAnswer
 from quorate.etcd.data_loss import LossAccount
@@ -71,3 +72,11 @@ def test_source_that_is_dated_in_the_future_has_no_bound():
 def test_stop_of_members_without_logs_counts_only_for_minutes(after_s, most_s):
     earlier = find_write_stop(replace(look(60), outage=OutageDetails()))
     assert estimate_loss(replace(look(after_s, earlier_stop=earlier), outage=OutageDetails())).most_s == most_s
+
+
+def test_member_that_has_the_newest_moment_loses_no_more_than_that():
+    seen, cluster_id = look(60, latest_moment=MOMENT), get_chain_cluster_id(MOMENT.chain)
+    of_moment = account_moment_loss(seen, MOMENT)
+    assert account_member_loss(seen, cluster_id, MOMENT.revision).began_after == of_moment.began_after > 0
+    assert account_member_loss(seen, cluster_id, MOMENT.revision - 1).began_after == 0
+    assert account_member_loss(seen, "other", MOMENT.revision).began_after == 0
