@@ -29,8 +29,8 @@ def estimate_least_loss(
     it lacks may all be heartbeats.
     """
     account = account_loss(samples, backup.cluster_id, backup.revision, backup.created_at.timestamp(), now)
-    if log:
-        account = account.without_heartbeats().narrow(LossAccount(log.find_recovery_point(now)))
+    if log and (complete_at := log.find_recovery_point(now)):
+        account = account.without_heartbeats().narrow(LossAccount(complete_at))
     return account.estimate(now)
 
 

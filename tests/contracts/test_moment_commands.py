@@ -174,7 +174,7 @@ def test_plan_of_latest_and_of_its_printed_command_have_one_digest(cli: InProces
     _, latest = cli.json("plan", "restore", "demo", "--at", "latest")
     _, named = cli.json("plan", "restore", "demo", "--snapshot", logged.backup.id, "--revision", "32")
     assert (latest["moment"]["revision"], latest["digest"]) == (32, named["digest"])
-    _, out, _ = cli("plan", "restore", "demo", "--revision", "20")
+    _, out, _ = cli("plan", "restore", "demo", "--revision", "20", "--verbose")
     assert "moment   revision 20, written at" in out
     assert "the first writes that are lost" in out
 

@@ -228,7 +228,8 @@ class TestCommandsWithoutDaemon:
     def test_status_shows_every_cluster_and_next_command(self, cli: InProcessCli) -> None:
         code, out, _ = cli()
         assert code == 3
-        assert "up --detach" in out
+        assert "no daemon: " in out
+        assert out.endswith(" doctor demo\n")  # no node answers, and a daemon would not change that
         code, output = cli.json()
         assert (code, output["daemon"], [each["cluster"] for each in output["clusters"]]) == (3, False, ["demo"])
 

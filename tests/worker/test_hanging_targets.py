@@ -125,14 +125,14 @@ def hanging_api_server(place: Place) -> Iterator[str]:
 
 
 Hang = Callable[[Place], AbstractContextManager[str]]  # says how it is named
-LOOK = ("", "inspect demo", "plan restore demo", "plan replace-member demo a", "doctor demo")
+LOOK = ("--verbose", "inspect demo --verbose", "plan restore demo", "plan replace-member demo a", "doctor demo")
 PLANNED = ("tidy demo",)  # what begins an operation waits longer: a node may only be busy
 STORED = ("snapshots ls", "snapshots show demo/latest", "snapshots prune demo", "keys ls demo", "operations show x-1")
 HANGS: tuple[tuple[Hang, tuple[str, ...]], ...] = (
     (hanging_store, (*LOOK[:3], "doctor demo", *STORED)),
     (hanging_sshd, (*LOOK, "hosts ls demo", *PLANNED)),
     (hanging_node, (*LOOK, *PLANNED)),
-    (hanging_etcd, ("doctor demo", "defrag demo --confirm demo")),
+    (hanging_etcd, ("doctor demo --verbose", "defrag demo --confirm demo")),
     (hanging_api_server, ("inspect demo",)),
 )
 
