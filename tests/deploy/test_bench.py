@@ -58,4 +58,7 @@ def test_simulated_clusters_are_healthy_until_one_loses_its_quorum():
         for member in fleet.clusters[0].etcd.members[1:]:
             member.kill()
         clusters = Quorate(fleet).read("--timeout", "30s", fine=(3,))["clusters"]
-    assert {each["cluster"]: each["state"] for each in clusters} == {"c0000": "FAIL", "c0001": "OK", "c0002": "OK"}
+    states = {each["cluster"]: each["state"] for each in clusters}
+    assert states == {"c0000": "FAIL", "c0001": "WARN", "c0002": "WARN"}
+    warnings = [finding["id"] for each in clusters if each["state"] == "WARN" for finding in each["findings"]]
+    assert warnings == ["no-daemon"] * 2  # the fleet has schedules, and the test starts no daemon
