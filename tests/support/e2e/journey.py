@@ -57,8 +57,8 @@ class Journey:
         typed.result()
 
     def start_daemon(self) -> None:
-        """Start the daemon after it was killed. Its lock may stay for a moment."""
-        wait_until(lambda: self.try_command("up", "--detach") == 0, poll_s=0.5)
+        """Start the daemon after it was killed. Its lock may stay for a moment. JSON waits for no diagnosis."""
+        wait_until(lambda: self.try_command("up", "--detach", "-o", "json") == 0, poll_s=0.5)
 
     def try_command(self, *words: str) -> int:
         """Run a command that may have to be repeated, and return its exit code."""

@@ -56,7 +56,7 @@ def measure_backlog(say: Say) -> tuple[float, float]:
         os.sync()  # or the backlog would slow down the writes that are compared with
         began = time.monotonic() + QUIET_S
         quiet_ms = time_writes(site, lambda: time.monotonic() > began)
-        pool.submit(run_quorate, config, "up", "--detach")
+        pool.submit(run_quorate, config, "up", "--detach", "-o", "json")  # a diagnosis would slow down the writes
         stored = pool.submit(poll_until, lambda: find_stored_revision(site.home) >= revision, CATCH_UP_S, 0.25)
         behind_ms = time_writes(site, stored.done)
         if not stored.result():

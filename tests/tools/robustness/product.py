@@ -50,8 +50,8 @@ class Product:
         return parse_object(self.run(*words, "-o", "json").stdout)
 
     def up(self) -> None:
-        """A daemon that was just killed may need a second try."""
-        if not poll_until(lambda: self.run("up", "--detach").returncode == 0, UP_S, 0.5):
+        """A daemon that was just killed may need a second try. The text would end with a diagnosis of the nodes."""
+        if not poll_until(lambda: self.run("up", "--detach", "-o", "json").returncode == 0, UP_S, 0.5):
             raise LabError(f"`quorate up --detach` does not succeed; see {self.state / 'daemon.log'}")
 
     def down(self) -> None:
