@@ -61,7 +61,8 @@ def installed(lab, tmp_path_factory):
     type_on(lab, machine, install, "/root/clone")
     type_on(lab, machine, f"quorate init quorate@{lab.nodes[0].address} --cluster prod --store /srv/backups")
     type_on(lab, machine, f"quorate up --detach\n{MOVE_FILES}")
-    assert "the daemon has done the checks" in type_on(lab, machine, start)
+    type_on(lab, machine, start)
+    assert "the daemon has done the checks" in type_on(lab, machine, "quorate doctor --verbose", "/etc/quorate")
     return machine
 
 

@@ -1,8 +1,10 @@
 """Backup, wreck, restore, proof: on real nodes, with the commands that people type."""
 
 import contextlib
+import re
 import time
 from collections.abc import Iterator
+from itertools import filterfalse
 from pathlib import Path
 
 import pytest
@@ -19,6 +21,8 @@ from tests.support.waiting import wait_until
 pytestmark = pytest.mark.lab
 TLS = ("ca", "cert", "key")
 HEALTHY = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
+# For a broken cluster, `init` decides these fields by itself. In a draft they are marked.
+DECIDED = re.compile(r"stores\.|temporal\.binary|clusters\.[^.]+\.(backup|trust|environment|objectives)\b")
 
 
 @pytest.mark.long
@@ -32,7 +36,8 @@ def test_restore_after_quorum_loss_recovers_whole_backup(bare: QuorateCli, tmp_p
     drawn = draft_inventory(
         bare.lab, tmp_path, *existing_credentials(bare.lab)
     )  # somebody may hear of Quorate only now
-    assert (drawn.code, drawn.differing(bare.lab)) == (3, set())
+    differing = drawn.differing(bare.lab)
+    assert (drawn.code, "stores.local" in differing, set(filterfalse(DECIDED.match, differing))) == (3, True, set())
     inspected = bare.json("inspect", bare.cluster, exit_code=3)
     assert any("restore" in (finding.get("next") or "") for finding in inspected["findings"])
     result = bare.restore()

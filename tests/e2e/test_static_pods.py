@@ -1,5 +1,7 @@
 """A control plane as kubeadm makes it: static pods under a real kubelet, wrecked and restored."""
 
+import re
+from itertools import filterfalse
 from pathlib import Path
 
 import pytest
@@ -14,6 +16,8 @@ from tests.support.e2e.undone_restore import cancel_during_step, read_node
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]
+# For a broken cluster, `init` decides these fields by itself. In a draft they are marked.
+DECIDED = re.compile(r"stores\.|temporal\.binary|clusters\.[^.]+\.(backup|trust|environment|objectives)\b")
 
 
 def test_init_drafts_kubeadm_inventory_and_fetches_credentials(kubeadm: QuorateCli, tmp_path: Path) -> None:
@@ -41,7 +45,8 @@ def test_static_pod_cluster_is_restored_with_unchanged_manifests(kubeadm: Quorat
     drawn = draft_inventory(
         kubeadm.lab, tmp_path, *existing_credentials(kubeadm.lab)
     )  # somebody may hear of Quorate only now
-    assert (drawn.code, drawn.differing(kubeadm.lab)) == (3, set())
+    differing = drawn.differing(kubeadm.lab)
+    assert (drawn.code, "stores.local" in differing, set(filterfalse(DECIDED.match, differing))) == (3, True, set())
     with trace_ssh(kubeadm.lab):
         result = kubeadm.restore()
     assert (result["outcome"], result["snapshot"]) == ("restored", snapshot)

@@ -181,7 +181,7 @@ def test_ended_credentials_are_named_and_the_log_has_no_gap_once_they_are_renewe
     user.journal.write_keys()
     restore = "restore prod --override-gate quorum-healthy --reason test --confirm prod"
     for command in (
-        *("doctor prod", "backup prod", "snapshots prune prod --confirm prod"),
+        *("doctor prod --verbose", "backup prod", "snapshots prune prod --confirm prod"),
         *(f"{restore} --snapshot latest", f"{restore} --at latest"),
     ):
         refused = user.machine.cli.run(*command.split())
