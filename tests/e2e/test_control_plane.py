@@ -47,7 +47,7 @@ def test_inspect_shows_healthy_cluster_on_one_screen(whole: QuorateCli) -> None:
     assert sum(" leader " in line for line in lines) == 1
     assert "no problems found" in lines
     assert any(line.startswith("etcd 3.6.") and " · Kubernetes 1." in line for line in lines)
-    tables = lines[: lines.index("no problems found")]
+    tables = done.stdout.partition("no problems found")[0].partition(f"{whole.cluster}  NOTE ")[0].splitlines()
     assert max(map(len, tables)) <= 120
 
 

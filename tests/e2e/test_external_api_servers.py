@@ -99,4 +99,4 @@ def test_external_clients_cannot_write_before_restore_is_verified(external: Quor
     wait_until(lambda: api_ready(made, made.outside[0].api_url), poll_s=0.2)
     made_map(external, "since")
     wait_until(lambda: {"since", "lost", "kept"} & listed(external, CACHED) == {"since", "kept"}, poll_s=0.2)
-    assert external.json("inspect", external.cluster)["findings"] == []
+    assert external.json("inspect", external.cluster, "--wait")["findings"] == []

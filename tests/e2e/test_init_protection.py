@@ -126,9 +126,10 @@ def test_init_on_emptied_cluster_asks_on_terminal_and_displaces_no_backup(
     code, screen = run_on_terminal(["init", other.node], answers, other.home, other.environment | other.aws_variables)
     assert (code, "your key file names this signer" in screen) == (3, True), screen
     assert load_settings(other.cli.config).get_cluster("prod").backup.schedule is None
-    other.type("quorate up --detach")
+    assert "quorate up --detach" in NEXT_LINE.findall(screen)[-1][0], screen
+    assert other.type("quorate up --detach").next == "quorate freeze prod"  # the emptied cluster is an impostor
     assert [each["snapshot"] for each in other.cli.json("snapshots", "ls", "prod")["snapshots"]] == [backup]
-    refused = other.type(f"{NEXT_LINE.findall(screen)[-1][0]} --confirm prod", exit_code=4)
+    refused = other.type(f"quorate restore prod --snapshot {backup} --confirm prod", exit_code=4)
     gates = re.findall(r"--override-gate [\w-]+", refused.said)
     assert restore(other, f"quorate restore prod --snapshot {backup} {' '.join(gates)} --reason empty") == backup
 
@@ -163,8 +164,8 @@ def test_added_cluster_is_backed_up_and_other_bytes_stay(machine: NewMachine) ->
     machine.type("quorate up --detach")
     added = machine.type(f"quorate init {machine.node} --add --cluster stage")
     assert machine.cli.config.read_bytes().startswith(before)
-    machine.type(added.next)
     assert machine.wait_for_backup("stage")["outcome"] == "verified"
+    machine.type(added.next)  # a backup would be refused while the daemon takes the first one
 
 
 def test_cluster_that_is_added_in_a_file_of_its_own_is_backed_up(machine: NewMachine) -> None:

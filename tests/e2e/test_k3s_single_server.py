@@ -76,6 +76,7 @@ def test_own_certificates_follow_those_of_the_server(machine, monkeypatch):
     after = wiring.credential_expiry.read_expiries(wiring.settings.get_cluster("prod"))
     assert {kind for kind in before if after[kind] > before[kind]} == {"etcd-client", "kubeconfig"}
     machine.type("quorate backup prod")
+    machine.cli.run("inspect", "prod", "--wait")  # `doctor` fails until the controllers have their Leases again
     assert "is newer than" not in machine.type("quorate doctor prod --verbose").said
 
 

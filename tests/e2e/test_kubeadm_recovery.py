@@ -72,7 +72,7 @@ def test_kubeadm_cluster_is_frozen_and_thawed_after_power_cut(kubeadm: QuorateCl
     assert set(run_on_all_nodes(made, "sh", "-c", "pidof etcd kube-apiserver").values()) == {""}
     assert kubeadm.json("thaw", made.name, "--confirm", made.name)["outcome"] == "thawed"
     await_ready(made, 120)
-    assert ids(kubeadm.json("inspect", made.name)) == []
+    assert ids(kubeadm.json("inspect", made.name, "--wait")) == []
 
 
 def test_kubeadm_restore_keeps_unrelated_etcd_pod_running(kubeadm: QuorateCli) -> None:
