@@ -158,7 +158,9 @@ class RestoreSurveyor(ClusterSurveyor):
         )
         if not get_running_version(versioned):
             return seen, source
-        return replace(seen, nodes=self._add_restore_tools(request.settings, request.store, versioned).nodes), source
+        return replace(
+            seen, nodes=self._add_restore_tools(request.cluster, request.settings, request.store, versioned).nodes
+        ), source
 
     def _start_bulk_logins(self, request: OperationRequest[RestoreOptions]) -> None:
         """Open the second connection to distant nodes beside the survey, whose later part needs it."""
@@ -383,7 +385,7 @@ class RestoreSurveyor(ClusterSurveyor):
         """Give each node whose image yields no restore tool that of the store, or else that of `etcd.programs`."""
         seen = add_image_problems(self.hosts, name, cluster, seen, seen.reachable)
         has_problem = any(node.image_problem for node in seen.reachable.values())
-        return self._add_restore_tools(cluster, store, seen) if has_problem else seen
+        return self._add_restore_tools(name, cluster, store, seen) if has_problem else seen
 
     def add_forwarding(self, name: str, cluster: Cluster, seen: ClusterState) -> ClusterState:
         """Add the nodes whose etcd is reachable neither through their sshd nor from this machine."""

@@ -5,7 +5,7 @@ import socket
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor, wait
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from threading import Lock, Timer
 from typing import Any, Self
@@ -35,7 +35,7 @@ from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.moment_survey import MomentSurvey
 from quorate.engine.operation_records import load_lineages
-from quorate.errors import NoAnswer, Unreachable
+from quorate.errors import NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus, EtcdTarget, build_etcd_target, compute_quorum
 from quorate.etcd.membership import get_member_list
 from quorate.etcd.revision_clock import RevisionSample
@@ -47,7 +47,8 @@ from quorate.node.controllers.controller_pause import SCRIPT as RESUME_SCRIPT
 from quorate.node.facts.certificates import Certificate, normalize_address
 from quorate.node.facts.etcd_config import build_config_probe
 from quorate.node.facts.probe import NodeState, Probe
-from quorate.node.programs.restore_tool import find_restore_tool
+from quorate.node.programs.installed_version import build_version_query, get_image_version, parse_etcd_version
+from quorate.node.programs.restore_tool import find_restore_tool, lacks_restore_tool
 from quorate.ports import (
     Certificates,
     Cipher,
@@ -242,7 +243,7 @@ class ClusterSurveyor:
         seen = self._renew_outdated_answers(cluster, seen)
         link = self.links.find_farthest(each.host for each in cluster.members)
         outage = OutageSurveyor(self.hosts, name, cluster, self.limits.outage_s, link.is_distant).survey(seen)
-        seen = self._add_restore_tools(cluster, store, replace(seen, outage=outage))
+        seen = self._add_restore_tools(name, cluster, store, replace(seen, outage=outage))
         if seen.has_quorum and not find_impostor_evidence(seen):
             self.keep_write_stop(name, None)
             return seen
@@ -343,10 +344,30 @@ class ClusterSurveyor:
             and self.is_logged_in(build_node(name, cluster, member))
         }
 
-    def _add_restore_tools(self, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
+    def read_etcd_version(self, name: str, cluster: Cluster, seen: ClusterState) -> str:
+        """Return the version that runs or was backed up, else the one that the nodes would start; "" if unknown."""
+        if version := get_running_version(seen):
+            return version
+        for member, state in seen.reachable.items():
+            version = get_image_version(cluster, state)
+            if not version and (query := build_version_query(cluster, state)):
+                with suppress(QuorateError):
+                    output = self.hosts.read(build_node(name, cluster, cluster.member(member, name)), query)
+                    version = parse_etcd_version(b"".join(output).decode(errors="replace"))
+            if version:
+                return version
+        return ""
+
+    def _choose_tool_version(self, name: str, cluster: Cluster, seen: ClusterState) -> str:
+        """Ask the nodes only if one needs a tool. The machines of a lost site get the version of its backups."""
+        needs_tool = lacks_restore_tool(cluster.etcd, seen.reachable.values()) and not cluster.backup.restore_from
+        return self.read_etcd_version(name, cluster, seen) if needs_tool else get_running_version(seen)
+
+    def _add_restore_tools(self, name: str, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
         """Give each node without a restore tool that of the store, or else that of `etcd.programs`."""
-        seen = self._add_stored_tools(cluster, store, seen)
-        source, version, releases = cluster.etcd.programs, get_running_version(seen), self.releases
+        version = self._choose_tool_version(name, cluster, seen)
+        seen = self._add_stored_tools(cluster, store, seen, version)
+        source, releases = cluster.etcd.programs, self.releases
         if not (source and version and releases):
             return seen
         nodes_without_tool = {
@@ -364,12 +385,11 @@ class ClusterSurveyor:
         }
         return replace(seen, nodes={**seen.nodes, **found})
 
-    def _add_stored_tools(self, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
+    def _add_stored_tools(self, cluster: Cluster, store: Store, seen: ClusterState, version: str) -> ClusterState:
         """Add the store's restore tools for nodes that have none."""
         nodes_without_tool = {
             name: node for name, node in seen.reachable.items() if not find_restore_tool(cluster.etcd, node).version
         }
-        version = get_running_version(seen)
         if not nodes_without_tool or not version or seen.store_error:
             return seen
         objects, signers = self.stores.at(store), TrustedSigners(self.signatures, cluster.trust, self.read_own_key())

@@ -254,7 +254,7 @@ def list_draft_findings(met: tuple[VisitedNode, ...], who: MemberRoster) -> Iter
             yield from (f"{each.name} {obstacle}" for obstacle in installation.restore_obstacles)
     if not who.proven:
         alone = "; if there are others, name them with --host MEMBER=ADDRESS" if len(who.members) == 1 else ""
-        yield f"no member answers, so the member list is only known from {who.source}{alone}"
+        yield f"no member answers, so the members are only known from {who.source}{alone}"
 
 
 @dataclass(frozen=True, slots=True)

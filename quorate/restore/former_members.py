@@ -1,5 +1,6 @@
 """How the members have changed since a backup, and which role their Nodes need after its restore."""
 
+import re
 import shlex
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -14,6 +15,7 @@ from quorate.ports import CRI_SOCKET_ANNOTATION, KubeNode
 ROLE_PREFIX = "node-role.kubernetes.io/"
 CONTROL_PLANE_LABELS = frozenset({f"{ROLE_PREFIX}control-plane", f"{ROLE_PREFIX}master"})
 LOAD_BALANCER_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"  # kubeadm sets it with the role
+SERVER_SUFFIX = re.compile(r"-[0-9a-f]{8}$")  # K3s and RKE2 add it to the node's name; their own snapshots have it
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,13 +31,19 @@ def compare_members(origin: RestoreOrigin, members: tuple[Member, ...]) -> Membe
     """Compare with the members of a backup. Those of a member's own data are not known in advance."""
     if not isinstance(origin, Manifest) or not origin.members:
         return MemberChanges()
-    then = {each.name: list_url_hosts(each.peer_urls) for each in origin.members}
     present = {host for each in members for host in (each.name, *each.hosts)}
+    then = {name_former_member(each.name, present): list_url_hosts(each.peer_urls) for each in origin.members}
     return MemberChanges(
         added=tuple(each.name for each in members if not then.get(each.name, set()) & set(each.hosts)),
         removed=tuple(name for name in then if name and name not in present),
         former_hosts=tuple(sorted(set(then).union(*then.values()) - present - {""})),
     )
+
+
+def name_former_member(name: str, present: set[str]) -> str:
+    """Return the name by which the inventory knows a member of a snapshot."""
+    node = SERVER_SUFFIX.sub("", name)
+    return node if name not in present and node in present else name
 
 
 def list_url_hosts(urls: Iterable[str]) -> set[str]:

@@ -25,6 +25,7 @@ from quorate.kubernetes.kubeadm_fields import (
 )
 from quorate.node.facts.flag_values import V2_NOTE
 from quorate.node.flags.unknown_flags import drop_removed_arguments
+from quorate.restore.former_members import MemberChanges, compare_members
 from quorate.runbooks.backup import (
     BackupSource,
     BackupStepInput,
@@ -188,3 +189,9 @@ def test_unreadable_store_names_its_copies() -> None:
         plan_restore(
             replace(REQUEST, settings=copied), change_state(CLUSTER_DOWN, manifests=(), store_error="not mounted")
         )
+
+
+def test_servers_in_a_snapshot_of_k3s_are_the_present_members():
+    members = restore_request(Path("/srv")).settings.members
+    named = tuple(ManifestMember(name=f"{each.name}-af050bb2", id="a1", peer_urls=each.peer_urls) for each in members)
+    assert compare_members(manifest().model_copy(update={"members": named}), members) == MemberChanges()

@@ -1,7 +1,6 @@
 """Fetch the release of etcd that a cluster runs, check it, and keep its programs for a restore."""
 
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -17,7 +16,7 @@ from quorate.backup.restore_tools import NodeTool
 from quorate.cluster.state import ClusterState
 from quorate.errors import BadInput, Corrupt, QuorateError, Unreachable
 from quorate.etcd.published_release import PublishedArchive, ReleaseSource
-from quorate.node.programs.installed_version import build_version_query, get_image_version, parse_etcd_version
+from quorate.node.programs.installed_version import parse_etcd_version
 from quorate.node.programs.restore_tool import RestoreTool, check_release_tool
 from quorate.remote.command import Node, Ticket, build_node
 from worker.runtime.proxies import find_proxy
@@ -38,20 +37,6 @@ def survey_tools(wiring: Wiring, cluster: str) -> ClusterState:
     return seen
 
 
-def read_installed_version(wiring: Wiring, cluster: str, seen: ClusterState) -> str:
-    """Read the version that the nodes of a stopped cluster would start; "" if none tells it."""
-    settings = wiring.settings.get_cluster(cluster)
-    for name, state in seen.reachable.items():
-        version = get_image_version(settings, state)
-        if not version and (query := build_version_query(settings, state)):
-            with suppress(QuorateError):
-                output = wiring.hosts.read(build_node(cluster, settings, settings.member(name, cluster)), query)
-                version = parse_etcd_version(b"".join(output).decode(errors="replace"))
-        if version:
-            return version
-    return ""
-
-
 def fetch_release(
     wiring: Wiring,
     cluster: str,
@@ -69,7 +54,7 @@ def fetch_release(
         for each in settings.members
         if each.name in seen.reachable
     }
-    version = get_running_version(seen) or read_installed_version(wiring, cluster, seen)
+    version = wiring.surveyor.read_etcd_version(cluster, settings, seen)
     if not nodes or not (version := version or parse_etcd_version(Path(source.location).name)):
         hint = "for the new machines of a lost site, set `backup.restore_from`"
         unknown = f"no node and no backup tells the version of etcd; {hint}" if nodes else "no node answers"
