@@ -1,6 +1,5 @@
 """How the members have changed since a backup, and which role their Nodes need after its restore."""
 
-import re
 import shlex
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -8,6 +7,7 @@ from urllib.parse import urlsplit
 
 from quorate.backup.catalogue import Manifest
 from quorate.cluster.data_source import RestoreOrigin
+from quorate.discovery.installation import RANDOM_ENDING
 from quorate.inventory.machines import Member
 from quorate.node.join.kubeadm_settings import copy_taints
 from quorate.ports import CRI_SOCKET_ANNOTATION, KubeNode
@@ -15,7 +15,6 @@ from quorate.ports import CRI_SOCKET_ANNOTATION, KubeNode
 ROLE_PREFIX = "node-role.kubernetes.io/"
 CONTROL_PLANE_LABELS = frozenset({f"{ROLE_PREFIX}control-plane", f"{ROLE_PREFIX}master"})
 LOAD_BALANCER_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"  # kubeadm sets it with the role
-SERVER_SUFFIX = re.compile(r"-[0-9a-f]{8}$")  # K3s and RKE2 add it to the node's name; their own snapshots have it
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,8 +40,8 @@ def compare_members(origin: RestoreOrigin, members: tuple[Member, ...]) -> Membe
 
 
 def name_former_member(name: str, present: set[str]) -> str:
-    """Return the name by which the inventory knows a member of a snapshot."""
-    node = SERVER_SUFFIX.sub("", name)
+    """Return the name by which the inventory knows a member. K3s and RKE2 add an ending to that of the node."""
+    node = RANDOM_ENDING.sub("", name)
     return node if name not in present and node in present else name
 
 
