@@ -11,11 +11,12 @@ from quorate.cluster.answers import NOT_ASKED
 from quorate.cluster.connectivity import list_dial_targets, needs_connection_tests
 from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.state import ClusterState, OutageDetails
-from quorate.database.last_revision import build_file_part_command, find_last_revision
+from quorate.database.last_revision import ReadAt, build_file_part_command, find_last_revision, is_database_empty
 from quorate.database.wal import (
     LogPosition,
     build_last_segment_command,
     build_log_ends_command,
+    lacks_writes,
     read_log_ends,
     read_log_position,
 )
@@ -39,61 +40,84 @@ class OutageSurveyor:
         """Ask what the first answers leave open. A healthy cluster is not asked, so it gets no load from surveys."""
         is_any_silent = any(isinstance(each, NoAnswer) for each in seen.etcd.values())
         needs_restore = not seen.has_quorum or find_impostor_evidence(seen)
-        with AttemptThreads(3) as pool:
+        with AttemptThreads(4) as pool:
             disks = pool.submit(self._read_log_positions, seen) if is_any_silent or not seen.has_quorum else None
             dials = pool.submit(self._test_connections, seen) if needs_connection_tests(seen) else None
             files = pool.submit(self._find_snapshots, seen) if needs_restore else None
+            empty = None if seen.has_quorum else pool.submit(self._list_empty_databases, seen)
+        positions = disks.result() if disks else {}
         return OutageDetails(
-            disks=disks.result() if disks else NOT_ASKED,
+            disks=positions if disks else NOT_ASKED,
             dials=dials.result() if dials else NOT_ASKED,
             snapshot_files=files.result() if files else NOT_ASKED,
+            blank_members=tuple(name for name in empty.result() if lacks_writes(positions.get(name)))
+            if empty
+            else (),
         )
+
+    @property
+    def database_path(self) -> str:
+        return f"{self.cluster.etcd.data_dir}/member/snap/db"
+
+    def _build_node(self, member: str) -> Node:
+        return build_node(self.name, self.cluster, self.cluster.member(member, self.name))
+
+    def _list_empty_databases(self, seen: ClusterState) -> list[str]:
+        silent = (name for name in seen.reachable if name not in seen.answering)
+        answers = ask_all(
+            [name for name in silent if seen.reachable[name].has_database(self.cluster.etcd.data_dir)],
+            lambda name: is_database_empty(build_file_reader(self.hosts, self._build_node(name), self.database_path)),
+            self.timeout_s,
+        )
+        return sorted(name for name, is_empty in answers.items() if is_empty is True)
 
     def _read_log_positions(self, seen: ClusterState) -> dict[str, LogPosition | NoAnswer]:
         """Read the logs of silent members, or of all without a quorum.
 
         They show which member has the most data, and its cluster id.
         """
-        nodes = {each.name: build_node(self.name, self.cluster, each) for each in self.cluster.members}
         logs = {
             name: log
             for name, node in seen.reachable.items()
             if (name not in seen.answering or not seen.has_quorum) and (log := get_wal_directory(self.cluster, node))
         }
-        database = f"{self.cluster.etcd.data_dir}/member/snap/db"
         return ask_all(
             logs,
             lambda name: read_data_position(
-                self.hosts, nodes[name], log=logs[name], database=database, is_distant=self.is_distant
+                self.hosts,
+                self._build_node(name),
+                log=logs[name],
+                database=self.database_path,
+                is_distant=self.is_distant,
             ),
             None if self.is_distant else self.timeout_s,
         )
 
     def _find_snapshots(self, seen: ClusterState) -> dict[str, tuple[FoundSnapshot, ...] | NoAnswer]:
-        def search(name: str) -> tuple[FoundSnapshot, ...]:
-            node = build_node(self.name, self.cluster, self.cluster.member(name, self.name))
-            return parse_found_snapshots(name, b"".join(self.hosts.read(node, build_snapshot_search(self.cluster))))
+        def search_node(name: str) -> tuple[FoundSnapshot, ...]:
+            output = self.hosts.read(self._build_node(name), build_snapshot_search(self.cluster))
+            return parse_found_snapshots(name, b"".join(output))
 
-        return ask_all(seen.reachable, search, self.timeout_s)
+        return ask_all(seen.reachable, search_node, self.timeout_s)
 
     def _test_connections(self, seen: ClusterState) -> dict[str, dict[str, str] | NoAnswer]:
         members = {each.name: each for each in self.cluster.members if each.name in seen.reachable}
 
         def dial_peers(name: str) -> dict[str, str]:
             probe = Probe(dials=list_dial_targets(self.cluster, members[name]))
-            return self.hosts.survey(build_node(self.name, self.cluster, members[name]), probe).dials
+            return self.hosts.survey(self._build_node(name), probe).dials
 
         return ask_all(members, dial_peers, self.timeout_s)
 
 
+def build_file_reader(hosts: RemoteNodes, node: Node, path: str) -> ReadAt:
+    return lambda offset, size_bytes: b"".join(hosts.read(node, build_file_part_command(path, offset, size_bytes)))
+
+
 def read_data_position(hosts: RemoteNodes, node: Node, *, log: str, database: str, is_distant: bool) -> LogPosition:
     """Read the end of a log, with the highest possible revision: the database's plus one for each later entry."""
-
-    def read_database(offset: int, size_bytes: int) -> bytes:
-        return b"".join(hosts.read(node, build_file_part_command(database, offset, size_bytes)))
-
     with AttemptThreads(1) as pool:
-        search = pool.submit(try_asking, find_last_revision, read_database)
+        search = pool.submit(try_asking, find_last_revision, build_file_reader(hosts, node, database))
         ends = read_log_ends(b"".join(hosts.read(node, build_log_ends_command(log)))) if is_distant else None
         position = ends or read_log_position(
             decompress_any(hosts.read(node, build_last_segment_command(log)), f"the log of {node.name}")

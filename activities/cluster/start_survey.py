@@ -36,7 +36,7 @@ from quorate.distributions.old_token import assume_token
 from quorate.distributions.server_state import ServerState
 from quorate.distributions.server_token import compute_bootstrap_key
 from quorate.distributions.start_checks import ExaminedServer, StartFindings, StartSituation
-from quorate.errors import NoAnswer, QuorateError, Refusal
+from quorate.errors import Corrupt, NoAnswer, QuorateError, Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.remote.command import Command, build_node
 from quorate.restore.distribution_gates import judge_start
@@ -62,12 +62,14 @@ def survey_start(surveyor: ClusterSurveyor, context: RestoreContext, directory: 
     ]
     is_distant = surveyor.links.find_farthest(each.host for each in settings.members).is_distant
     limit_bytes = OUTAGE_READ_BYTES_MAX if is_distant and not context.seen.has_quorum else PLAN_READ_BYTES_MAX
-    data = None
+    data, damage = None, ""
     try:
         with open_planned_database(surveyor, context, directory, limit_bytes) as chunks:
             data = parse_stored_data(read_database_keys(chunks, STORED_PREFIXES, directory, ignore_message))
     except QuorateError as error:
         unknown.append(f"the token that the data needs is unknown ({error}); {CHECKED_LATER}")
+        if isinstance(error, Corrupt) and context.source and not context.seen.answering.get(context.source.member):
+            damage = f"the data of {context.source.member} is damaged: {error}"
     states = {name: answer for name, answer in answers.items() if isinstance(answer, ServerState)}
     if bundle := context.token_bundle:
         token = read_bundled_token(
@@ -79,7 +81,7 @@ def survey_start(surveyor: ClusterSurveyor, context: RestoreContext, directory: 
     if (text := findings.evidence.get("token-differs")) and not (bundle or context.source or context.file):
         text += "; if the token was rotated after the backup, add --with-old-token"
         findings = replace(findings, evidence={**findings.evidence, "token-differs": text})
-    return replace(findings, unknown=(*unknown, *findings.unknown))
+    return replace(findings, unknown=(*unknown, *findings.unknown), damage=damage)
 
 
 @contextmanager

@@ -290,8 +290,10 @@ class NodeActivities:
         try:
             return self._loop(task, host, task.data_replay.start).receipt
         except (DidNotConverge, CommandFailed) as error:
-            said = host.do((task.data_replay.journal(),), self.services.tick).ran[0].tail
-            raise DidNotConverge(f"{error}; its journal ends: {said}") from error
+            queries = (task.data_replay.journal(), task.data_replay.build_fatal_query())
+            journal, fatal_lines = (host.do((each,), self.services.tick).ran[0].tail for each in queries)
+            damage = task.data_replay.explain_failure(task.share.node.name, fatal_lines)
+            raise damage or DidNotConverge(f"{error}; its journal ends: {fatal_lines or journal}") from error
 
     def _change_block(self, task: NodeStepInput, decide: Decide[NodeState, Command]) -> Receipt:
         """Pass over a node on which the plan of a restore has found no working firewall."""

@@ -144,6 +144,8 @@ def find_stopped_source(
         raise BadInput(
             f"{name} has no database in {settings.etcd.data_dir}: there is no data to restore", next=inspect
         )
+    if name in seen.outage.blank_members:
+        raise BadInput(f"the database of {name} is empty: there is no data to restore", next=inspect)
     scratch = build_temporary_etcd(settings, member, node)
     version = find_restore_tool(settings.etcd, node).version
     if isinstance(reach, LogPosition) and reach.cluster_id:

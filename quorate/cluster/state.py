@@ -71,6 +71,7 @@ class OutageDetails:
     disks: dict[str, LogPosition | NoAnswer] | NotAsked = NOT_ASKED  # where the log of each member ends
     dials: dict[str, dict[str, str] | NoAnswer] | NotAsked = NOT_ASKED  # by node and `host:port`
     snapshot_files: dict[str, tuple[FoundSnapshot, ...] | NoAnswer] | NotAsked = NOT_ASKED  # without a quorum
+    blank_members: tuple[str, ...] = ()  # without a quorum: those whose only data is what a failed start has created
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,6 +49,11 @@ def find_last_revision(read: ReadAt) -> LastRevision:
     return LastRevision(max(1, last, *compacted), int.from_bytes(numbers.get(b"consistent_index", b""), "big"))
 
 
+def is_database_empty(read: ReadAt) -> bool:
+    """Tell whether the database has never held a key. etcd creates such a file even if its start fails."""
+    return b"key" not in read_buckets(read)[0] or find_last_revision(read).revision == 1
+
+
 def read_buckets(read: ReadAt) -> tuple[dict[bytes, bytes], Callable[[int], bytes]]:
     """Return all buckets by name, and a function that reads a page by its number."""
     start = read(0, START_BYTES)

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
+from quorate.errors import CommandFailed, NoAnswer
 from quorate.protobuf import read_protobuf_integers, read_protobuf_message
 from quorate.remote.command import Command
 
@@ -51,6 +52,13 @@ class LogPosition:
     @property
     def uncommitted(self) -> int:
         return max(0, self.index - self.commit)
+
+
+def lacks_writes(log: LogPosition | NoAnswer | None) -> bool:
+    """Tell whether a log is missing, or has only the entries that etcd writes in term 1, before any election."""
+    if isinstance(log, NoAnswer):
+        return log.kind == CommandFailed.kind
+    return log is not None and bool(log.cluster_id) and log.term <= 1
 
 
 def build_last_segment_command(directory: str) -> Command:

@@ -109,18 +109,18 @@ class DiagnosisContext:
         return {
             name: units
             for name, units in find_frozen_processes(self.settings, self.seen).items()
-            if name not in aside and not (name in self.paused and name in self.seen.answering)
+            if name not in aside and not (name in self.paused_nodes and name in self.seen.answering)
         }
 
     @property
-    def paused(self) -> tuple[str, ...]:
+    def paused_nodes(self) -> tuple[str, ...]:
         """The nodes on which an undelete has stopped the controller manager."""
         return tuple(name for name, node in sorted(self.seen.reachable.items()) if RESUME_SCRIPT in node.paths)
 
     @property
     def expects_api(self) -> bool:
         """Tell whether Kubernetes should work: etcd serves, and Quorate has stopped nothing."""
-        is_stopped = self.claim or self.frozen or self.paused or list_held_servers(self.settings, self.seen)
+        is_stopped = self.claim or self.frozen or self.paused_nodes or list_held_servers(self.settings, self.seen)
         return bool(self.settings.kubernetes) and self.seen.has_quorum and not is_stopped
 
     def instead(self, name: str) -> str:
@@ -130,6 +130,7 @@ class DiagnosisContext:
         unit = self.unit(node)
         state = get_process(unit.unit).describe_bar() if unit.assert_failed and unit.gone else unit.state
         data = "its data exists" if self.has_data(node) else f"no database in {self.settings.etcd.data_dir}"
+        data = "its database is empty" if name in self.seen.outage.blank_members else data
         reason = find_exit_reason(node.signs.words) if unit.state in {"failed", "activating"} else ""
         verb = "has" if state == "failed" else "is"
         return f"{name}: {unit.unit} {verb} {state}, {data}" + (f"; last log line: {reason}" if reason else "")
@@ -140,14 +141,14 @@ class DiagnosisContext:
         A log that could not be read in time does not count as lost.
         """
         node, disk = self.seen.nodes.get(name), self.seen.log_positions.get(name)
-        stopped = isinstance(node, NodeState) and self.unit(node).gone and self.has_data(node)
+        stopped = isinstance(node, NodeState) and self.unit(node).gone and not self.wiped(name)
         if isinstance(disk, NoAnswer) and disk.kind != Unreachable.kind:
             return False  # etcd does not serve a database without its log
         return stopped and name not in self.frozen  # the bar would refuse a start
 
     def wiped(self, name: str) -> bool:
         node = self.seen.nodes.get(name)
-        return isinstance(node, NodeState) and not self.has_data(node)
+        return isinstance(node, NodeState) and (not self.has_data(node) or name in self.seen.outage.blank_members)
 
     def unit(self, node: NodeState) -> UnitState:
         return self.process.seen(node)

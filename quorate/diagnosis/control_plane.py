@@ -40,7 +40,7 @@ def diagnose_stopped_components(case: DiagnosisContext) -> Iterator[Finding]:
     for name, node in sorted(case.seen.reachable.items()):
         for component in case.settings.control_plane:
             unit = node.units.get(component.process, UnitState(component.process))
-            is_paused = name in case.paused and component.role == CONTROLLER_MANAGER
+            is_paused = name in case.paused_nodes and component.role == CONTROLLER_MANAGER
             if unit.state != "active" and component.process not in aside.get(name, ()) and not is_paused:
                 lays = advise_lay(case.name, case.settings, case.seen, name)
                 waits = advise_waiting(case) if component.role in list_restarting_pods(case, name) else NO_ADVICE
@@ -73,7 +73,7 @@ def diagnose_parked_manifests(case: DiagnosisContext) -> Iterator[Finding]:
     if case.claim:
         return
     for name, manifests in sorted(find_parked_manifests(case.settings, case.seen).items()):
-        if name in case.paused:
+        if name in case.paused_nodes:
             continue
         roles = [each.role for each in case.settings.control_plane if each.process in manifests]
         message = f"{', '.join(roles)} on {name} cannot start: its manifest was moved out of the kubelet's directory"
@@ -85,16 +85,16 @@ def diagnose_parked_manifests(case: DiagnosisContext) -> Iterator[Finding]:
 
 def diagnose_paused_controllers(case: DiagnosisContext) -> Iterator[Finding]:
     """Report the pause of an undelete. It claims no node, and a timer on each node ends it."""
-    if not case.paused:
+    if not case.paused_nodes:
         return
-    times = [find_resume_time(case.seen.reachable[name]) for name in case.paused]
+    times = [find_resume_time(case.seen.reachable[name]) for name in case.paused_nodes]
     if not all(times):
         evidence = "a timer on each node starts them by itself"
     elif min(times) < case.seen.now - TIMER_LATE_S:
         evidence = f"their timer is overdue; to start one, run `sh {SCRIPT}` as root on its node"
     else:
         evidence = f"they start by themselves at {datetime.fromtimestamp(min(times), UTC):%H:%M:%S} UTC"
-    message = f"the controller managers on {', '.join(case.paused)} are stopped"
+    message = f"the controller managers on {', '.join(case.paused_nodes)} are stopped"
     advice = advise("operations ls", comment="shows the undelete that has stopped them")
     yield Finding("controllers-paused", "FAIL", message, evidence, advice)
 

@@ -22,7 +22,9 @@ def list_given_up_members(failures: Sequence[FailedRestore]) -> frozenset[str]:
     return frozenset(each.member for each in failures if each.is_damage or members.count(each.member) >= ATTEMPTS_MAX)
 
 
-def choose_untried_option(ways: Sequence[RecoveryOption], failures: Sequence[FailedRestore]) -> RecoveryOption | None:
-    """Choose the option with the least loss among those that may still work."""
+def list_usable_options(
+    ways: Sequence[RecoveryOption], failures: Sequence[FailedRestore]
+) -> tuple[RecoveryOption, ...]:
+    """List the options that may still work."""
     given_up = list_given_up_members(failures)
-    return next((way for way in ways if not (way.id == "from-member" and way.member in given_up)), None)
+    return tuple(way for way in ways if not (way.id == "from-member" and way.member in given_up))

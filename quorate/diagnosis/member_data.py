@@ -14,18 +14,11 @@ from quorate.diagnosis.finding import Finding
 from quorate.etcd.hash_comparison import DIFFERS_TEXT
 from quorate.etcd.membership import get_member_list
 from quorate.node.facts.probe import NodeState
-from quorate.node.supervision.log_errors import find_last_end, format_log_line
+from quorate.node.supervision.log_errors import DAMAGE_MESSAGES, find_last_end, format_log_line
 
 # Logged by an etcd that was started on an empty directory while the others still list it.
 REJOIN_ERRORS = re.compile(
     r"already been bootstrapped|permanently removed from the cluster|tocommit\(\d+\) is out of range", re.IGNORECASE
-)
-
-DAMAGE_MESSAGES = re.compile(
-    r"crc mismatch|wal: file not found|wal: (max entry size|slice bounds)|unexpected EOF|invalid database"
-    r"|checksum error|invalid freelist|freepages|unexpected fault address|snap: (crc|empty|no available)"
-    r"|failed to recover v3 backend|page \d+: (already freed|unexpected)|page expected to be|invalid page type",
-    re.IGNORECASE,
 )
 
 

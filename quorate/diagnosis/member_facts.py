@@ -6,6 +6,13 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.member_data import has_ended_on_damage
 from quorate.errors import NoAnswer
 
+STATE_TEXTS = {
+    "failed": "has failed",
+    "inactive": "is stopped",
+    "activating": "has not finished its start",
+    "active": "runs without answering",
+}
+
 
 def list_member_facts(case: DiagnosisContext, names: Iterable[str]) -> tuple[tuple[str, str], ...]:
     names_by_state: dict[str, list[str]] = {}
@@ -21,11 +28,14 @@ def describe_member(case: DiagnosisContext, name: str) -> str:
         return f"answers at revision {etcd.revision}; {silence}" if etcd else f"etcd does not answer, and {silence}"
     if etcd:
         return f"answers at revision {etcd.revision}"
-    states = {"failed": "has failed", "inactive": "is stopped", "active": "runs without answering"}
-    state = states.get(case.unit(node).state, f"is {case.unit(node).state}")
+    state = STATE_TEXTS.get(case.unit(node).state, f"is {case.unit(node).state}")
     if not case.has_data(node):
         return f"etcd {state}, and its database is missing"
-    return f"etcd {state}, and its data {'is damaged' if has_ended_on_damage(case, name) else 'exists'}"
+    if case.wiped(name):
+        return f"etcd {state}, and its database is empty"
+    if has_ended_on_damage(case, name):
+        return "etcd has failed, and its data is damaged"
+    return f"etcd {state}, and its data exists"
 
 
 def describe_silent_node(silence: NoAnswer | None) -> str:

@@ -7,6 +7,7 @@ from quorate.cluster.history import find_impostor_evidence
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes, exclude_nodes
+from quorate.diagnosis.snapshot_files import advise_own_file
 from quorate.etcd.membership import describe_deciding_zones, find_member_row, get_member_list
 from quorate.node.facts.flag_values import is_same_value
 
@@ -40,6 +41,13 @@ def list_hanging_servers(case: DiagnosisContext, unlisted: tuple[str, ...]) -> l
     return [name for name, node in nodes if node and case.has_data(node) and case.unit(node).state != "inactive"]
 
 
+def may_have_begun_anew(case: DiagnosisContext, unlisted: tuple[str, ...]) -> bool:
+    """Tell whether one member serves alone while the others fail to start, and no backup can be compared with it."""
+    states = {case.unit(node).state for name, node in case.seen.reachable.items() if name in unlisted}
+    is_alone = len(get_member_list(case.seen.answering)) == 1
+    return is_alone and not states.isdisjoint({"failed", "activating"}) and not (case.newest or case.seen.store_error)
+
+
 def advise_taking_over(case: DiagnosisContext) -> Advice:
     """Advise a migration if the inventory has a new machine for each dead one."""
     present = exclude_left_out_nodes(case)
@@ -57,6 +65,14 @@ def diagnose_future_members(case: DiagnosisContext) -> Iterator[Finding]:
         message = f"{join_names(hanging)}: the server does not serve, and the cluster no longer lists it"
         evidence = "as after --cluster-reset on another server: it cannot join while it has its old data"
         yield Finding("not-a-member", "FAIL", message, evidence, advise("replace-member", case.name, hanging[0]))
+    elif may_have_begun_anew(present, names):
+        (founder, status), *_ = present.seen.answering.items()
+        message = f"{founder} runs as a cluster of its own, and etcd does not start on {join_names(names)}"
+        evidence = (
+            f"{founder} is at revision {status.revision}, and may have begun anew without its data. If its data is "
+            f"right, let the others join: `quorate scale {case.name}`"
+        )
+        yield Finding("not-a-member", "FAIL", message, evidence, advise_own_file(case.name))
     elif names:
         pairs = 2 * len(names) == len(present.settings.members)
         advice = advise_taking_over(case) or advise("migrate" if pairs else "scale", case.name, "--dry-run")

@@ -26,6 +26,7 @@ from quorate.discovery.etcd_settings import (
 from quorate.discovery.node_survey import (
     LOCAL_ETCD_URL,
     LOOPBACK_HOSTS,
+    USUAL_MEMBER_COUNT,
     WILDCARD_HOSTS,
     MemberRoster,
     VisitedNode,
@@ -253,8 +254,9 @@ def list_draft_findings(met: tuple[VisitedNode, ...], who: MemberRoster) -> Iter
         if installation := find_installation(each):
             yield from (f"{each.name} {obstacle}" for obstacle in installation.restore_obstacles)
     if not who.proven:
-        alone = "; if there are others, name them with --host MEMBER=ADDRESS" if len(who.members) == 1 else ""
-        yield f"no member answers, so the members are only known from {who.source}{alone}"
+        is_few = len(who.members) < USUAL_MEMBER_COUNT
+        hint = "; if there are others, name them with --host MEMBER=ADDRESS" if is_few else ""
+        yield f"etcd cannot confirm the members, so they are only known from {who.source}{hint}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -67,7 +67,7 @@ class VisitedNode:
     chosen: str = ""  # the unit or manifest that a person chose, if several run an etcd
     shell: str = ""  # the beginning of a command that runs as root there
     installed: Installation | None = None  # read from the unit of a distribution, if the node has one
-    recorded_in: str = "the database"  # where `recorded` was read
+    recorded_in: str = "the database"  # where `recorded` was read; "" if a person has named the members
 
     @property
     def there(self) -> NodeState | None:
@@ -82,6 +82,9 @@ class VisitedNode:
         """Flags of the node's etcd."""
         unit = self.unit(ETCD_PROGRAM)
         return unit.flags if unit else {}
+
+    def describe_record(self) -> str:
+        return f"the member list in {self.recorded_in} of {self.name}" if self.recorded_in else "the named servers"
 
     def unit(self, program: str) -> UnitState | None:
         """Return the unit or static pod that runs a program on this node."""
@@ -276,9 +279,21 @@ class MemberRoster:
     proven: bool  # True if etcd itself reported it; --initial-cluster only describes a member's first start
 
 
+def omit_founders(met: tuple[VisitedNode, ...]) -> tuple[VisitedNode, ...]:
+    """Leave out the nodes that list only themselves, although the first node counts them into a larger cluster.
+
+    The first node of kubeadm or K3s founds a cluster of its own when it starts without its data.
+    """
+
+    def is_alone(node: VisitedNode) -> bool:
+        return len(node.members or (node.recorded.members if node.recorded else ())) == 1
+
+    return met if is_alone(met[0]) else tuple(each for each in met if not is_alone(each))
+
+
 def build_roster(met: tuple[VisitedNode, ...]) -> MemberRoster:
     """Build the list from etcd's own if a member answers, else from databases or the flags of the first start."""
-    member_lists = {each.name: each.members for each in met if each.members}
+    member_lists = {each.name: each.members for each in omit_founders(met) if each.members}
     lists = {tuple(sorted((m.id, m.name, m.peer_urls) for m in members)) for members in member_lists.values()}
     if len(lists) > 1:
         raise Refusal(
@@ -290,9 +305,9 @@ def build_roster(met: tuple[VisitedNode, ...]) -> MemberRoster:
         return MemberRoster(
             tuple(name_member(each, met) for each in members), f"etcd's member list, from {name}", proven=True
         )
-    if written := [(each.recorded, each) for each in met if each.recorded]:
+    if written := [(each.recorded, each) for each in omit_founders(met) if each.recorded]:
         last, node = max(written, key=lambda each: each[0].index)
-        return MemberRoster(last.members, f"the member list in {node.recorded_in} of {node.name}", proven=False)
+        return MemberRoster(last.members, node.describe_record(), proven=False)
     begun: dict[str, dict[str, None]] = {}
     for each in met:
         for name, url in parse_initial_cluster(each):
@@ -303,7 +318,7 @@ def build_roster(met: tuple[VisitedNode, ...]) -> MemberRoster:
 
 def may_lack_members(met: tuple[VisitedNode, ...]) -> bool:
     """Whether only flags name the members, and so few that others may have joined later."""
-    has_list = any(each.members or each.recorded for each in met)
+    has_list = any(each.members or each.recorded for each in omit_founders(met))
     installation = find_installation(met[0])
     has_etcd = installation.is_etcd_member if installation else bool(find_supervisor(met[0], ETCD_PROGRAM))
     return has_etcd and not has_list and len(build_roster(met).members) < USUAL_MEMBER_COUNT
@@ -321,7 +336,7 @@ def list_servers_as_members(met: tuple[VisitedNode, ...]) -> tuple[VisitedNode, 
         return ListedMember("", node.name, (f"https://{bracket_ipv6(address)}:{PEER_PORT}",), ())
 
     servers = {each.name: describe_server(each) for each in met}
-    return replace(first, recorded=StoredMembers(tuple(servers.values()), 0), recorded_in="the settings"), *others
+    return replace(first, recorded=StoredMembers(tuple(servers.values()), 0), recorded_in=""), *others
 
 
 def advise_etcdctl(met: tuple[VisitedNode, ...], *words: str) -> Advice:

@@ -52,6 +52,7 @@ class StartFindings:
     join_ports: tuple[int, ...] = ()  # of the URLs at which the servers ask for the keys before they read the data
     has_changed_token: bool = False  # on any server; only the one that rotates a token writes it down at once
     unknown: tuple[str, ...] = ()  # what could not be checked, and why
+    damage: str = ""  # that was found in the database of the member that is restored
 
 
 def check_tokens(situation: StartSituation) -> Iterator[str]:

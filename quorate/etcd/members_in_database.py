@@ -20,7 +20,9 @@ class StoredMembers:
 
 def read_stored_members(read: ReadAt) -> StoredMembers:
     """Read the members, which etcd stores with every change; raise Corrupt if they cannot be read."""
-    return StoredMembers(read_members(read), find_last_revision(read).index)
+    if not (members := read_members(read)):
+        raise Corrupt("the database lists no member")
+    return StoredMembers(members, find_last_revision(read).index)
 
 
 def read_members(read: ReadAt) -> tuple[ListedMember, ...]:

@@ -164,8 +164,8 @@ def test_added_cluster_is_backed_up_and_other_bytes_stay(machine: NewMachine) ->
     machine.type("quorate up --detach")
     added = machine.type(f"quorate init {machine.node} --add --cluster stage")
     assert machine.cli.config.read_bytes().startswith(before)
+    machine.type(added.next)
     assert machine.wait_for_backup("stage")["outcome"] == "verified"
-    machine.type(added.next)  # a backup would be refused while the daemon takes the first one
 
 
 def test_cluster_that_is_added_in_a_file_of_its_own_is_backed_up(machine: NewMachine) -> None:

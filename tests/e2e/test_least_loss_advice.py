@@ -1,5 +1,7 @@
 """A restore without a source, and the advice for corrupt members, lose no write that could be kept."""
 
+import json
+
 import pytest
 
 from deploy.lab.lab import node_exec, wreck
@@ -42,3 +44,24 @@ def test_advice_for_corrupt_members_is_a_restore_from_the_store(user):
     assert advice == "quorate restore prod --at latest"
     user.type(f"{advice} --confirm prod")
     assert user.journal.take_lost_writes() == []
+
+
+def test_damaged_survivor_is_advised_only_until_its_data_was_tried(user):
+    user.back_up()
+    user.journal.write_keys()
+    user.type("quorate down")
+    user.journal.write_keys()
+    *lost, survivor = user.lab.nodes
+    wreck(user.lab, "stop", survivor.name)
+    for node in lost:
+        wreck(user.lab, "wipe", node.name)
+    assert node_exec(user.lab, survivor, ["sh", "-c", ZERO_PAGES.partition(" &&")[0]])[0] == 0
+    user.start_daemon()
+    failed = user.machine.cli.run(
+        "restore", "prod", "--from-member", survivor.name, "--confirm", "prod", "-o", "json"
+    )
+    assert json.loads(failed.stdout)["error"]["kind"] == "corrupt"
+    advice = user.type("quorate", exit_code=3).next
+    assert advice == "quorate restore prod --at latest"
+    assert "--from-member" not in user.type(f"{advice} --dry-run").said
+    user.type(f"{advice} --confirm prod")

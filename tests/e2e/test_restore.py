@@ -1,17 +1,20 @@
 """Backup, wreck, restore, proof: on real nodes, with the commands that people type."""
 
 import contextlib
-import re
 import time
 from collections.abc import Iterator
-from itertools import filterfalse
 from pathlib import Path
 
 import pytest
 
 from deploy.lab.lab import Lab, digest, load, node_exec, wreck
 from tests.support.e2e.cluster_health import power_cycle_all_nodes
-from tests.support.e2e.drafted_inventory import draft_inventory, existing_credentials, host_key_fingerprints
+from tests.support.e2e.drafted_inventory import (
+    draft_inventory,
+    existing_credentials,
+    host_key_fingerprints,
+    omit_protection,
+)
 from tests.support.e2e.etcd_keys import etcdctl_argv, find_highest_revision, get_key, put_key
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.returning_members import LabMember, has_lost_elections, run_kept_data
@@ -21,8 +24,6 @@ from tests.support.waiting import wait_until
 pytestmark = pytest.mark.lab
 TLS = ("ca", "cert", "key")
 HEALTHY = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
-# For a broken cluster, `init` decides these fields by itself. In a draft they are marked.
-DECIDED = re.compile(r"stores\.|temporal\.binary|clusters\.[^.]+\.(backup|trust|environment|objectives)\b")
 
 
 @pytest.mark.long
@@ -37,7 +38,7 @@ def test_restore_after_quorum_loss_recovers_whole_backup(bare: QuorateCli, tmp_p
         bare.lab, tmp_path, *existing_credentials(bare.lab)
     )  # somebody may hear of Quorate only now
     differing = drawn.differing(bare.lab)
-    assert (drawn.code, "stores.local" in differing, set(filterfalse(DECIDED.match, differing))) == (3, True, set())
+    assert (drawn.code, "stores.local" in differing, omit_protection(differing)) == (3, True, set())
     inspected = bare.json("inspect", bare.cluster, exit_code=3)
     assert any("restore" in (finding.get("next") or "") for finding in inspected["findings"])
     result = bare.restore()

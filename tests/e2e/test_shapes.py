@@ -1,9 +1,7 @@
 """The ways in which etcd is told what to do under systemd: each backed up and restored without a word changed."""
 
-import re
 from collections.abc import Iterator
 from contextlib import contextmanager
-from itertools import filterfalse
 from pathlib import Path
 
 import pytest
@@ -11,14 +9,12 @@ import yaml
 
 from deploy.lab.lab import Lab, digest, load
 from quorate.node.facts.effective_flags import parse_arguments
-from tests.support.e2e.drafted_inventory import draft_inventory, existing_credentials, load_inventory
+from tests.support.e2e.drafted_inventory import draft_inventory, existing_credentials, load_inventory, omit_protection
 from tests.support.e2e.labs import run_daemon
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 HEALTHY = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
-# For a broken cluster, `init` decides these fields by itself. In a draft they are marked.
-DECIDED = re.compile(r"stores\.|temporal\.binary|clusters\.[^.]+\.(backup|trust|environment|objectives)\b")
 DROP_IN = "/etc/systemd/system/etcd.service.d/50-shape.conf"
 FILE = "/etc/etcd/told"
 TLS = ("cert-file", "key-file", "trusted-ca-file")
@@ -129,7 +125,7 @@ def test_init_drafts_same_inventory_for_running_and_stopped_etcd(
         dead = draft_inventory(made, tmp_path / "dead", *existing_credentials(made))
         run_on_node(made, "systemctl start etcd")
         assert (dead.code, "stores.local" in dead.differing(made)) == (3, True)
-        assert set(filterfalse(DECIDED.match, dead.differing(made))) == set()
+        assert omit_protection(dead.differing(made)) == set()
 
 
 @pytest.mark.parametrize(
@@ -142,7 +138,7 @@ def test_init_finds_etcd_unit_by_any_name(alone: QuorateCli, tmp_path: Path, fil
         running = draft_inventory(made, tmp_path / "running", *existing_credentials(made))
         run_on_node(made, f"systemctl stop {unit}")
         dead = draft_inventory(made, tmp_path / "dead", *existing_credentials(made))
-    found_dead = set(filterfalse(DECIDED.match, dead.differing(made)))
+    found_dead = omit_protection(dead.differing(made))
     assert running.differing(made) == found_dead == {f"clusters.{made.name}.etcd.unit"}
     for each in (running, dead):
         assert load_inventory(each.config)["clusters"][made.name]["etcd"]["unit"] == unit

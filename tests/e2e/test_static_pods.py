@@ -1,14 +1,17 @@
 """A control plane as kubeadm makes it: static pods under a real kubelet, wrecked and restored."""
 
-import re
-from itertools import filterfalse
 from pathlib import Path
 
 import pytest
 
 from deploy.lab.lab import Lab, digest, load, node_exec, wreck
 from deploy.lab.ready import api_ready
-from tests.support.e2e.drafted_inventory import draft_inventory, existing_credentials, host_key_fingerprints
+from tests.support.e2e.drafted_inventory import (
+    draft_inventory,
+    existing_credentials,
+    host_key_fingerprints,
+    omit_protection,
+)
 from tests.support.e2e.pods import MANIFEST_DIR, list_containers, run_on_all_nodes, start_pod
 from tests.support.e2e.power_cut import list_lost_paths, list_pod_moments, list_undone_removals, read_trace, trace_ssh
 from tests.support.e2e.quorate_cli import QuorateCli
@@ -16,8 +19,6 @@ from tests.support.e2e.undone_restore import cancel_during_step, read_node
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]
-# For a broken cluster, `init` decides these fields by itself. In a draft they are marked.
-DECIDED = re.compile(r"stores\.|temporal\.binary|clusters\.[^.]+\.(backup|trust|environment|objectives)\b")
 
 
 def test_init_drafts_kubeadm_inventory_and_fetches_credentials(kubeadm: QuorateCli, tmp_path: Path) -> None:
@@ -46,7 +47,7 @@ def test_static_pod_cluster_is_restored_with_unchanged_manifests(kubeadm: Quorat
         kubeadm.lab, tmp_path, *existing_credentials(kubeadm.lab)
     )  # somebody may hear of Quorate only now
     differing = drawn.differing(kubeadm.lab)
-    assert (drawn.code, "stores.local" in differing, set(filterfalse(DECIDED.match, differing))) == (3, True, set())
+    assert (drawn.code, "stores.local" in differing, omit_protection(differing)) == (3, True, set())
     with trace_ssh(kubeadm.lab):
         result = kubeadm.restore()
     assert (result["outcome"], result["snapshot"]) == ("restored", snapshot)

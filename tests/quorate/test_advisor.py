@@ -85,6 +85,32 @@ def test_dead_cluster_without_a_backup_leads_to_a_snapshot_file():
     findings = diagnose(dead)
     assert choose_next(findings, EMBEDDED).format_command() == "quorate restore demo --snapshot FILE"
     assert "restore demo --snapshot FILE" in next(each for each in findings if each.id == "no-backup").evidence
+    assert [each.id for each in list_causes(add_missing_daemon(findings, has_schedule=True))] == ["quorum-lost"]
+
+
+def test_member_with_only_the_database_of_a_failed_start_is_not_started():
+    failed = {**QUORUM_LOST.nodes, "b": node_with_etcd("failed")}
+    (lost,) = diagnose(change_state(QUORUM_LOST, nodes=failed, blank_members=("b",)))
+    assert str(lost.advice) == FROM_SURVIVOR
+    assert ("b", "etcd has failed, and its database is empty") in lost.facts
+
+
+@pytest.mark.parametrize(
+    ("state", "command"),
+    [("failed", "quorate restore demo --snapshot FILE"), ("inactive", "quorate scale demo --dry-run")],
+    ids=["the others try to start", "the others are new"],
+)
+def test_first_node_that_serves_alone_may_have_begun_anew(state, command):
+    first = get_demo_settings().members[0]
+    alone = etcd_status("1", members=(ListedMember("1", first.name, first.peer_urls, ()),))
+    seen = change_state(
+        HEALTHY,
+        nodes={"a": node_with_etcd(), "b": node_with_etcd(state), "c": node_with_etcd(state)},
+        etcd={"a": alone, "b": NO_ANSWER, "c": NO_ANSWER},
+        reads={"a": 41},
+        manifests=(),
+    )
+    assert next(each for each in diagnose(seen) if each.id == "not-a-member").advice.format_command() == command
 
 
 @pytest.mark.parametrize(

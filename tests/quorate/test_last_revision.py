@@ -5,7 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from quorate.database.last_revision import LastRevision, build_file_part_command, find_last_revision
+from quorate.database.last_revision import (
+    LastRevision,
+    build_file_part_command,
+    find_last_revision,
+    is_database_empty,
+)
 from quorate.errors import Corrupt
 from tests.fakes.database import Element, database, key
 
@@ -56,3 +61,10 @@ def test_node_prints_requested_part_of_file(tmp_path: Path) -> None:
             build_file_part_command(str(file), offset, size).argv, capture_output=True, check=True, timeout=20
         )
         assert printed.stdout == file.read_bytes()[offset : offset + size]
+
+
+@pytest.mark.parametrize(
+    ("data", "is_empty"), [(database([[]]), True), (database(leaves(1)), False), (database([[]], compacted=9), False)]
+)
+def test_database_is_empty_only_if_it_never_held_a_key(data: bytes, is_empty: bool) -> None:
+    assert is_database_empty(lambda offset, size: data[offset : offset + size]) is is_empty

@@ -222,6 +222,13 @@ class TestRoster:
         with pytest.raises(Refusal, match="a and b have different member lists"):
             build_roster((visited_node("a", answers="abc"), visited_node("b", answers="ab")))
 
+    def test_node_that_has_founded_a_cluster_of_its_own_does_not_decide_the_list(self) -> None:
+        founder = visited_node("a", answers="a")
+        wiped = visited_node("c", KeptProgram(ETCD_PROGRAM, etcd_flags("c", "abc"), "etcd.service", runs=False))
+        for first, is_proven in ((visited_node("c", answers="abc"), True), (wiped, False)):
+            found = build_roster((first, founder))
+            assert (sorted(each.name for each in found.members), found.proven) == (["a", "b", "c"], is_proven)
+
     def test_unnamed_member_gets_name_from_initial_cluster(self) -> None:
         there = visited_node("a", KeptProgram(ETCD_PROGRAM, etcd_flags("a"), "etcd.service"), answers="abc")
         assert "c" in [each.name for each in build_roster((without_name(there, "c"),)).members]

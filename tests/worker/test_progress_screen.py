@@ -93,7 +93,7 @@ def test_progress_and_result_take_at_most_12_rows(
     rows = read_rows(output)
     assert len(rows) <= 12 and max(map(len, rows)) <= 100, "\n".join(rows)
     assert rows[1:5] == [f"done     {each}.0 s" for each in ("Prepare, 4", "Switch, 4", "Verify, 2", "Resume, 7")]
-    assert rows[5].startswith("The cluster is restored in 54 s, at revision 5595.")
+    assert rows[5].startswith("The cluster is restored in 54 s, to the data of revision 5595.")
     assert rows[-2:] == [f"record: quorate operations show {OPERATION}", "next: quorate backup prod"]
     assert ("\x1b" in output, "running  Switch: Stop etcd" in output) == (is_terminal, is_terminal)
 

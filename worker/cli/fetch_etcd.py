@@ -4,6 +4,7 @@ import typer
 
 from quorate.advice import advise
 from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.diagnosed_advice import replace_inspection
 from worker.cli.common.options import ActorOption, ClusterName, EtcdChecksumOption, EtcdReleaseOption, OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.cli.views.terminal import format_next, join_lines
@@ -40,5 +41,5 @@ def fetch_etcd(
     else:
         fetched = (f"fetched  {each['source']}, SHA-256 {each['sha256']}" for each in fields["archives"])
         print_text(join_lines((*fetched, *(f"finding  {each}" for each in fields["findings"]))))
-        print_text(format_next(cli.format_advice(advise("inspect", cluster))))
+        print_text(format_next(cli.format_advice(replace_inspection(cli, advise("inspect", cluster)))))
     return FINDINGS if fields["findings"] else 0

@@ -26,8 +26,8 @@ MACHINE_SCRIPT = r"""printf 'cpus\t'; nproc; sed -n 's/^MemTotal: *\([0-9]*\) kB
 DIAL_S = 1
 # Log levels to look for in JSON logs. Before etcd 3.5 a journal has only the words.
 ERROR_WORDS = (
-    '"level":"(fatal|panic|error)"|panic:|denied|no space left|cannot|invalid downgrade|expired|verify(ing)? flags'
-    "|provided but not defined"
+    '"level":"(fatal|panic|error)"|panic:|fault address|denied|no space left|cannot|invalid downgrade|expired'
+    "|verify(ing)? flags|provided but not defined"
 )
 SECRET_FLAGS = (
     "encryption-provider-config",

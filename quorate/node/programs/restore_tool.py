@@ -20,6 +20,7 @@ from quorate.node.facts.stored_tool import StoredTool
 from quorate.remote.command import Command
 
 NOEXEC_REASON = "its file system is mounted with noexec; set `lock_dir` to a directory in which programs may run"
+OFFLINE_HINT = "without internet, add --etcd-release FILE --etcd-sha256 HEX"
 IMAGE_ETCD = "etcd"
 IMAGE_PROGRAMS_DIRECTORY = "/usr/local/bin"  # its path in etcd's own images and in kubeadm's
 PROGRAM_BYTES = 32 * MIB  # more than any program needs: etcd 3.6 has 26 MiB, the tools have 17 to 20
@@ -141,8 +142,10 @@ def describe_missing_tool(settings: EtcdSettings, node: NodeState) -> str:
 
 
 def advise_fetch(cluster: str, then: Advice | None = None) -> Advice:
-    comment = "downloads the release of etcd, and stores its restore tool"
-    return advise("fetch-etcd", cluster, comment=f"{comment}; then" if then else comment, then=then)
+    comment = f"downloads etcdutl; {OFFLINE_HINT}"
+    return advise(
+        "fetch-etcd", cluster, comment=f"{comment}; then" if then else comment, then=then and then.with_comment("")
+    )
 
 
 def require_executable(seen: NodeState, path: str) -> None:

@@ -11,7 +11,7 @@ from pathlib import PurePosixPath
 
 from quorate.converge import RemainingActs, Wait
 from quorate.digest_fields import Added
-from quorate.errors import BadInput, CommandFailed, Refusal
+from quorate.errors import BadInput, CommandFailed, Corrupt, Refusal
 from quorate.etcd.members import get_minor_version
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
@@ -22,6 +22,7 @@ from quorate.node.facts.probe import DirectoryState, NodeState, Probe, UnitState
 from quorate.node.facts.tls_files import get_tls_setting
 from quorate.node.programs.etcd_release import parse_program_version
 from quorate.node.programs.restore_tool import IMAGE_ETCD, find_local_image, find_restore_tool
+from quorate.node.supervision.log_errors import DAMAGE_MESSAGES, FATAL_MESSAGES, find_last_end, format_log_line
 from quorate.node.supervision.supervised_processes import build_process_probe, get_etcd_process
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import get_parent
@@ -157,6 +158,20 @@ class DataReplay:
 
     def journal(self) -> Command:
         return Command(("journalctl", "--no-pager", "-o", "cat", "-n", "6", "-u", self.unit))
+
+    def build_fatal_query(self) -> Command:
+        """Print why etcd has given up. The stacks of a panic push that line far from the end of the journal."""
+        script = 'journalctl --no-pager -o cat -n 5000 -u "$0" | grep -E "$1" | tail -n 3 | cut -c1-600'
+        return Command(("sh", "-c", script, self.unit, FATAL_MESSAGES.pattern))
+
+    def explain_failure(self, node: str, fatal_lines: str) -> Corrupt | None:
+        """Return the error for data on which etcd has given up because it is damaged; None for any other cause."""
+        last_end = find_last_end(fatal_lines.splitlines())
+        if not DAMAGE_MESSAGES.search(last_end):
+            return None
+        return Corrupt(
+            f"{node}: the data in {self.scratch.source} is damaged; etcd says: {format_log_line(last_end)}"
+        )
 
     def _copy(self) -> tuple[Command, ...]:
         """Copy without symbolic links: through a link to the WAL etcd would write into the original."""

@@ -8,8 +8,14 @@ from quorate.remote.command import Command
 
 MESSAGE_LENGTH_MAX = 200
 SYSTEMD_MESSAGES = re.compile(r"Failed with result|Main process exited|Scheduled restart")  # no reason given
-FATAL_MESSAGES = re.compile(r'"level":"(fatal|panic)"|^panic:')
+FATAL_MESSAGES = re.compile(r'"level":"(fatal|panic)"|^panic:|^unexpected fault address')
 KILL_MESSAGES = re.compile(r"Failed with result '(signal|oom-kill|timeout|watchdog)'")
+DAMAGE_MESSAGES = re.compile(
+    r"crc mismatch|wal: file not found|wal: (max entry size|slice bounds)|unexpected EOF|invalid database"
+    r"|checksum error|invalid freelist|freepages|unexpected fault address|snap: (crc|empty|no available)"
+    r"|failed to recover v3 backend|page \d+: (already freed|unexpected)|page expected to be|invalid page type",
+    re.IGNORECASE,
+)
 LOG_FIELDS = ("msg", "error", "environment-variable")  # the readable fields of a JSON line
 
 # How klog marks warnings, errors and fatal messages; an unknown flag is reported without a mark.

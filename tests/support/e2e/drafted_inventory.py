@@ -1,6 +1,7 @@
 """`quorate init` against a lab: what it writes is the lab's own inventory, but for the lines that it marks."""
 
 import json
+import re
 import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -12,6 +13,8 @@ from quorate.inventory.parser import parse_inventory
 from quorate.inventory.writer import DECISION_MARK
 from quorate.text.yaml_reader import FieldPath, read_yaml
 from tests.support.fast_command import run_quorate
+
+PROTECTION = re.compile(r"stores\.|temporal\.binary|clusters\.[^.]+\.(backup|trust|environment|objectives)\b")
 
 
 @dataclass(frozen=True)
@@ -43,6 +46,11 @@ class DraftedInventory:
         """Whether the field, or a section around it, is written on a marked line."""
         document, lines = read_yaml(self.text), self.text.splitlines()
         return any(DECISION_MARK in lines[document.find_line(loc[:end]) - 1] for end in range(1, len(loc) + 1))
+
+
+def omit_protection(fields: set[str]) -> set[str]:
+    """Leave out what `init` decides by itself for a broken cluster. In a draft, these fields are marked."""
+    return {each for each in fields if not PROTECTION.match(each)}
 
 
 def load_inventory(path: Path) -> dict[str, Any]:

@@ -6,7 +6,8 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from quorate.errors import BadInput, Detached
-from worker.cli.common.output import print_warning
+from worker.cli.common.output import get_columns, print_warning
+from worker.cli.views.format import wrap_text
 from worker.cli.views.terminal import prepare_for_terminal
 
 T = TypeVar("T")
@@ -24,7 +25,7 @@ class TerminalDialog:
         return sys.stdin.isatty()
 
     def show_notice(self, text: str) -> None:
-        print_warning(text)
+        print_warning(wrap_for_terminal(text))
 
     def ask_yes(self, question: str) -> bool:
         return ask_line(f"{question} [y/N]").lower() in {"y", "yes"}
@@ -39,10 +40,14 @@ class TerminalDialog:
         return parse(ask_line(question))
 
 
+def wrap_for_terminal(text: str) -> str:
+    return "\n".join(wrap_text(line, get_columns(), "") for line in text.split("\n"))
+
+
 def ask_line(question: str) -> str:
     """Read one answer. Ctrl-C ends the command, and Ctrl-D is an empty answer."""
     try:
-        print(prepare_for_terminal(question), end=" ", file=sys.stderr, flush=True)
+        print(prepare_for_terminal(wrap_for_terminal(question)), end=" ", file=sys.stderr, flush=True)
         return input("").strip()
     except EOFError:
         print_warning("")

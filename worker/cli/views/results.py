@@ -85,7 +85,8 @@ def format_outcome(result: "OperationResult", style: ViewStyle) -> list[str]:
             sentence = "Everything was undone, except for what the next lines name."
         return wrap_beside(f"{word}  ", sentence, style.columns, "  ")
     took = "" if result.duration_s is None else f" in {format_seconds(result.duration_s)}"
-    sentence = f"The cluster is {word}{took}, at revision {result.revision}. All members agree, and take writes."
+    data = f"to the data of revision {result.revision}"  # etcd itself continues from a higher revision
+    sentence = f"The cluster is {word}{took}, {data}. All members agree, and take writes."
     return wrap_beside("", sentence, style.columns, "  ")
 
 

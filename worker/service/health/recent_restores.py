@@ -2,9 +2,10 @@
 
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
-from quorate.diagnosis.failed_restores import FailedRestore
+from quorate.diagnosis.failed_restores import FailedRestore, list_usable_options
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import Outcome
@@ -29,6 +30,12 @@ def read_failed_restores(root: Path, cluster: str, now: float) -> Iterator[Faile
         failed_steps = {each.id for each in result.steps if each.state == "failed"}
         if failed_steps & READING_STEPS and error.kind in DATA_ERROR_KINDS:
             yield FailedRestore(result.operation, source.member, is_damage=error.kind == Corrupt.kind)
+
+
+def omit_failed_ways(plan: Plan, root: Path, now: float) -> Plan:
+    """Do not offer a member as a better source if its data has just proved unusable. No digest covers the ways."""
+    failures = tuple(read_failed_restores(root, plan.chosen.cluster, now))
+    return replace(plan, ways=list_usable_options(plan.ways, failures))
 
 
 def read_recent_restores(root: Path, cluster: str, now: float) -> Iterator[tuple[Plan, OperationResult]]:

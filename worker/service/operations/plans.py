@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from quorate.advice import PROGRAM, Advice, AdviceFormat, advise
 from quorate.cluster.late_answers import advise_longer_look
+from quorate.diagnosis.snapshot_files import advise_own_file
 from quorate.engine.plan import Gate, Plan
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.engine.step_input import NodeStepInput
@@ -60,6 +61,10 @@ def advise_after_refused_restore(plan: Plan) -> NextCommand:
         return NextCommand(advise("inspect", plan.chosen.cluster, comment=comment))
     if any(gate.id == "no-tool" for gate in plan.refusals):
         return NextCommand(advise_fetch(plan.chosen.cluster))
+    if (source := plan.chosen.source) and any(gate.id == "corrupt" for gate in plan.refusals):
+        others = (way for way in plan.ways if way.source and (way.id, way.member) != ("from-member", source.member))
+        other = next((way.advice for way in others), None)
+        return NextCommand(other or advise_own_file(plan.chosen.cluster))
     earlier = next((way for way in plan.ways if way.id == BEFORE_SHRINK_OPTION), None)
     if earlier and any(gate.id == "suspect" for gate in plan.refusals):
         if any(gate.id == "quorum-healthy" for gate in plan.refusals):

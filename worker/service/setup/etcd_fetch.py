@@ -86,7 +86,7 @@ class ReleaseFetch:
         except Unreachable as error:
             raise Unreachable(str(error), next=OFFLINE_ADVICE) from error
         except OSError as error:
-            raise BadInput(f"--etcd-release {location}: {error.strerror}") from error
+            raise BadInput(f"--etcd-release {location}: {error.strerror}; name etcd's archive") from error
         with map_file_errors(copy):
             copy.write_bytes(content)
         if (sha256 := self.wiring.releases.hash_archive(str(copy))) not in wanted:

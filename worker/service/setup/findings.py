@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from quorate.advice import NO_ADVICE, Advice, advise
+from quorate.diagnosis.advisor import get_command_name
 from quorate.errors import BadInput
 from worker.inventory_file import find_inventory_path
 from worker.key_checks import advise_chmod, describe_readable_key
@@ -78,7 +79,10 @@ def describe_newer_backups(plan: ProtectionPlan, trust: tuple[str, ...]) -> Iter
 
 def advise_after_init(overview: Overview | None) -> Advice:
     """Return the advice of the diagnosis. A draft has none, because it may lack the certificates."""
-    return (advise_next(overview) if overview else NO_ADVICE) or advise("doctor")
+    advice = advise_next(overview) if overview else NO_ADVICE
+    if overview and get_command_name(advice) == "backup" and overview.cluster_findings[0].id == "no-backup":
+        return advise("reload", comment="the daemon then takes the first backup")
+    return advice or advise("doctor")
 
 
 def is_default_inventory(path: Path) -> bool:

@@ -6,7 +6,7 @@ from typing import Any
 from quorate.discovery.etcd_settings import find_own_restore_tool
 from quorate.errors import QuorateError
 from quorate.etcd.published_release import PUBLISHED_URL, ReleaseSource
-from quorate.node.programs.restore_tool import lacks_restore_tool
+from quorate.node.programs.restore_tool import OFFLINE_HINT, lacks_restore_tool
 from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
 from worker.service.setup.dialog import SetupDialog
@@ -30,7 +30,7 @@ def provide_restore_tool(
     if options.plan is None or not cluster.is_managed("restore") or not may_lack_tool:
         return result
     fields: dict[str, Any] = {}
-    warning = f"Without etcdutl a restore is refused. `quorate fetch-etcd {name}` downloads it."
+    warning = f"Without etcdutl a restore is refused. `quorate fetch-etcd {name}` downloads it; {OFFLINE_HINT}."
     try:
         seen = survey_tools(wiring, name)
         if source is None:

@@ -64,7 +64,7 @@ def summarize_differences(result: "OperationResult") -> Iterator[Fact]:
     """Count what a restore has removed, brought back and reverted, without routine records such as events."""
     from quorate.etcd.difference_text import describe_changed_kinds, is_routine
 
-    if result.undiffered:
+    if result.undiffered and result.loss:  # without a loss, that row says that the change is unknown
         yield "changed", "unknown, because the former keys could not be compared"
     elif differences := [each for each in result.differences or () if not is_routine(each)]:
         counts = {
@@ -160,7 +160,7 @@ def list_operation_remarks(result: "OperationResult") -> Iterator[Fact]:
 
 def describe_degraded_backup(result: "OperationResult") -> Iterator[Fact]:
     if is_restore(result.operation) and result.next == str(advise("backup", result.snapshot.partition("/")[0])):
-        yield "backup", "The newest backup is degraded: no other member could confirm its data. Take a new one."
+        yield "backup", "The newest backup is degraded: its data could not be confirmed. Take a new one."
 
 
 def describe_previous_id(result: "OperationResult") -> str:
