@@ -30,8 +30,8 @@ def write_joining_flags(lab, number):
 
 
 def test_first_node_that_has_begun_anew_does_not_hide_the_cluster(lab, tmp_path):
-    run_on_node(lab, f"for n in $(seq {KEYS}); do {ETCDCTL} put /kept/$n x; done; {ETCDCTL} snapshot save /tmp/s.db")
-    snapshot = read_node_file(lab, lab.nodes[0], "/tmp/s.db")
+    run_on_node(lab, f"for n in $(seq {KEYS}); do {ETCDCTL} put /kept/$n x; done; {ETCDCTL} snapshot save /root/s.db")
+    snapshot = read_node_file(lab, lab.nodes[0], "/root/s.db")
     for number, node in enumerate(lab.nodes):
         wreck(lab, "wipe", node.name)
         write_joining_flags(lab, number)

@@ -7,16 +7,20 @@ from pathlib import Path
 import pytest
 from pydantic import TypeAdapter
 
+from quorate.advice import advise
 from quorate.cluster.answers import NOT_ASKED, PASSED, Answer, Passed
 from quorate.cluster.data_source import STREAM, MemberSource
 from quorate.cluster.state import ClusterState
 from quorate.converge import Receipt, RemainingActs, Wait
 from quorate.database.wal import LogPosition
+from quorate.diagnosis.snapshot_files import FOUND_FILE_OPTION, UNKNOWN_LOSS
 from quorate.distributions.start_checks import StartFindings
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate, Plan
+from quorate.engine.recovery_option import build_restore_option
 from quorate.errors import BadInput, DidNotConverge, NoAnswer, Refusal
+from quorate.etcd.data_loss import RestoreSource
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
@@ -33,8 +37,10 @@ from quorate.restore.outage import measure_restore
 from quorate.runbooks.freeze import is_awaiting_data
 from quorate.runbooks.restore import plan_restore
 from tests.support.demo_cluster import etcd_status
+from tests.support.demo_plans import plan_from_member
 from tests.support.manifests import manifest
 from tests.support.state_changes import build_state
+from worker.service.operations.plans import choose_next_command
 
 SAMPLES = Path(__file__).parent / "samples" / "k3s-unit"
 DATA_DIR = "/var/lib/rancher/k3s/server/db/etcd"
@@ -178,6 +184,17 @@ def test_plan_closes_the_api_and_the_way_to_a_load_balancer() -> None:
 def test_finding_about_the_start_of_a_server_refuses_the_restore(gate: str, is_overridable: bool) -> None:
     plan = make_plan(parse_cluster(), StartFindings("k3s", {gate: "the server would not start"}))
     assert Gate(gate, "the server would not start", is_overridable) in plan.refusals
+
+
+def test_damage_that_the_plan_has_read_refuses_and_leads_to_the_next_source() -> None:
+    plan = make_plan(parse_cluster(), StartFindings("k3s", damage="the data of a is damaged"))
+    assert Gate("corrupt", "the data of a is damaged", overridable=True) in plan.refusals
+    ways = tuple(
+        build_restore_option(kind, "", RestoreSource("", UNKNOWN_LOSS), advise("restore", kind), "a")
+        for kind in ("from-member", FOUND_FILE_OPTION)
+    )
+    from_member = replace(plan_from_member(), refusals=plan.refusals, ways=ways)
+    assert choose_next_command(from_member, advise("restore")).advice == ways[1].advice
 
 
 def test_plan_swaps_the_directory_of_another_data_dir() -> None:

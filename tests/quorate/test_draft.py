@@ -143,7 +143,7 @@ def test_draft_marks_members_when_no_etcd_runs() -> None:
     found = drafted(*three(answers=""))
     assert [each.client_urls for each in read(found).members] == [(client_url(name),) for name in "abc"]
     assert {"members", "etcd.tls.key"} <= marks(found)
-    assert found.findings[-1].startswith("no member answers")
+    assert found.findings[-1].startswith("etcd cannot confirm the members")
     assert "not tested" in next(each.what for each in list_decisions(found.entries) if each.field.endswith("tls.key"))
 
 

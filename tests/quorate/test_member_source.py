@@ -201,6 +201,19 @@ def test_replay_without_log_restores_database_by_tool() -> None:
     assert bare.start(here(STOPPED, LIVE, COPY), 0) == DATA_REPLAY.start(here(STOPPED, LIVE, COPY), 0)
 
 
+@pytest.mark.parametrize(
+    ("lines", "is_damage"),
+    [
+        ("panic: assertion failed: Page expected to be: 2, but self identifies as 0", True),
+        ("unexpected fault address 0x7f0000001000", True),
+        ('{"level":"fatal","msg":"discovery failed","error":"listen tcp: address already in use"}', False),
+        ("", False),
+    ],
+)
+def test_failed_replay_is_damage_only_if_etcd_says_so(lines: str, is_damage: bool) -> None:
+    assert bool(DATA_REPLAY.explain_failure("a", lines)) is is_damage
+
+
 def test_replay_copies_separate_wal_directory() -> None:
     apart = DataReplay(replace(TEMPORARY_ETCD, wal_dir="/wal"), "op")
     acts = apart.start(here(STOPPED, LIVE), 0)

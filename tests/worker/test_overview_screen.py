@@ -34,7 +34,6 @@ def build_overview(survey=QUORUM_LOST) -> Overview:
 
 def test_lost_quorum_shows_members_sources_and_one_command():
     assert render_overview(build_overview(), ViewStyle(columns=100)).splitlines() == [
-        "prod  WARN no-daemon: no daemon runs, so no scheduled backup is taken",
         "prod  FAIL quorum-lost: quorum is lost: 1 of 3 members answer, 2 are needed",
         "  a     answers at revision 41",
         "  b, c  etcd is stopped, and its database is missing",

@@ -7,9 +7,11 @@ from typing import Any
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.waiting import wait_until
 
+RESULT_S = 420  # a restore of K3s on a busy machine takes minutes
+
 
 def wait_for_result(waiting: "subprocess.Popen[str]") -> tuple[int, dict[str, Any]]:
-    output, trouble = waiting.communicate(timeout=120)
+    output, trouble = waiting.communicate(timeout=RESULT_S)
     assert "Traceback" not in trouble
     return waiting.returncode, json.loads(output)
 

@@ -30,7 +30,7 @@ def render_doctor_checks(checks: Sequence[DoctorCheck], advice: Advice, settings
     if failed and warnings:
         lines.append(wrap_text(f"{style.paint.colour_state('WARN')} {join_ids(warnings)}", style.columns))
     lines += format_additions((line for each in failed for line in each.additions), settings)
-    rest = "all, and what to add to the inventory" if any(each.additions for each in warnings) else "all"
+    rest = "all, and the remedies" if any(each.additions for each in warnings) else "all"
     warned = f", {len(warnings)} with a warning" if warnings else ""
     summary = f"{len(checks) - len(failed)} of {len(checks)} checks passed{warned}. --verbose shows {rest}."
     lines.append(wrap_text(summary, style.columns, ""))
