@@ -188,12 +188,13 @@ def test_finding_about_the_start_of_a_server_refuses_the_restore(gate: str, is_o
 
 def test_damage_that_the_plan_has_read_refuses_and_leads_to_the_next_source() -> None:
     plan = make_plan(parse_cluster(), StartFindings("k3s", damage="the data of a is damaged"))
-    assert Gate("corrupt", "the data of a is damaged", overridable=True) in plan.refusals
+    gate = Gate("corrupt", "the data of a is damaged", overridable=True)
+    assert gate in plan.refusals
     ways = tuple(
         build_restore_option(kind, "", RestoreSource("", UNKNOWN_LOSS), advise("restore", kind), "a")
         for kind in ("from-member", FOUND_FILE_OPTION)
     )
-    from_member = replace(plan_from_member(), refusals=plan.refusals, ways=ways)
+    from_member = replace(plan_from_member(), refusals=(gate,), ways=ways)
     assert choose_next_command(from_member, advise("restore")).advice == ways[1].advice
 
 
