@@ -16,7 +16,8 @@ from quorate.database.wal import (
     LogPosition,
     build_last_segment_command,
     build_log_ends_command,
-    lacks_writes,
+    build_log_listing,
+    lists_log_file,
     read_log_ends,
     read_log_position,
 )
@@ -44,15 +45,15 @@ class OutageSurveyor:
             disks = pool.submit(self._read_log_positions, seen) if is_any_silent or not seen.has_quorum else None
             dials = pool.submit(self._test_connections, seen) if needs_connection_tests(seen) else None
             files = pool.submit(self._find_snapshots, seen) if needs_restore else None
-            empty = None if seen.has_quorum else pool.submit(self._list_empty_databases, seen)
+            empty = None if seen.has_quorum else pool.submit(self._find_empty_databases, seen)
         positions = disks.result() if disks else {}
+        unused = {name for name, log in positions.items() if isinstance(log, LogPosition) and not log.may_have_writes}
+        has_log = empty.result() if empty else {}
         return OutageDetails(
             disks=positions if disks else NOT_ASKED,
             dials=dials.result() if dials else NOT_ASKED,
             snapshot_files=files.result() if files else NOT_ASKED,
-            blank_members=tuple(name for name in empty.result() if lacks_writes(positions.get(name)))
-            if empty
-            else (),
+            blank_members=tuple(sorted(name for name in has_log if name in unused or not has_log[name])),
         )
 
     @property
@@ -62,14 +63,19 @@ class OutageSurveyor:
     def _build_node(self, member: str) -> Node:
         return build_node(self.name, self.cluster, self.cluster.member(member, self.name))
 
-    def _list_empty_databases(self, seen: ClusterState) -> list[str]:
+    def _find_empty_databases(self, seen: ClusterState) -> dict[str, bool]:
+        """Tell for each silent member whose database is empty whether it has a log."""
+
+        def check_member(name: str) -> bool | None:
+            node, log = self._build_node(name), get_wal_directory(self.cluster, seen.reachable[name])
+            if not (log and is_database_empty(build_file_reader(self.hosts, node, self.database_path))):
+                return None
+            return lists_log_file(b"".join(self.hosts.read(node, build_log_listing(log))))
+
         silent = (name for name in seen.reachable if name not in seen.answering)
-        answers = ask_all(
-            [name for name in silent if seen.reachable[name].has_database(self.cluster.etcd.data_dir)],
-            lambda name: is_database_empty(build_file_reader(self.hosts, self._build_node(name), self.database_path)),
-            self.timeout_s,
-        )
-        return sorted(name for name, is_empty in answers.items() if is_empty is True)
+        names = [name for name in silent if seen.reachable[name].has_database(self.cluster.etcd.data_dir)]
+        answers = ask_all(names, check_member, self.timeout_s)
+        return {name: answer for name, answer in answers.items() if isinstance(answer, bool)}
 
     def _read_log_positions(self, seen: ClusterState) -> dict[str, LogPosition | NoAnswer]:
         """Read the logs of silent members, or of all without a quorum.

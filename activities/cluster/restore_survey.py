@@ -34,6 +34,7 @@ from quorate.cluster.power import parse_power_claims
 from quorate.cluster.state import ClusterState
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.failed_restores import FailedRestore
 from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes
 from quorate.diagnosis.recovery_options import find_recovery_options, find_survivor_ahead
 from quorate.diagnosis.snapshot_files import omit_planned_file
@@ -217,10 +218,11 @@ class RestoreSurveyor(ClusterSurveyor):
         seen = self.add_write_times(request.cluster, seen)
         context = build_restore_context(request, seen, file=file_source)
         self._require_temporary_etcd(context)
-        seen = replace(
-            seen, restore=replace(seen.restore, bootstrap=survey_start(self, context, self.fold_directory))
-        )
+        start = survey_start(self, context, self.fold_directory)
+        seen = replace(seen, restore=replace(seen.restore, bootstrap=start))
         case = replace(case, seen=seen, now=datetime.now(UTC))
+        if (source := context.source) and not source.operation and start and start.damage:
+            case = replace(case, failed_restores=(FailedRestore(request.operation, source.member, is_damage=True),))
         ways = find_recovery_options(exclude_left_out_nodes(case))
         ways = offer_moment_before_shrink(request.cluster, seen.restore.moment_survey or None, ways)
         ways = omit_planned_file(ways, str(file.location)) if file else ways

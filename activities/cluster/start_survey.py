@@ -68,7 +68,7 @@ def survey_start(surveyor: ClusterSurveyor, context: RestoreContext, directory: 
             data = parse_stored_data(read_database_keys(chunks, STORED_PREFIXES, directory, ignore_message))
     except QuorateError as error:
         unknown.append(f"the token that the data needs is unknown ({error}); {CHECKED_LATER}")
-        if isinstance(error, Corrupt) and context.source and not context.seen.answering.get(context.source.member):
+        if isinstance(error, Corrupt) and context.source and is_source_at_rest(context):
             damage = f"the data of {context.source.member} is damaged: {error}"
     states = {name: answer for name, answer in answers.items() if isinstance(answer, ServerState)}
     if bundle := context.token_bundle:
@@ -82,6 +82,13 @@ def survey_start(surveyor: ClusterSurveyor, context: RestoreContext, directory: 
         text += "; if the token was rotated after the backup, add --with-old-token"
         findings = replace(findings, evidence={**findings.evidence, "token-differs": text})
     return replace(findings, unknown=(*unknown, *findings.unknown), damage=damage)
+
+
+def is_source_at_rest(context: RestoreContext) -> bool:
+    """Tell whether no process writes the member's data. A copy of a database that changes may only seem damaged."""
+    assert context.source
+    unit = context.seen.reachable[context.source.member].units.get(context.settings.etcd.process)
+    return bool(context.source.operation or (unit and unit.gone))
 
 
 @contextmanager

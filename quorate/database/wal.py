@@ -10,7 +10,6 @@ import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
-from quorate.errors import CommandFailed, NoAnswer
 from quorate.protobuf import read_protobuf_integers, read_protobuf_message
 from quorate.remote.command import Command
 
@@ -50,15 +49,22 @@ class LogPosition:
         return self.term, self.index
 
     @property
+    def may_have_writes(self) -> bool:
+        """False if the log has only the entries that etcd writes in term 1, before any election."""
+        return not self.cluster_id or self.term > 1
+
+    @property
     def uncommitted(self) -> int:
         return max(0, self.index - self.commit)
 
 
-def lacks_writes(log: LogPosition | NoAnswer | None) -> bool:
-    """Tell whether a log is missing, or has only the entries that etcd writes in term 1, before any election."""
-    if isinstance(log, NoAnswer):
-        return log.kind == CommandFailed.kind
-    return log is not None and bool(log.cluster_id) and log.term <= 1
+def build_log_listing(directory: str) -> Command:
+    """Print the names in the directory of a log; nothing if it is missing. Any other trouble fails the command."""
+    return Command(("sh", "-c", '[ ! -e "$0" ] || ls "$0"', directory))
+
+
+def lists_log_file(listing: bytes) -> bool:
+    return any(name.endswith(b".wal") for name in listing.split())
 
 
 def build_last_segment_command(directory: str) -> Command:

@@ -17,14 +17,12 @@ class FailedRestore:
     is_damage: bool  # the error says that the data is damaged
 
 
-def list_given_up_members(failures: Sequence[FailedRestore]) -> frozenset[str]:
+def list_damaged_members(failures: Sequence[FailedRestore]) -> frozenset[str]:
+    return frozenset(each.member for each in failures if each.is_damage)
+
+
+def choose_untried_option(ways: Sequence[RecoveryOption], failures: Sequence[FailedRestore]) -> RecoveryOption | None:
+    """Choose the option with the least loss, but no member that has failed too often."""
     members = [each.member for each in failures]
-    return frozenset(each.member for each in failures if each.is_damage or members.count(each.member) >= ATTEMPTS_MAX)
-
-
-def list_usable_options(
-    ways: Sequence[RecoveryOption], failures: Sequence[FailedRestore]
-) -> tuple[RecoveryOption, ...]:
-    """List the options that may still work."""
-    given_up = list_given_up_members(failures)
-    return tuple(way for way in ways if not (way.id == "from-member" and way.member in given_up))
+    given_up = {member for member in members if members.count(member) >= ATTEMPTS_MAX}
+    return next((way for way in ways if not (way.id == "from-member" and way.member in given_up)), None)

@@ -14,7 +14,7 @@ from quorate.diagnosis.finding import Finding
 from quorate.etcd.hash_comparison import DIFFERS_TEXT
 from quorate.etcd.membership import get_member_list
 from quorate.node.facts.probe import NodeState
-from quorate.node.supervision.log_errors import DAMAGE_MESSAGES, find_last_end, format_log_line
+from quorate.node.supervision.log_errors import find_last_end, format_log_line, reports_damage
 
 # Logged by an etcd that was started on an empty directory while the others still list it.
 REJOIN_ERRORS = re.compile(
@@ -24,7 +24,7 @@ REJOIN_ERRORS = re.compile(
 
 def find_damage_message(node: NodeState) -> str:
     """Return the last such message; "" if there is none."""
-    return next((format_log_line(word) for word in reversed(node.signs.words) if DAMAGE_MESSAGES.search(word)), "")
+    return next((format_log_line(word) for word in reversed(node.signs.words) if reports_damage(word)), "")
 
 
 def has_ended_on_damage(case: DiagnosisContext, name: str) -> bool:
@@ -32,7 +32,7 @@ def has_ended_on_damage(case: DiagnosisContext, name: str) -> bool:
     node = case.seen.reachable.get(name)
     if node is None or case.unit(node).state not in {"failed", "activating"}:
         return False
-    return bool(DAMAGE_MESSAGES.search(find_last_end(node.signs.words)))
+    return reports_damage(find_last_end(node.signs.words))
 
 
 def diagnose_data_mismatch(case: DiagnosisContext) -> Iterator[Finding]:

@@ -3,8 +3,10 @@
 from collections.abc import Iterable
 
 from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.failed_restores import list_damaged_members
 from quorate.diagnosis.member_data import has_ended_on_damage
 from quorate.errors import NoAnswer
+from quorate.node.facts.probe import NodeState
 
 STATE_TEXTS = {
     "failed": "has failed",
@@ -28,14 +30,15 @@ def describe_member(case: DiagnosisContext, name: str) -> str:
         return f"answers at revision {etcd.revision}; {silence}" if etcd else f"etcd does not answer, and {silence}"
     if etcd:
         return f"answers at revision {etcd.revision}"
-    state = STATE_TEXTS.get(case.unit(node).state, f"is {case.unit(node).state}")
-    if not case.has_data(node):
-        return f"etcd {state}, and its database is missing"
+    state = "failed" if has_ended_on_damage(case, name) else case.unit(node).state
+    return f"etcd {STATE_TEXTS.get(state, f'is {state}')}, and its {describe_data(case, name, node)}"
+
+
+def describe_data(case: DiagnosisContext, name: str, node: NodeState) -> str:
     if case.wiped(name):
-        return f"etcd {state}, and its database is empty"
-    if has_ended_on_damage(case, name):
-        return "etcd has failed, and its data is damaged"
-    return f"etcd {state}, and its data exists"
+        return "database is empty" if case.has_data(node) else "database is missing"
+    is_damaged = has_ended_on_damage(case, name) or name in list_damaged_members(case.failed_restores)
+    return "data is damaged" if is_damaged else "data exists"
 
 
 def describe_silent_node(silence: NoAnswer | None) -> str:

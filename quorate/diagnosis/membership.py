@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.cluster.history import find_impostor_evidence
+from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes, exclude_nodes
@@ -44,6 +45,9 @@ def list_hanging_servers(case: DiagnosisContext, unlisted: tuple[str, ...]) -> l
 def may_have_begun_anew(case: DiagnosisContext, unlisted: tuple[str, ...]) -> bool:
     """Tell whether one member serves alone while the others fail to start, and no backup can be compared with it."""
     states = {case.unit(node).state for name, node in case.seen.reachable.items() if name in unlisted}
+    logs = (case.seen.log_positions.get(name) for name in unlisted)
+    if any(isinstance(log, LogPosition) and log.may_have_writes for log in logs):
+        return False  # that data was compared with the member's, and is not far ahead
     is_alone = len(get_member_list(case.seen.answering)) == 1
     return is_alone and not states.isdisjoint({"failed", "activating"}) and not (case.newest or case.seen.store_error)
 
@@ -61,11 +65,7 @@ def advise_taking_over(case: DiagnosisContext) -> Advice:
 def diagnose_future_members(case: DiagnosisContext) -> Iterator[Finding]:
     present = exclude_left_out_nodes(case)
     names = find_future_members(present)
-    if hanging := list_hanging_servers(present, names):
-        message = f"{join_names(hanging)}: the server does not serve, and the cluster no longer lists it"
-        evidence = "as after --cluster-reset on another server: it cannot join while it has its old data"
-        yield Finding("not-a-member", "FAIL", message, evidence, advise("replace-member", case.name, hanging[0]))
-    elif may_have_begun_anew(present, names):
+    if may_have_begun_anew(present, names):
         (founder, status), *_ = present.seen.answering.items()
         message = f"{founder} runs as a cluster of its own, and etcd does not start on {join_names(names)}"
         evidence = (
@@ -73,6 +73,10 @@ def diagnose_future_members(case: DiagnosisContext) -> Iterator[Finding]:
             f"right, let the others join: `quorate scale {case.name}`"
         )
         yield Finding("not-a-member", "FAIL", message, evidence, advise_own_file(case.name))
+    elif hanging := list_hanging_servers(present, names):
+        message = f"{join_names(hanging)}: the server does not serve, and the cluster no longer lists it"
+        evidence = "as after --cluster-reset on another server: it cannot join while it has its old data"
+        yield Finding("not-a-member", "FAIL", message, evidence, advise("replace-member", case.name, hanging[0]))
     elif names:
         pairs = 2 * len(names) == len(present.settings.members)
         advice = advise_taking_over(case) or advise("migrate" if pairs else "scale", case.name, "--dry-run")

@@ -10,7 +10,7 @@ from quorate.cluster.outage_causes import advise_rotation
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis import timeouts
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.failed_restores import list_usable_options
+from quorate.diagnosis.failed_restores import choose_untried_option
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.member_facts import list_member_facts
 from quorate.diagnosis.recovery_options import (
@@ -202,7 +202,7 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
     for failure in case.failed_restores[:1]:
         attempt = f"{failure.operation} has just failed to read the data of {failure.member}"
         evidence, facts = f"{evidence}; {attempt}", (*facts, ("", attempt))
-    way = next(iter(list_usable_options(ways, case.failed_restores)), None)
+    way = choose_untried_option(ways, case.failed_restores)
     has_no_source = not (case.newest or seen.store_error)
     advice = way.advice if way else advise_own_file(case.name) if has_no_source else advise("doctor", case.name)
     yield Finding("quorum-lost", "FAIL", message, evidence, advice, ways, facts=facts)

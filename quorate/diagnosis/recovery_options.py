@@ -32,6 +32,7 @@ from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.continuous.moment_text import describe_moment_in_utc
 from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.failed_restores import list_damaged_members
 from quorate.diagnosis.lost_files import advise_lay
 from quorate.diagnosis.member_data import find_damage_message, find_rejoin_problem, has_ended_on_damage
 from quorate.diagnosis.refused_advice import replace_refused_advice
@@ -380,6 +381,8 @@ def find_complete_members(case: DiagnosisContext) -> dict[str, tuple[MemberSourc
 def try_member_source(case: DiagnosisContext, name: str) -> tuple[MemberSource, MemberHoldings] | None:
     """Return a member's data source; None for damaged data, that of another cluster, or if a restore refuses it."""
     etcd = case.seen.answering.get(name)
+    if name in list_damaged_members(case.failed_restores):
+        return None
     if name in find_foreign_members(case.seen) or (etcd and (etcd.member_id, "CORRUPT") in etcd.alarms):
         return None
     try:

@@ -315,13 +315,12 @@ def check_wal_replay(case: RestoreCase) -> str:
     )
 
 
-def check_corruption(case: RestoreCase) -> str:
-    """Refuse a member's data that the plan has found damaged, and anything after the alarm CORRUPT.
+def check_source_damage(case: RestoreCase) -> str:
+    return case.seen.restore.bootstrap.damage if case.seen.restore.bootstrap else ""
 
-    After that alarm, the member's peers may have copied the damage.
-    """
-    if (start := case.seen.restore.bootstrap) and start.damage:
-        return start.damage
+
+def check_corrupt_alarm(case: RestoreCase) -> str:
+    """Refuse if a member has raised the alarm CORRUPT: its peers may have copied the damage."""
     sick = sorted({kind for etcd in case.seen.answering.values() for _id, kind in etcd.alarms if kind == "CORRUPT"})
     return "a member has raised the alarm CORRUPT: make sure that the snapshot was taken before" if sick else ""
 
@@ -497,7 +496,8 @@ RESTORE_GATES: GateTable[RestoreCase] = (
     GateRule("foreign-file", check_file_members, Override.ALLOWED),
     GateRule("not-the-newest", check_newest_member, Override.ALLOWED),
     GateRule("wal-not-replayed", check_wal_replay, Override.ALLOWED),
-    GateRule("corrupt", check_corruption, Override.ALLOWED),
+    GateRule("corrupt", check_corrupt_alarm, Override.ALLOWED),
+    GateRule("source-damaged", check_source_damage, Override.ALLOWED),
     *(GateRule(rule.id, get_server_evidence(rule.id), rule.override) for rule in SERVER_GATES),
     GateRule("not-forwarded", check_restore_forwarding, Override.NEVER),
     GateRule("no-crictl", ignore_origin(environment_gates.check_crictl), Override.NEVER),

@@ -124,7 +124,7 @@ def test_init_on_emptied_cluster_asks_on_terminal_and_displaces_no_backup(
         ("into the encrypted backups? [y/N]", ""),
     ]
     code, screen = run_on_terminal(["init", other.node], answers, other.home, other.environment | other.aws_variables)
-    assert (code, "your key file names this signer" in screen) == (3, True), screen
+    assert (code, "your key file names this signer" in " ".join(screen.split())) == (3, True), screen
     assert load_settings(other.cli.config).get_cluster("prod").backup.schedule is None
     assert "quorate up --detach" in NEXT_LINE.findall(screen)[-1][0], screen
     assert other.type("quorate up --detach").next == "quorate freeze prod"  # the emptied cluster is an impostor

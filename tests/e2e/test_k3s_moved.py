@@ -69,7 +69,7 @@ def test_lost_site_gets_a_new_endpoint_and_fetches_its_tool(journey, mirror):
         assert "--endpoint" in advised
         restore = f"{advised.partition('  #')[0]} --endpoint {old}={new} --confirm prod-new"
         fetch = machine.type(restore, exit_code=4).next.partition("  #")[0]
-        assert machine.type(machine.type(f"{fetch} {mirror.options}").next, exit_code=3).next == advised
+        assert machine.type(f"{fetch} {mirror.options}").next == advised
         machine.type(restore)
 
     assert read_secret(lab, spare, "at-the-old-site") == "kept"

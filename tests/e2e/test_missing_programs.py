@@ -56,8 +56,7 @@ def test_every_up_warns_until_the_advice_of_an_incident_fetches_the_tool(machine
     restore = f"quorate restore prod --from-member {machine.lab.nodes[2].name}"
     assert (fetch, comment.endswith(restore)) == ("quorate fetch-etcd prod", True)
     assert machine.type(f"{restore} --confirm prod", exit_code=4).next.startswith(fetch)
-    after_fetch = machine.type(f"{fetch} {mirror.options}").next
-    assert machine.type(after_fetch, exit_code=3).next == restore
+    assert machine.type(f"{fetch} {mirror.options}").next == restore
     machine.type(f"{restore} --confirm prod")
     assert "warning" not in machine.type("quorate up --detach").said
 

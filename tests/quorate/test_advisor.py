@@ -124,7 +124,7 @@ def test_first_node_that_serves_alone_may_have_begun_anew(state, command):
 )
 def test_member_whose_data_could_not_be_restored_is_given_up(failures, command):
     (lost,) = diagnose(QUORUM_LOST, failed_restores=failures)
-    assert (str(lost.advice), lost.ways[0].member) == (command, "a")
+    assert (str(lost.advice), lost.ways[0].member) == (command, "" if failures[0].is_damage else "a")
     assert "restore-1 has just failed" in lost.evidence
 
 

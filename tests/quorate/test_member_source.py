@@ -207,6 +207,7 @@ def test_replay_without_log_restores_database_by_tool() -> None:
         ("panic: assertion failed: Page expected to be: 2, but self identifies as 0", True),
         ("unexpected fault address 0x7f0000001000", True),
         ('{"level":"fatal","msg":"discovery failed","error":"listen tcp: address already in use"}', False),
+        ('{"level":"panic","msg":"failed to recover v3 backend","error":"no space left on device"}', False),
         ("", False),
     ],
 )

@@ -30,7 +30,7 @@ def run_on_terminal(
     try:
         while chunk := read_screen(ours, deadline, screen):
             screen += chunk
-            if waiting and waiting[0][0].encode() in screen[answered_at:]:
+            if waiting and join_words(waiting[0][0].encode()) in join_words(screen[answered_at:]):
                 answered_at = len(screen)
                 os.write(ours, f"{waiting.pop(0)[1]}\n".encode())
         text = screen.decode().replace("\r\n", "\n")
@@ -40,6 +40,11 @@ def run_on_terminal(
         process.kill()
         process.wait()
         os.close(ours)
+
+
+def join_words(text: bytes) -> bytes:
+    """Undo the wrapping of a question."""
+    return b" ".join(text.split())
 
 
 def read_screen(terminal: int, deadline: float, screen: bytes) -> bytes:

@@ -259,7 +259,11 @@ def test_terminal_is_asked_for_store_name_key_and_signers_and_again_after_a_mist
         (f"Is {FOREIGN} the key of one of your machines? [y/N]", ""),
     ]
     code, screen = run_on_terminal(INIT, answers, home, os.environ)
-    assert (code, screen.count("your key file names this signer"), "another member" in screen) == (6, 1, True)
+    assert (code, " ".join(screen.split()).count("your key file names this signer"), "another member" in screen) == (
+        6,
+        1,
+        True,
+    )
 
 
 def test_s3_settings_come_from_flags_then_variables_then_profile(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:

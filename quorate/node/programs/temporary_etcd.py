@@ -22,7 +22,7 @@ from quorate.node.facts.probe import DirectoryState, NodeState, Probe, UnitState
 from quorate.node.facts.tls_files import get_tls_setting
 from quorate.node.programs.etcd_release import parse_program_version
 from quorate.node.programs.restore_tool import IMAGE_ETCD, find_local_image, find_restore_tool
-from quorate.node.supervision.log_errors import DAMAGE_MESSAGES, FATAL_MESSAGES, find_last_end, format_log_line
+from quorate.node.supervision.log_errors import FATAL_MESSAGES, find_last_end, format_log_line, reports_damage
 from quorate.node.supervision.supervised_processes import build_process_probe, get_etcd_process
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import get_parent
@@ -167,7 +167,7 @@ class DataReplay:
     def explain_failure(self, node: str, fatal_lines: str) -> Corrupt | None:
         """Return the error for data on which etcd has given up because it is damaged; None for any other cause."""
         last_end = find_last_end(fatal_lines.splitlines())
-        if not DAMAGE_MESSAGES.search(last_end):
+        if not reports_damage(last_end):
             return None
         return Corrupt(
             f"{node}: the data in {self.scratch.source} is damaged; etcd says: {format_log_line(last_end)}"

@@ -16,6 +16,7 @@ DAMAGE_MESSAGES = re.compile(
     r"|failed to recover v3 backend|page \d+: (already freed|unexpected)|page expected to be|invalid page type",
     re.IGNORECASE,
 )
+RESOURCE_MESSAGES = re.compile(r"no space left|cannot allocate memory|permission denied|read-only file system")
 LOG_FIELDS = ("msg", "error", "environment-variable")  # the readable fields of a JSON line
 
 # How klog marks warnings, errors and fatal messages; an unknown flag is reported without a mark.
@@ -53,6 +54,11 @@ def find_exit_reason(words: Sequence[str]) -> str:
 def find_last_end(words: Sequence[str]) -> str:
     """Return the last line which says that the process has given up or was killed; "" if there is none."""
     return next((word for word in reversed(words) if FATAL_MESSAGES.search(word) or KILL_MESSAGES.search(word)), "")
+
+
+def reports_damage(word: str) -> bool:
+    """Tell whether a line blames the data. etcd uses some of these words also if it only lacks room or a right."""
+    return bool(DAMAGE_MESSAGES.search(word)) and not RESOURCE_MESSAGES.search(word)
 
 
 def reports_failure(words: Sequence[str]) -> bool:

@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.diagnosis.failed_restores import FailedRestore, list_usable_options
+from quorate.diagnosis.failed_restores import FailedRestore, list_damaged_members
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import Outcome
@@ -33,9 +33,9 @@ def read_failed_restores(root: Path, cluster: str, now: float) -> Iterator[Faile
 
 
 def omit_failed_ways(plan: Plan, root: Path, now: float) -> Plan:
-    """Do not offer a member as a better source if its data has just proved unusable. No digest covers the ways."""
-    failures = tuple(read_failed_restores(root, plan.chosen.cluster, now))
-    return replace(plan, ways=list_usable_options(plan.ways, failures))
+    """Do not offer a member as a better source if its data has just proved damaged. No digest covers the ways."""
+    damaged = list_damaged_members(tuple(read_failed_restores(root, plan.chosen.cluster, now)))
+    return replace(plan, ways=tuple(way for way in plan.ways if way.id != "from-member" or way.member not in damaged))
 
 
 def read_recent_restores(root: Path, cluster: str, now: float) -> Iterator[tuple[Plan, OperationResult]]:

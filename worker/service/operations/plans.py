@@ -61,9 +61,8 @@ def advise_after_refused_restore(plan: Plan) -> NextCommand:
         return NextCommand(advise("inspect", plan.chosen.cluster, comment=comment))
     if any(gate.id == "no-tool" for gate in plan.refusals):
         return NextCommand(advise_fetch(plan.chosen.cluster))
-    if (source := plan.chosen.source) and any(gate.id == "corrupt" for gate in plan.refusals):
-        others = (way for way in plan.ways if way.source and (way.id, way.member) != ("from-member", source.member))
-        other = next((way.advice for way in others), None)
+    if any(gate.id == "source-damaged" for gate in plan.refusals):
+        other = next((way.advice for way in plan.ways if way.source), None)
         return NextCommand(other or advise_own_file(plan.chosen.cluster))
     earlier = next((way for way in plan.ways if way.id == BEFORE_SHRINK_OPTION), None)
     if earlier and any(gate.id == "suspect" for gate in plan.refusals):
