@@ -85,8 +85,8 @@ class JudgedRestore:
     def run(self, *words: str, gates: tuple[str, ...] = ()) -> None:
         """Read the plan, and restore. For some restores, a second person approves late."""
         site = self.site
-        is_loss_known = site.has_daemon and "--from-member" not in words
-        self._note_plan("restore", site.cluster, *words, "--dry-run", "--verbose", is_loss_known=is_loss_known)
+        is_store_source = "--from-member" not in words
+        self._note_plan("restore", site.cluster, *words, "--dry-run", "--verbose", is_store_source=is_store_source)
         delay_s = random.Random(f"{site.lab.spec.shape} {site.number}").choice(APPROVAL_DELAYS_S)
         delay_s = 0 if site.drafted_name else delay_s  # on an empty machine, the person is alone
         with require_second_person(site) if delay_s else nullcontext(), ThreadPoolExecutor(1) as pool:
@@ -96,26 +96,28 @@ class JudgedRestore:
             if delay_s:
                 time.sleep(delay_s)  # the delay is the fault
                 poll_until(
-                    lambda: result.done() or self._approve_plan(is_loss_known=is_loss_known), PLANNING_S, POLL_S
+                    lambda: result.done() or self._approve_plan(is_store_source=is_store_source), PLANNING_S, POLL_S
                 )
         advice = result.result()
         site.expected = replace(site.expected, new_cluster=True)
         administrator.follow_restore(site.lab, advice)
 
-    def _approve_plan(self, *, is_loss_known: bool) -> bool:
+    def _approve_plan(self, *, is_store_source: bool) -> bool:
         cluster: dict[str, Any] = self.site.ask()[1]["clusters"][0]
         if not (approval := (cluster["now"] or {}).get("approval")):
             return False
-        self._note_plan("approve", cluster["running"], "--as", "kim", "--verbose", is_loss_known=is_loss_known)
+        self._note_plan("approve", cluster["running"], "--as", "kim", "--verbose", is_store_source=is_store_source)
         self.site.require("approve", cluster["running"], "--digest", approval["digest"], "--as", "kim")
         return True
 
-    def _note_plan(self, *words: str, is_loss_known: bool) -> None:
+    def _note_plan(self, *words: str, is_store_source: bool) -> None:
         asked_at = time.monotonic()
         ran = self.site.product.run(*words)
+        if not is_store_source:
+            return  # the plan for a member's data names no time, so a figure in it is that of another source
         if loss := read_loss(f"`quorate {words[0]}`", ran.stdout + ran.stderr, asked_at):
             self.printed.append(loss)
-        elif is_loss_known:
+        elif self.site.has_daemon:
             self.site.flaws.append(f"the plan names no loss: {ran.stdout}{ran.stderr}")
 
 
