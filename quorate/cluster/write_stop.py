@@ -26,6 +26,11 @@ def find_write_stop(seen: ClusterState, earlier: WriteStop | None = None) -> Wri
     return WriteStop(stopped_at, seen_at=now, log_ends=log_ends)
 
 
+def is_stop_current(stop: WriteStop, *, answered_at: float, now: float) -> bool:
+    """Tell whether a stop still holds for somebody who sees no node, and has last heard a member at `answered_at`."""
+    return answered_at <= stop.seen_at <= now <= stop.seen_at + VALID_WITHOUT_LOG_S
+
+
 def list_log_ends(seen: ClusterState) -> dict[str, tuple[str, int]]:
     positions = seen.log_positions.items()
     return {name: (each.cluster_id, each.index) for name, each in positions if isinstance(each, LogPosition)}

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from quorate.cluster.revision_loss import account_backup_loss, account_member_loss, account_moment_loss
-from quorate.cluster.state import LastWrites, OutageDetails
-from quorate.cluster.write_stop import VALID_S, find_write_stop
+from quorate.cluster.state import LastWrites, OutageDetails, WriteStop
+from quorate.cluster.write_stop import VALID_S, find_write_stop, is_stop_current
 from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.database.wal import LogPosition
 from quorate.errors import NoAnswer
@@ -80,3 +80,12 @@ def test_member_that_has_the_newest_moment_loses_no_more_than_that():
     assert account_member_loss(seen, cluster_id, MOMENT.revision).began_after == of_moment.began_after > 0
     assert account_member_loss(seen, cluster_id, MOMENT.revision - 1).began_after == 0
     assert account_member_loss(seen, "other", MOMENT.revision).began_after == 0
+
+
+@pytest.mark.parametrize(
+    ("answered_at", "now", "is_current"),
+    [(90.0, 120.0, True), (115.0, 120.0, False), (90.0, 500.0, False), (90.0, 100.0, False)],
+    ids=["just seen", "a member has answered since", "seen long ago", "seen in the future"],
+)
+def test_daemon_takes_only_a_recent_stop_from_a_command(answered_at, now, is_current):
+    assert is_stop_current(WriteStop(100.0, 110.0, {}), answered_at=answered_at, now=now) is is_current

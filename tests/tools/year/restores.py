@@ -71,9 +71,9 @@ class JudgedRestore:
         asked_at = time.monotonic()
         cluster = self.site.ask()[1]["clusters"][0]
         overview, is_growing = cluster["rpo_now"], "so far" in json.dumps(cluster["findings"])
-        address = json.loads((self.site.product.state / "daemon.json").read_text())["metrics"]
-        with urlopen(f"http://{address}/metrics", timeout=10) as answer:
-            metric = {f"{bound}_s": float(value) for bound, value in RPO_METRIC.findall(answer.read().decode())}
+        if overview and not is_growing:  # the daemon learns of the stop at its next poll
+            poll_until(lambda: self._read_metric().get("most_s", 0.0) <= overview["most_s"] + 1, 2 * QUIET_S, POLL_S)
+        metric = self._read_metric()
         for place, bounds in (("the overview", overview), ("the metric", metric)):
             if bounds:
                 self.printed.append(
@@ -81,6 +81,11 @@ class JudgedRestore:
                 )
             else:
                 self.site.flaws.append(f"{place} has no figure of the loss")
+
+    def _read_metric(self) -> dict[str, float]:
+        address = json.loads((self.site.product.state / "daemon.json").read_text())["metrics"]
+        with urlopen(f"http://{address}/metrics", timeout=10) as answer:
+            return {f"{bound}_s": float(value) for bound, value in RPO_METRIC.findall(answer.read().decode())}
 
     def run(self, *words: str, gates: tuple[str, ...] = ()) -> None:
         """Read the plan, and restore. For some restores, a second person approves late."""

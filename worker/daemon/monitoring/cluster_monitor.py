@@ -12,6 +12,7 @@ from activities.cluster.queries import ask_all
 from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
 from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.manifest_signature import find_signature_problem
+from quorate.cluster.write_stop import is_stop_current
 from quorate.continuous.follower_state import FollowerState
 from quorate.diagnosis.change_log import estimate_least_loss, find_last_gap
 from quorate.diagnosis.member_polls import is_majority_stopped, is_quorum_surely_lost, list_refusing_majority
@@ -40,6 +41,7 @@ from worker.daemon.monitoring.metrics_server import MetricBoard, SavedCatalogueS
 from worker.daemon.monitoring.pacing import get_pacing
 from worker.key_checks import check_encryption
 from worker.runtime.wiring import Wiring
+from worker.state.write_stops import WriteStopFiles
 
 READ_TIMEOUT_S = 20.0  # for a store to answer, or three times as long as its last answer took
 
@@ -249,6 +251,13 @@ class ClusterMonitor:
             return noticed_at if noticed_at > last.heard else now
         return find_stop_time(self.deciding_ticks, now) or noticed_at
 
+    def _recall_stop(self, now: float) -> set[RevisionSample]:
+        """While no member answers, take the stop from a command that has seen the nodes."""
+        stop = None if self.answering_members else WriteStopFiles(self.wiring.settings.state).read(self.name)
+        if stop and is_stop_current(stop, answered_at=self.last_tick.heard if self.last_tick else 0.0, now=now):
+            return {RevisionSample(stop.stopped_at, now, NO_QUORUM, 0)}
+        return set()
+
     def _publish_clock(self, new_ticks: Iterable[RevisionSample]) -> LossEstimate | None:
         """Publish the samples of the clock and the change log, and return what a restore would lose."""
         samples = [*sample_revision_clock(self.name, self.last_tick)]
@@ -259,7 +268,7 @@ class ClusterMonitor:
         if (backup := self.measured_backup) and not backup.is_time_guessed:
             ticks = self.deciding_ticks | {tick for tick in new_ticks if tick.heard >= backup.created_at.timestamp()}
             self.deciding_ticks = select_deciding_samples(ticks, backup.cluster_id, backup.revision)
-            loss = estimate_least_loss(backup, self.deciding_ticks, follower, now)
+            loss = estimate_least_loss(backup, self.deciding_ticks | self._recall_stop(now), follower, now)
             samples += sample_loss(self.name, loss)
         self.board.publish(f"clock of {self.name}", samples)
         return loss
