@@ -12,7 +12,7 @@ from quorate.engine.record_layout import CLUSTER_FILE
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.operation_ids import format_operation_id
 from tests.support.demo_plans import plan_from_member
-from worker.service.health.recent_restores import RECENT_S, omit_failed_ways, read_failed_restores
+from worker.service.records.recent_restores import RECENT_S, omit_failed_ways, read_failed_restores
 
 NOW = 1_800_000_000.0
 

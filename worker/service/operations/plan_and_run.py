@@ -17,10 +17,10 @@ from quorate.restore.untried_distributions import add_untried_gate
 from quorate.runbooks import get_runbook
 from worker.inventory_file import Settings
 from worker.runtime import daemon_status
-from worker.service.health.recent_restores import omit_failed_ways
 from worker.service.operations.changed_members import complete_member_change
 from worker.service.operations.requests import approve_shown_plan, build_adoption_request
 from worker.service.operations.waiting import Waiting, run_operation
+from worker.service.records.recent_restores import omit_failed_ways
 from worker.service.server_query import list_open_operations
 from worker.service.settings import gc_disabled
 from worker.service.threads import start_thread
