@@ -5,10 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
 
+from activities.cluster.outage_survey import build_file_reader
 from activities.cluster.queries import PARALLEL, try_asking
 from activities.cluster.tunnels import Tunnels, tunnel_or_connect
 from activities.engine.audited import AuditedHosts
-from quorate.database.last_revision import build_file_part_command
 from quorate.discovery import installation
 from quorate.discovery.node_survey import (
     FIRST_PROBE,
@@ -167,10 +167,7 @@ class ClusterDiscovery:
         return met
 
     def _read_members(self, node: Node, met: VisitedNode, db: str) -> StoredMembers | None:
-        found = try_asking(
-            read_stored_members,
-            lambda at, size: b"".join(self.hosts.read(node, build_file_part_command(db, at, size))),
-        )
+        found = try_asking(read_stored_members, build_file_reader(self.hosts, node, db))
         return None if isinstance(found, NoAnswer) else replace(found, members=name_members(met, found.members))
 
     def _asked(self, node: Node, met: VisitedNode, opened: ClientCredential | None) -> VisitedNode:

@@ -1,6 +1,7 @@
 """Examine a cluster whose members are silent: their logs, their connections, and the snapshots on their nodes."""
 
 from dataclasses import dataclass, replace
+from functools import cache
 
 from activities.attempt import AttemptThreads
 from activities.cluster.queries import ask_all, try_asking
@@ -30,6 +31,12 @@ from quorate.runbooks.restore import get_wal_directory
 
 
 @dataclass(frozen=True, slots=True)
+class MemberDisk:
+    position: LogPosition | NoAnswer
+    is_blank: bool = False  # it has only what a failed start of etcd has created
+
+
+@dataclass(frozen=True, slots=True)
 class OutageSurveyor:
     hosts: RemoteNodes
     name: str
@@ -41,43 +48,24 @@ class OutageSurveyor:
         """Ask what the first answers leave open. A healthy cluster is not asked, so it gets no load from surveys."""
         is_any_silent = any(isinstance(each, NoAnswer) for each in seen.etcd.values())
         needs_restore = not seen.has_quorum or find_impostor_evidence(seen)
-        with AttemptThreads(4) as pool:
-            disks = pool.submit(self._read_log_positions, seen) if is_any_silent or not seen.has_quorum else None
+        with AttemptThreads(3) as pool:
+            reading = pool.submit(self._read_disks, seen) if is_any_silent or not seen.has_quorum else None
             dials = pool.submit(self._test_connections, seen) if needs_connection_tests(seen) else None
             files = pool.submit(self._find_snapshots, seen) if needs_restore else None
-            empty = None if seen.has_quorum else pool.submit(self._find_empty_databases, seen)
-        positions = disks.result() if disks else {}
-        unused = {name for name, log in positions.items() if isinstance(log, LogPosition) and not log.may_have_writes}
-        has_log = empty.result() if empty else {}
+        disks = reading.result() if reading else {}
+        positions = {name: each.position if isinstance(each, MemberDisk) else each for name, each in disks.items()}
+        blank = (name for name, each in disks.items() if isinstance(each, MemberDisk) and each.is_blank)
         return OutageDetails(
-            disks=positions if disks else NOT_ASKED,
+            disks=positions if reading else NOT_ASKED,
             dials=dials.result() if dials else NOT_ASKED,
             snapshot_files=files.result() if files else NOT_ASKED,
-            blank_members=tuple(sorted(name for name in has_log if name in unused or not has_log[name])),
+            blank_members=tuple(sorted(blank)),
         )
-
-    @property
-    def database_path(self) -> str:
-        return f"{self.cluster.etcd.data_dir}/member/snap/db"
 
     def _build_node(self, member: str) -> Node:
         return build_node(self.name, self.cluster, self.cluster.member(member, self.name))
 
-    def _find_empty_databases(self, seen: ClusterState) -> dict[str, bool]:
-        """Tell for each silent member whose database is empty whether it has a log."""
-
-        def check_member(name: str) -> bool | None:
-            node, log = self._build_node(name), get_wal_directory(self.cluster, seen.reachable[name])
-            if not (log and is_database_empty(build_file_reader(self.hosts, node, self.database_path))):
-                return None
-            return lists_log_file(b"".join(self.hosts.read(node, build_log_listing(log))))
-
-        silent = (name for name in seen.reachable if name not in seen.answering)
-        names = [name for name in silent if seen.reachable[name].has_database(self.cluster.etcd.data_dir)]
-        answers = ask_all(names, check_member, self.timeout_s)
-        return {name: answer for name, answer in answers.items() if isinstance(answer, bool)}
-
-    def _read_log_positions(self, seen: ClusterState) -> dict[str, LogPosition | NoAnswer]:
+    def _read_disks(self, seen: ClusterState) -> dict[str, MemberDisk | NoAnswer]:
         """Read the logs of silent members, or of all without a quorum.
 
         They show which member has the most data, and its cluster id.
@@ -88,16 +76,24 @@ class OutageSurveyor:
             if (name not in seen.answering or not seen.has_quorum) and (log := get_wal_directory(self.cluster, node))
         }
         return ask_all(
-            logs,
-            lambda name: read_data_position(
-                self.hosts,
-                self._build_node(name),
-                log=logs[name],
-                database=self.database_path,
-                is_distant=self.is_distant,
-            ),
-            None if self.is_distant else self.timeout_s,
+            logs, lambda name: self._read_disk(seen, name, logs[name]), None if self.is_distant else self.timeout_s
         )
+
+    def _read_disk(self, seen: ClusterState, name: str, log: str) -> MemberDisk:
+        node, data_dir = self._build_node(name), self.cluster.etcd.data_dir
+        database = cache(build_file_reader(self.hosts, node, f"{data_dir}/member/snap/db"))
+        position = try_asking(
+            lambda: read_data_position(self.hosts, node, log=log, database=database, is_distant=self.is_distant)
+        )
+        may_be_blank = (
+            not seen.has_quorum and name not in seen.answering and seen.reachable[name].has_database(data_dir)
+        )
+        if not (may_be_blank and try_asking(is_database_empty, database) is True):
+            return MemberDisk(position)
+        if isinstance(position, LogPosition) and not position.may_have_writes:
+            return MemberDisk(position, is_blank=True)
+        listing = try_asking(lambda: b"".join(self.hosts.read(node, build_log_listing(log))))
+        return MemberDisk(position, is_blank=isinstance(listing, bytes) and not lists_log_file(listing))
 
     def _find_snapshots(self, seen: ClusterState) -> dict[str, tuple[FoundSnapshot, ...] | NoAnswer]:
         def search_node(name: str) -> tuple[FoundSnapshot, ...]:
@@ -120,10 +116,12 @@ def build_file_reader(hosts: RemoteNodes, node: Node, path: str) -> ReadAt:
     return lambda offset, size_bytes: b"".join(hosts.read(node, build_file_part_command(path, offset, size_bytes)))
 
 
-def read_data_position(hosts: RemoteNodes, node: Node, *, log: str, database: str, is_distant: bool) -> LogPosition:
+def read_data_position(
+    hosts: RemoteNodes, node: Node, *, log: str, database: ReadAt, is_distant: bool
+) -> LogPosition:
     """Read the end of a log, with the highest possible revision: the database's plus one for each later entry."""
     with AttemptThreads(1) as pool:
-        search = pool.submit(try_asking, find_last_revision, build_file_reader(hosts, node, database))
+        search = pool.submit(try_asking, find_last_revision, database)
         ends = read_log_ends(b"".join(hosts.read(node, build_log_ends_command(log)))) if is_distant else None
         position = ends or read_log_position(
             decompress_any(hosts.read(node, build_last_segment_command(log)), f"the log of {node.name}")

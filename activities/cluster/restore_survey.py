@@ -2,7 +2,7 @@
 
 import socket
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from activities.cluster.image_trial import add_image_problems
 from activities.cluster.leave_survey import add_leave_gate
 from activities.cluster.link_survey import LinkSurveyor
-from activities.cluster.outage_survey import read_data_position
+from activities.cluster.outage_survey import build_file_reader, read_data_position
 from activities.cluster.queries import ask_all
 from activities.cluster.snapshot_files import SnapshotFiles, check_snapshot_file
 from activities.cluster.start_survey import survey_start
@@ -98,6 +98,7 @@ class RestoreSurveyor(ClusterSurveyor):
     explain_refused_forwarding: Callable[[Node, str, int], str] = skip_forwarding_check
     explain_missing_rights: Callable[[str, Cluster], str] = skip_rights_check  # the missing rights on API servers
     read_removed: Callable[[str], tuple[RemovedMember, ...]] = lambda _cluster: ()  # as the daemon has noted them
+    read_failed_restores: Callable[[str, float], Iterable[FailedRestore]] = lambda _cluster, _now: ()
     fold_directory: Path = DEFAULT_FOLD_DIRECTORY  # for the encrypted copy of data whose keys a plan reads
     plan_other_cluster: "Callable[[RestoreSurveyor, OperationRequest[RestoreOptions]], Plan] | None" = None
     link_surveyor: LinkSurveyor | None = None
@@ -208,7 +209,9 @@ class RestoreSurveyor(ClusterSurveyor):
         if request.options.without:
             seen = self._add_url_mentions(request, seen)
         seen, tried = run_both(partial(self._add_source, request, seen), partial(self._try_firewalls, request, seen))
-        case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
+        now = datetime.now(UTC)
+        failures = () if seen.has_quorum else tuple(self.read_failed_restores(request.cluster, now.timestamp()))
+        case = DiagnosisContext(request.cluster, request.settings, seen, now, failed_restores=failures)
         survivor = find_survivor_ahead(exclude_left_out_nodes(case)) if names_no_source else ""
         if survivor and survivor not in request.options.without and not request.options.with_old_token:
             request = replace(request, options=request.options.pin_member(survivor))
@@ -222,7 +225,8 @@ class RestoreSurveyor(ClusterSurveyor):
         seen = replace(seen, restore=replace(seen.restore, bootstrap=start))
         case = replace(case, seen=seen, now=datetime.now(UTC))
         if (source := context.source) and not source.operation and start and start.damage:
-            case = replace(case, failed_restores=(FailedRestore(request.operation, source.member, is_damage=True),))
+            damage = FailedRestore(request.operation, source.member, is_damage=True)
+            case = replace(case, failed_restores=(damage, *failures))
         ways = find_recovery_options(exclude_left_out_nodes(case))
         ways = offer_moment_before_shrink(request.cluster, seen.restore.moment_survey or None, ways)
         ways = omit_planned_file(ways, str(file.location)) if file else ways
@@ -484,12 +488,14 @@ class RestoreSurveyor(ClusterSurveyor):
             for name, node in seen.reachable.items()
             if (found := find_kept_data(request.settings, node, request.options.from_kept))
         }
-        dbs = {name: f"{found.member}/snap/db" for name, found in kept.items()}
+        databases = {
+            name: build_file_reader(self.hosts, nodes[name], f"{kept[name].member}/snap/db") for name in kept
+        }
         is_distant = self.links.find_farthest(each.host for each in nodes.values()).is_distant
         disks = ask_all(
             kept,
             lambda name: read_data_position(
-                self.hosts, nodes[name], log=kept[name].wal, database=dbs[name], is_distant=is_distant
+                self.hosts, nodes[name], log=kept[name].wal, database=databases[name], is_distant=is_distant
             ),
         )
         return replace(seen, outage=replace(seen.outage, disks=disks))

@@ -148,7 +148,7 @@ def test_survivor_that_ends_after_the_plan_is_restored(k3s: QuorateCli) -> None:
             claim = "ls /var/lib/quorate/*/claim 2>/dev/null || true"
             wait_until(lambda: bool(run_on_node(lab, claim, 2)), 180, poll_s=0.1)
             run_on_node(lab, "systemctl kill --kill-who=main --signal=KILL k3s || true", 2)
-            code, result = wait_for_result(waiting)
+            code, result = wait_for_result(waiting, timeout_s=420)  # the whole restore is still to come
     assert (code, result["outcome"], list_readable(lab, younger)) == (0, "restored", [younger])
     assert "replay" in {step["id"] for step in result["steps"]}
 

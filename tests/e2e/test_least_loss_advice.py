@@ -65,3 +65,24 @@ def test_damaged_survivor_is_advised_only_until_its_data_was_tried(user):
     assert advice == "quorate restore prod --at latest"
     assert "--from-member" not in user.type(f"{advice} --dry-run").said
     user.type(f"{advice} --confirm prod")
+
+
+def test_second_survivor_is_offered_after_the_first_has_proved_damaged(user):
+    wiped, second, first = user.lab.nodes
+    user.back_up()
+    user.type("quorate down")
+    user.journal.write_keys()
+    user.journal.take_lost_writes()
+    user.journal.write_keys()
+    for node in (second, wiped, first):
+        wreck(user.lab, "stop", node.name)
+    wreck(user.lab, "wipe", wiped.name)
+    assert node_exec(user.lab, first, ["sh", "-c", ZERO_PAGES.partition(" &&")[0]])[0] == 0
+    user.start_daemon()
+    failed = user.machine.cli.run("restore", "prod", "--from-member", first.name, "--confirm", "prod", "-o", "json")
+    assert json.loads(failed.stdout)["error"]["kind"] == "corrupt"
+    advice = f"quorate restore prod --from-member {second.name}"
+    assert user.type("quorate", exit_code=3).next == advice
+    assert f"--from-member {second.name}" in user.type("quorate restore prod --at latest --dry-run").said
+    user.type(f"{advice} --confirm prod")
+    assert user.journal.take_lost_writes() == []

@@ -1,6 +1,5 @@
 """The records say which restores have just failed on the data of a member."""
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -9,10 +8,9 @@ from quorate.diagnosis.failed_restores import FailedRestore
 from quorate.engine.operation import OperationError, OperationResult, StepRecord
 from quorate.engine.operation_records import encode_plan, encode_result
 from quorate.engine.record_layout import CLUSTER_FILE
-from quorate.engine.recovery_option import RecoveryOption
 from quorate.operation_ids import format_operation_id
 from tests.support.demo_plans import plan_from_member
-from worker.service.records.recent_restores import RECENT_S, omit_failed_ways, read_failed_restores
+from worker.state.recent_restores import RECENT_S, read_failed_restores
 
 NOW = 1_800_000_000.0
 
@@ -57,13 +55,3 @@ def test_failure_that_says_nothing_about_the_data_is_left_out(tmp_path, other):
 def test_damaged_record_is_skipped(tmp_path, name):
     (tmp_path / record_restore(tmp_path) / name).write_bytes(b"\xff{")
     assert list(read_failed_restores(tmp_path, "demo", NOW)) == []
-
-
-def test_plan_does_not_offer_a_member_whose_data_was_damaged(tmp_path):
-    plan = plan_from_member()
-    member = RecoveryOption("from-member", "restore from it", "", "quorate restore demo", plan.chosen.source.member)
-    backup = RecoveryOption("backup", "restore the backup", "", "quorate restore demo")
-    plan = replace(plan, ways=(member, backup))
-    assert omit_failed_ways(plan, tmp_path, NOW).ways == (member, backup)
-    record_restore(tmp_path)
-    assert omit_failed_ways(plan, tmp_path, NOW).ways == (backup,)

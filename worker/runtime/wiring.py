@@ -49,6 +49,7 @@ from worker.runtime.store_wiring import CLI_CHAIN, StoreWiring
 from worker.state.follower_states import read_follower_states
 from worker.state.left_out_records import LeftOutRecords
 from worker.state.passed_drills import list_drilled_clusters
+from worker.state.recent_restores import read_failed_restores
 from worker.state.removed_members import RemovedMemberNotes
 from worker.state.write_stops import WriteStopFiles
 
@@ -229,15 +230,20 @@ class Wiring(StoreWiring):
             link_surveyor=self.link_surveyor,
             read_own_key=self.read_own_key,
             read_samples=self.revision_samples.since,
-            read_write_stop=WriteStopFiles(self.settings.state).read,
-            keep_write_stop=WriteStopFiles(self.settings.state).write,
+            read_write_stop=self.write_stops.read,
+            keep_write_stop=self.write_stops.write,
             read_follower=lambda name: read_follower_states(self.settings.state).get(name),
             releases=self.releases,
             read_removed=self.removed_members.read,
+            read_failed_restores=partial(read_failed_restores, self.settings.operations),
             plan_other_cluster=self._plan_site_restore,
             fold_directory=self.fold_directory,
             files=SnapshotFiles(self.hosts, self.fold_directory) if self.chain == CLI_CHAIN else None,
         )
+
+    @property
+    def write_stops(self) -> WriteStopFiles:
+        return WriteStopFiles(self.settings.state)
 
     def _plan_site_restore(self, surveyor: RestoreSurveyor, request: "OperationRequest[Any]") -> "Plan":
         from activities.site.site_survey import SiteSurveyor

@@ -7,11 +7,9 @@ from typing import Any
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.waiting import wait_until
 
-RESULT_S = 420  # a restore of K3s on a busy machine takes minutes
 
-
-def wait_for_result(waiting: "subprocess.Popen[str]") -> tuple[int, dict[str, Any]]:
-    output, trouble = waiting.communicate(timeout=RESULT_S)
+def wait_for_result(waiting: "subprocess.Popen[str]", timeout_s: float = 120) -> tuple[int, dict[str, Any]]:
+    output, trouble = waiting.communicate(timeout=timeout_s)
     assert "Traceback" not in trouble
     return waiting.returncode, json.loads(output)
 

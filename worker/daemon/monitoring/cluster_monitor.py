@@ -41,7 +41,6 @@ from worker.daemon.monitoring.metrics_server import MetricBoard, SavedCatalogueS
 from worker.daemon.monitoring.pacing import get_pacing
 from worker.key_checks import check_encryption
 from worker.runtime.wiring import Wiring
-from worker.state.write_stops import WriteStopFiles
 
 READ_TIMEOUT_S = 20.0  # for a store to answer, or three times as long as its last answer took
 
@@ -253,7 +252,7 @@ class ClusterMonitor:
 
     def _recall_stop(self, now: float) -> set[RevisionSample]:
         """While no member answers, take the stop from a command that has seen the nodes."""
-        stop = None if self.answering_members else WriteStopFiles(self.wiring.settings.state).read(self.name)
+        stop = None if self.answering_members else self.wiring.write_stops.read(self.name)
         if stop and is_stop_current(stop, answered_at=self.last_tick.heard if self.last_tick else 0.0, now=now):
             return {RevisionSample(stop.stopped_at, now, NO_QUORUM, 0)}
         return set()

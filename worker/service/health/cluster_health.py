@@ -49,8 +49,8 @@ from worker.service.health.cluster_summary import (
 )
 from worker.service.health.stored_log import read_stored_log
 from worker.service.records.operation_history import read_drill_coverage
-from worker.service.records.recent_restores import read_failed_restores
 from worker.state.follower_states import read_follower_states
+from worker.state.recent_restores import read_failed_restores
 from worker.state.remedy_waits import read_remedy_waits
 
 SHORTER_BY_S = 2.0

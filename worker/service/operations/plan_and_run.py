@@ -1,7 +1,6 @@
 """Plan an operation that changes nodes, and run it with the approval of the plan that was shown."""
 
 import asyncio
-import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
@@ -20,7 +19,6 @@ from worker.runtime import daemon_status
 from worker.service.operations.changed_members import complete_member_change
 from worker.service.operations.requests import approve_shown_plan, build_adoption_request
 from worker.service.operations.waiting import Waiting, run_operation
-from worker.service.records.recent_restores import omit_failed_ways
 from worker.service.server_query import list_open_operations
 from worker.service.settings import gc_disabled
 from worker.service.threads import start_thread
@@ -53,8 +51,7 @@ class Planner:
 def make_plan(wiring: "Wiring", runbook: str, request: OperationRequest[Any]) -> Plan:
     """Survey the cluster and make the plan. The Temporal server is not asked."""
     if runbook == "restore":  # `wiring.plan_activities` loads Temporal's library, which `plan restore` does not need
-        plan = add_untried_gate(wiring.surveyor.plan(request), request, wiring.list_tried_distributions)
-        return omit_failed_ways(plan, wiring.settings.operations, time.time())
+        return add_untried_gate(wiring.surveyor.plan(request), request, wiring.list_tried_distributions)
     return wiring.plan_activities.plan(get_runbook(runbook), request)
 
 
@@ -77,7 +74,6 @@ async def plan_operation(
         await daemon_query
         raise
     else:
-        plan = omit_failed_ways(plan, planner.settings.operations, time.time()) if plan.ways else plan
         return PlannedRequest(request, plan, await daemon_query, planner.timeout_s)
     finally:
         daemon_query.cancel()

@@ -2,15 +2,14 @@
 
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 
-from quorate.diagnosis.failed_restores import FailedRestore, list_damaged_members
+from quorate.diagnosis.failed_restores import FailedRestore
 from quorate.engine.operation import OperationResult
+from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import Outcome
 from quorate.errors import CommandFailed, Corrupt, DidNotConverge, Failed, QuorateError
-from worker.service.records.results import read_recorded_result
 from worker.state.operation_record import OperationRecord, parse_start_time, read_operation_cluster, read_plan
 
 RECENT_S = 6 * 3600.0
@@ -32,12 +31,6 @@ def read_failed_restores(root: Path, cluster: str, now: float) -> Iterator[Faile
             yield FailedRestore(result.operation, source.member, is_damage=error.kind == Corrupt.kind)
 
 
-def omit_failed_ways(plan: Plan, root: Path, now: float) -> Plan:
-    """Do not offer a member as a better source if its data has just proved damaged. No digest covers the ways."""
-    damaged = list_damaged_members(tuple(read_failed_restores(root, plan.chosen.cluster, now)))
-    return replace(plan, ways=tuple(way for way in plan.ways if way.id != "from-member" or way.member not in damaged))
-
-
 def read_recent_restores(root: Path, cluster: str, now: float) -> Iterator[tuple[Plan, OperationResult]]:
     """Yield the restores that have ended, the newest first. Skip unreadable records."""
     for directory in sorted(root.glob("restore-*"), reverse=True):
@@ -45,6 +38,5 @@ def read_recent_restores(root: Path, cluster: str, now: float) -> Iterator[tuple
             if now - parse_start_time(directory.name) <= RECENT_S and read_operation_cluster(directory) == cluster:
                 files = {name: (directory / name).read_text() for name in ("plan.json", "outcome.json")}
                 record = OperationRecord(directory.name, str(directory), files)
-                plan, result = read_plan(record), read_recorded_result(record.outcome or {})
-                if plan and isinstance(result, OperationResult):
-                    yield plan, result
+                if plan := read_plan(record):
+                    yield plan, get_type_adapter(OperationResult).validate_python(record.outcome)
