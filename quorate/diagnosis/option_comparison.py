@@ -58,7 +58,7 @@ def judge_unranked_plan(plan: Plan) -> OtherWayVerdict:
     if file := find_later_file(plan):
         return OtherWayVerdict("Perhaps", f"A file that Quorate has not read may have newer data: {file.what}")
     if plan.had_quorum:
-        return OtherWayVerdict("Perhaps", "The cluster had a quorum, and loses nothing without a restore")
+        return OtherWayVerdict("Perhaps", "The cluster had a quorum, and keeps its present data without a restore")
     return OtherWayVerdict("Unknown", "Quorate could not rank this plan among the ways to recover")
 
 

@@ -18,6 +18,7 @@ from tests.support.e2e.new_machine import set_up_machine
 from tests.support.e2e.quorate_cli import run_on_node
 from tests.support.etcd_mirror import serve_etcd_release
 from tests.support.terminal_session import run_on_terminal
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]
 FIRST_ANSWERS = [("Store:", ""), ("Name of the cluster", "prod")]
@@ -52,6 +53,19 @@ def test_dead_kubeadm_cluster_is_restored_from_a_file_of_etcdctl(tmp_path: Path)
         restore = ["restore", "prod", "--snapshot", "./snapshot.db"]
         type_command(machine, restore, [("Type its name", "prod")], exit_code=0)
         assert [read_secret(lab, node, "in-the-file") for node in lab.nodes] == ["kept"] * 3
+
+
+def test_init_notices_an_etcd_that_the_kubelet_has_started_anew(tmp_path: Path) -> None:
+    with (
+        contextmanager(run_lab)("new", control_plane="static-pods", members=1) as lab,
+        set_up_machine(lab, tmp_path / "home") as machine,
+    ):
+        run_on_node(lab, "rm -rf /var/lib/etcd/member; crictl ps -q --name '^etcd$' | xargs crictl rm -f")
+        is_serving = "test -d /var/lib/etcd/member/wal && ss -Hltn 'sport = 2379' | grep . || true"
+        wait_until(lambda: run_on_node(lab, is_serving), deadline_s=120, poll_s=1)
+        screen = type_command(machine, ["init", machine.node], FIRST_ANSWERS, exit_code=3)
+        assert "no Nodes" in " ".join(screen.split())
+        assert "next: quorate restore prod --snapshot FILE" in screen
 
 
 def test_dead_k3s_cluster_is_restored_from_the_snapshot_that_init_finds(tmp_path: Path) -> None:

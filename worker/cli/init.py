@@ -327,7 +327,7 @@ def run_setup(cli: CliContext, flags: "InitFlags", ssh: "SshFlags", actor: str, 
     cli.config = None if is_default_inventory(options.inventory_path) else options.inventory_path
     cli.settings = Settings(options.inventory_path, result.content.inventory)
     if output is OutputForm.JSON:
-        print_json(init_result_json(options, result, cli.format_advice(advise_after_init(overview))))
+        print_json(init_result_json(options, result, cli.format_advice(advise_after_init(options, result, overview))))
     else:
         print_text(render_init_result(options, result, overview, operation, cli.style))
     return FINDINGS if any(list_findings(options, result)) else 0

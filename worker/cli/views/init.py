@@ -26,9 +26,9 @@ def render_init_result(
     is_incident = overview is not None and (result.is_incident or has_outage(overview))
     is_short = is_incident and not (style.is_verbose or options.is_lost_site)
     setup = render_short_setup(options, result, style) if is_short else render_setup(options, result, operation)
-    if overview and is_incident:
+    if overview and is_incident and (result.is_incident or not result.is_empty):
         return f"{setup}\n\n{render_overview(overview, style)}"
-    return f"{setup}\n\n{style.format_next(advise_after_init(overview), 0)}"
+    return f"{setup}\n\n{style.format_next(advise_after_init(options, result, overview), 0)}"
 
 
 def render_short_setup(options: InitOptions, result: InitResult, style: ViewStyle) -> str:

@@ -1,11 +1,16 @@
 """Set up the protection of a cluster: settle the options, read the nodes, and write the inventory."""
 
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import replace
 
 from quorate.advice import Advice
+from quorate.cluster.state import ClusterState
 from quorate.discovery.etcd_settings import find_own_restore_tool
 from quorate.errors import HostKeyChanged, QuorateError, Unreachable
+from quorate.etcd.members import build_etcd_target
+from quorate.inventory.models import Cluster
+from quorate.kubernetes.storage_names import REGISTRY_PREFIX
+from quorate.node.supervision.supervised_processes import may_any_be_from_kubeadm
 from quorate.remote.known_hosts import format_known_host_name
 from quorate.remote.ssh_destination import SshDestination
 from worker.inventory_file import Settings
@@ -43,7 +48,8 @@ def set_up_cluster(
     except QuorateError as error:
         error.advice = advise_on_node_error(error, destinations.first, options)
         raise
-    return options, add_refusing_gates(options, provide_restore_tool(options, result, flags.release, dialog, actor))
+    result = provide_restore_tool(options, result, flags.release, dialog, actor)
+    return options, add_refusing_gates(options, result)
 
 
 async def diagnose_new_cluster(options: InitOptions, result: InitResult, timeout_s: float) -> Overview | None:
@@ -58,7 +64,10 @@ async def diagnose_new_cluster(options: InitOptions, result: InitResult, timeout
 
 
 def add_refusing_gates(options: InitOptions, result: InitResult) -> InitResult:
-    """Say why a restore would be refused. A draft is not complete yet, and a lost site has gates of its own."""
+    """Say why a restore would be refused, and whether the cluster is empty.
+
+    A draft is not complete yet, and a lost site has gates of its own.
+    """
     if options.plan is None or options.is_lost_site:
         return result
     name, wiring = options.cluster.value, Wiring(Settings(options.inventory_path, result.content.inventory), "cli")
@@ -70,6 +79,7 @@ def add_refusing_gates(options: InitOptions, result: InitResult) -> InitResult:
         survey = survey_cluster(wiring, name, cluster)
         survey = wiring.surveyor.try_image_tools(name, cluster, wiring.settings.get_store(name), survey)
         checks = check_restore_gates(wiring, name, cluster, survey, reported)
+        is_empty = is_kubernetes_empty(wiring, cluster, survey)
     finally:
         wiring.hosts.close()
     texts = {each: f"{each.evidence}. Run `{each.advice.format_command()}`." for each in checks}
@@ -77,7 +87,23 @@ def add_refusing_gates(options: InitOptions, result: InitResult) -> InitResult:
         result,
         findings=(*result.findings, *(text for each, text in texts.items() if not each.ok)),
         notes=(*result.notes, *(text for each, text in texts.items() if each.is_warning)),
+        is_empty=is_empty,
     )
+
+
+def is_kubernetes_empty(wiring: Wiring, cluster: Cluster, survey: ClusterState) -> bool:
+    """Tell whether a control plane under a kubelet has neither Nodes nor Deployments.
+
+    The kubelet starts etcd again at once if its data is removed, so such a cluster has a quorum.
+    """
+    member = next((each for each in cluster.members if each.name in survey.reads), None)
+    if member is None or not may_any_be_from_kubeadm(each.process for each in cluster.control_plane):
+        return False
+    with suppress(QuorateError), wiring.etcds.at(build_etcd_target(cluster, member)) as etcd:
+        has_objects = any(etcd.count(f"{REGISTRY_PREFIX}{kind}/") for kind in ("minions", "deployments"))
+        # With another prefix in etcd, no object is found either.
+        return not has_objects and etcd.count("/") == etcd.count(REGISTRY_PREFIX)
+    return False
 
 
 def advise_on_node_error(error: QuorateError, first: SshDestination, options: InitOptions) -> Advice:

@@ -90,6 +90,7 @@ class InitResult:
     lacks_kubeconfig: bool = False
     key_advice: str = ""  # what to do so that the copy of the age key names the signer of this machine
     silences: tuple[str, ...] = ()  # findings about members that do not answer
+    is_empty: bool = False  # etcd serves, and Kubernetes has nothing but what it creates by itself
 
     @property
     def is_incident(self) -> bool:

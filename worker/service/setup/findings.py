@@ -6,6 +6,7 @@ from pathlib import Path
 
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.diagnosis.advisor import get_command_name
+from quorate.diagnosis.snapshot_files import advise_own_file
 from quorate.errors import BadInput
 from worker.inventory_file import find_inventory_path
 from worker.key_checks import advise_chmod, describe_readable_key
@@ -23,6 +24,11 @@ def list_findings(options: InitOptions, result: InitResult) -> Iterator[str]:
 
 def list_setup_findings(options: InitOptions, result: InitResult) -> Iterator[str]:
     """List the findings that the diagnosis does not repeat."""
+    if result.is_empty and not result.is_incident:
+        yield (
+            "etcd serves, but Kubernetes has no Nodes and no Deployments. If it had any, etcd has begun anew "
+            "without its data, and you need a restore. If the cluster is new, run `quorate up --detach`."
+        )
     yield from result.findings
     if result.protection and result.protection.why_unscheduled:
         yield (
@@ -77,8 +83,10 @@ def describe_newer_backups(plan: ProtectionPlan, trust: tuple[str, ...]) -> Iter
         yield f"{subject} {each.describe(time.time())}. {each.format_trust_advice(trust)}".rstrip()
 
 
-def advise_after_init(overview: Overview | None) -> Advice:
+def advise_after_init(options: InitOptions, result: InitResult, overview: Overview | None) -> Advice:
     """Return the advice of the diagnosis. A draft has none, because it may lack the certificates."""
+    if result.is_empty and not result.is_incident:
+        return advise_own_file(options.cluster.value)
     advice = advise_next(overview) if overview else NO_ADVICE
     if overview and get_command_name(advice) == "backup" and overview.cluster_findings[0].id == "no-backup":
         return advise("reload", comment="the daemon then takes the first backup")
