@@ -66,7 +66,7 @@ def test_no_differences_after_lost_quorum_does_not_promise_that_nothing_was_lost
 def test_result_of_restore_from_member_ends_with_the_backup_command(capsys: pytest.CaptureFixture[str]) -> None:
     assert print_result(replace(RESTORED, next="quorate backup demo"), HERE, OutputForm.TABLE) == 0
     text = capsys.readouterr().out
-    assert "The newest backup is degraded: its data could not be confirmed." in text
+    assert "the copy that this restore has stored counts as degraded" in text
     assert text.endswith("next: quorate backup demo\n")
 
 

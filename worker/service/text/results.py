@@ -160,7 +160,7 @@ def list_operation_remarks(result: "OperationResult") -> Iterator[Fact]:
 
 def describe_degraded_backup(result: "OperationResult") -> Iterator[Fact]:
     if is_restore(result.operation) and result.next == str(advise("backup", result.snapshot.partition("/")[0])):
-        yield "backup", "The newest backup is degraded: its data could not be confirmed. Take a new one."
+        yield "backup", "Take a new one: the copy that this restore has stored counts as degraded."
 
 
 def describe_previous_id(result: "OperationResult") -> str:
