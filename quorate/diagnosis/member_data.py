@@ -10,6 +10,7 @@ from quorate.advice import advise
 from quorate.cluster.deleted_data import find_ending_members, is_quorum_ending
 from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.failed_restores import list_damaged_members
 from quorate.diagnosis.finding import Finding
 from quorate.etcd.hash_comparison import DIFFERS_TEXT
 from quorate.etcd.membership import get_member_list
@@ -33,6 +34,11 @@ def has_ended_on_damage(case: DiagnosisContext, name: str) -> bool:
     if node is None or case.unit(node).state not in {"failed", "activating"}:
         return False
     return reports_damage(find_last_end(node.signs.words))
+
+
+def is_known_as_damaged(case: DiagnosisContext, name: str) -> bool:
+    """Tell whether the member's last start, or a recent restore, has failed on its data."""
+    return has_ended_on_damage(case, name) or name in list_damaged_members(case.failed_restores)
 
 
 def diagnose_data_mismatch(case: DiagnosisContext) -> Iterator[Finding]:

@@ -3,8 +3,7 @@
 from collections.abc import Iterable
 
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.failed_restores import list_damaged_members
-from quorate.diagnosis.member_data import has_ended_on_damage
+from quorate.diagnosis.member_data import has_ended_on_damage, is_known_as_damaged
 from quorate.errors import NoAnswer
 from quorate.node.facts.probe import NodeState
 
@@ -37,7 +36,7 @@ def describe_member(case: DiagnosisContext, name: str) -> str:
 def describe_data(case: DiagnosisContext, name: str, node: NodeState) -> str:
     if case.wiped(name):
         return "database is empty" if case.has_data(node) else "database is missing"
-    is_damaged = has_ended_on_damage(case, name) or name in list_damaged_members(case.failed_restores)
+    is_damaged = is_known_as_damaged(case, name)
     return "data is damaged" if is_damaged else "data exists"
 
 

@@ -34,7 +34,12 @@ from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.failed_restores import list_damaged_members
 from quorate.diagnosis.lost_files import advise_lay
-from quorate.diagnosis.member_data import find_damage_message, find_rejoin_problem, has_ended_on_damage
+from quorate.diagnosis.member_data import (
+    find_damage_message,
+    find_rejoin_problem,
+    has_ended_on_damage,
+    is_known_as_damaged,
+)
 from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.diagnosis.snapshot_files import offer_snapshot_files
 from quorate.diagnosis.startup import START_WAIT_S, advise_waiting, is_member_starting, list_restarting_members
@@ -193,7 +198,7 @@ def find_startable_members(case: DiagnosisContext) -> tuple[str, ...]:
     """Return members that are only stopped, if they and the answering ones would be a quorum."""
     there, out = collect_member_data(case.seen), find_foreign_members(case.seen)
     names = tuple(
-        name for name in case.gone if name not in out and case.stopped(name) and not has_ended_on_damage(case, name)
+        name for name in case.gone if name not in out and case.stopped(name) and not is_known_as_damaged(case, name)
     )
     up = list_serving_members(case.seen)
     ids = {there[name].cluster_id for name in (*names, *up) if name in there}
