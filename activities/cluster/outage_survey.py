@@ -9,7 +9,7 @@ from activities.streams.compression import decompress_any
 from quorate.backup.snapshot_file import FoundSnapshot
 from quorate.backup.snapshot_search import build_snapshot_search, parse_found_snapshots
 from quorate.cluster.answers import NOT_ASKED
-from quorate.cluster.connectivity import list_dial_targets, needs_connection_tests
+from quorate.cluster.connectivity import find_refusing_listeners, list_dial_targets, needs_connection_tests
 from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.state import ClusterState, OutageDetails
 from quorate.database.last_revision import ReadAt, build_file_part_command, find_last_revision, is_database_empty
@@ -25,6 +25,7 @@ from quorate.database.wal import (
 from quorate.errors import NoAnswer
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import Probe
+from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.ports import RemoteNodes
 from quorate.remote.command import Node, build_node
 from quorate.runbooks.restore import get_wal_directory
@@ -109,7 +110,21 @@ class OutageSurveyor:
             probe = Probe(dials=list_dial_targets(self.cluster, members[name]))
             return self.hosts.survey(self._build_node(name), probe).dials
 
-        return ask_all(members, dial_peers, self.timeout_s)
+        def list_closed_targets(name: str) -> set[str]:
+            now = self.hosts.survey(self._build_node(name), get_etcd_process(self.cluster).look())
+            return {target for target, port in doubtful[name].items() if port not in now.listening}
+
+        dials = ask_all(members, dial_peers, self.timeout_s)
+        # An etcd that has ended since the first look refuses too, and no firewall is the cause.
+        doubtful = find_refusing_listeners(seen, members.values(), dials)
+        answers = ask_all(doubtful, list_closed_targets, self.timeout_s).values()
+        closed = {target for each in answers if isinstance(each, set) for target in each}
+        return {
+            name: found
+            if isinstance(found, NoAnswer)
+            else {key: how for key, how in found.items() if key not in closed}
+            for name, found in dials.items()
+        }
 
 
 def build_file_reader(hosts: RemoteNodes, node: Node, path: str) -> ReadAt:

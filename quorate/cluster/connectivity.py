@@ -1,5 +1,6 @@
 """Connections between the nodes of a cluster: which ones to test, and what the results mean."""
 
+from collections.abc import Iterable, Mapping
 from urllib.parse import urlsplit
 
 from quorate.cluster.state import ClusterState
@@ -32,6 +33,23 @@ def list_dial_targets(settings: Cluster, dialler: Member) -> tuple[str, ...]:
     """List every address of all other members."""
     others = [member for member in settings.members if member.name != dialler.name]
     return tuple(f"{host}:{port}" for member in others for host, port in list_member_ports(member))
+
+
+def find_refusing_listeners(
+    seen: ClusterState, members: Iterable[Member], dials: Mapping[str, object]
+) -> dict[str, dict[str, int]]:
+    """Return by member the addresses, with their ports, on which it listened and another node was refused."""
+    results = (pair for found in dials.values() if isinstance(found, dict) for pair in found.items())
+    refused = {target for target, how in results if how == "refused"}
+    by_member = {
+        member.name: {
+            f"{host}:{port}": port
+            for host, port in list_member_ports(member)
+            if f"{host}:{port}" in refused and port in seen.reachable[member.name].listening
+        }
+        for member in members
+    }
+    return {name: targets for name, targets in by_member.items() if targets}
 
 
 def get_connection_results(seen: ClusterState, member: Member) -> dict[str, dict[str, str]]:

@@ -282,6 +282,24 @@ def test_nodes_dial_each_other_only_without_served_reads(
     assert found == {name: tuple(at for other in others for at in ports[other]) for name, others in dialled.items()}
 
 
+@pytest.mark.parametrize("has_ended", [False, True])
+def test_refusal_counts_only_if_the_member_still_listens(surveyed: SurveyedCluster, *, has_ended: bool) -> None:
+    dialled: list[str] = []
+
+    class Refusing(FakeHosts):
+        def survey(self, node: Node, look: Probe) -> NodeState:
+            dialled.extend(look.dials)
+            listening = frozenset(() if has_ended and dialled else (1, 11))
+            return replace(
+                FakeHosts.survey(self, node, look), listening=listening, dials=dict.fromkeys(look.dials, "refused")
+            )
+
+    surveyed.backup_run.cluster.silent = set("abc")
+    hosts, whole = Refusing(surveyed.backup_run.machines), inventory(surveyed.root)
+    seen = surveyed.surveyor(hosts).survey("demo", whole.clusters["demo"], whole.stores["here"])
+    assert len(seen.outage.dials["a"]) == (0 if has_ended else 4)
+
+
 def test_survey_finds_own_address_behind_jump_host(surveyed: SurveyedCluster) -> None:
     """A node sees the jump host; where etcd is reached directly it sees us too."""
     whole = inventory(surveyed.root)
