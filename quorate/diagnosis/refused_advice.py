@@ -8,6 +8,7 @@ from quorate.cluster.late_answers import list_undecided
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
+from quorate.diagnosis.startup import advise_waiting, is_member_starting
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import ReplacementOptions
 from quorate.inventory.models import Cluster
@@ -60,6 +61,10 @@ def advise_step_before_replacement(case: DiagnosisContext, advice: Advice) -> Ad
     gate = next(
         (rule.id for rule in REPLACE_GATES if rule.id in MEMBER_GATE_IDS - excused and rule.check(context)), ""
     )
+    others = (each for each in case.settings.members if each != member)
+    is_restarting = any(is_member_starting(case.settings, each, case.seen) for each in others)
+    if gate in {"quorum-at-risk", "another-down"} and is_restarting and not case.waited:
+        return advise_waiting(case)
     return advise("page", gate, comment=GATE_COMMENT.format("the replacement"), then=advice) if gate else advice
 
 

@@ -20,7 +20,9 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.daemon_absence import add_missing_daemon, advise_adoption
 from quorate.diagnosis.failed_restores import FailedRestore
 from quorate.diagnosis.finding import Finding
+from quorate.diagnosis.refused_advice import advise_step_before_replacement
 from quorate.diagnosis.rules import collect_findings
+from quorate.errors import NoAnswer, Unreachable
 from quorate.etcd.members import ListedMember
 from quorate.node.controllers.controller_pause import SCRIPT
 from quorate.node.facts.probe import PathState
@@ -146,6 +148,19 @@ def test_gate_of_a_replacement_is_named_before_it(tmp_path):
     advice = choose_next(diagnose(seen, store=inventory(tmp_path).stores["here"]), RUNNING_DAEMON)
     assert advice.format_command() == "quorate page node-unreachable"
     assert str(advice.then) == "quorate replace-member demo c"
+
+
+@pytest.mark.parametrize(("waited", "command"), [(False, "quorate inspect demo --wait"), (True, "quorate page")])
+def test_replacement_waits_once_for_another_member_that_restarts(tmp_path, waited, command):
+    seen = replace(
+        HEALTHY,
+        nodes={"a": node_with_etcd(), "b": node_with_etcd(), "c": WIPED_NODE},
+        etcd={"a": NoAnswer("refused", Unreachable.kind), "b": HEALTHY.etcd["b"], "c": NO_ANSWER},
+        reads={"b": 41},
+    )
+    store = inventory(tmp_path).stores["here"]
+    case = DiagnosisContext("demo", get_demo_settings(), seen, BACKUP_TIME, store=store, waited=waited)
+    assert str(advise_step_before_replacement(case, advise("replace-member", "demo", "c"))).startswith(command)
 
 
 def test_claim_that_the_daemon_does_not_run_leads_to_adoption():
