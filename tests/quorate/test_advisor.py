@@ -26,6 +26,7 @@ from quorate.errors import NoAnswer, Unreachable
 from quorate.etcd.members import ListedMember
 from quorate.node.controllers.controller_pause import SCRIPT
 from quorate.node.facts.probe import PathState
+from quorate.node.supervision.log_errors import find_last_end, reports_damage
 from quorate.runbooks import list_runbooks
 from tests.support.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST, WIPED_NODE, node_with_etcd
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
@@ -67,6 +68,12 @@ def test_lost_quorum_leads_to_the_survivor_with_or_without_a_daemon(daemon, line
 def test_writes_in_the_spool_of_a_dead_daemon_are_stored_before_a_restore():
     spool = Finding("log-not-offsite", "WARN", "the store lacks 1 MiB", "", advise("doctor", "demo"))
     assert choose_next((*diagnose(QUORUM_LOST), spool), EMBEDDED).format_command() == "quorate up --detach"
+
+
+@pytest.mark.parametrize(("error", "is_damage"), [("invalid database", True), ("permission denied", False)])
+def test_panic_is_judged_by_the_error_that_etcd_has_logged_before_it(error, is_damage):
+    logged = f'{{"level":"panic","msg":"failed to open database","error":"{error}"}}'
+    assert reports_damage(find_last_end((logged, "panic: failed to open database"))) is is_damage
 
 
 def test_start_of_a_stopped_member_needs_no_daemon():

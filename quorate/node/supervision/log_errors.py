@@ -53,7 +53,10 @@ def find_exit_reason(words: Sequence[str]) -> str:
 
 def find_last_end(words: Sequence[str]) -> str:
     """Return the last line which says that the process has given up or was killed; "" if there is none."""
-    return next((word for word in reversed(words) if FATAL_MESSAGES.search(word) or KILL_MESSAGES.search(word)), "")
+    *earlier, last = "", *(word for word in words if FATAL_MESSAGES.search(word) or KILL_MESSAGES.search(word))
+    # After a panic of etcd's logger, Go repeats the message without its error.
+    is_repetition = earlier and f'"msg":"{last.removeprefix("panic: ").strip()}"' in earlier[-1]
+    return earlier[-1] if is_repetition else last
 
 
 def reports_damage(word: str) -> bool:
