@@ -24,6 +24,7 @@ from quorate.etcd.transactions import GuardedWrite, StoredRecord
 from quorate.kubernetes.encryption import is_encrypted
 from quorate.kubernetes.kinds import KubeObject
 from quorate.kubernetes.object_content import FieldDifference, build_replacement, compare_content
+from quorate.kubernetes.scaled_fields import get_field, is_autoscaler, list_autoscaled_paths
 from quorate.kubernetes.stored_objects import decode_stored_object
 from quorate.kubernetes.written_fields import list_field_managers
 from quorate.ports import EtcdClient
@@ -55,6 +56,9 @@ class KeyVersions:
             raise Refusal("it has a lease, so only its holder may write it")
         return [FieldDifference("value", former.value, present.value)]
 
+    def list_kept_fields(self, _key: bytes, _former: StoredRecord, _present: StoredRecord, /) -> list[str]:
+        return []
+
     def write(self, key: bytes, former: StoredRecord, present: StoredRecord, _audit: AuditWriter, /) -> None:
         if not self.etcd.commit_write(GuardedWrite({key: present.revision}, {key: former})):
             raise Refusal(CHANGED_REASON)
@@ -85,6 +89,12 @@ class ObjectVersions:
             return differences
         raise Refusal("the API server keeps the present values of the fields that differ")
 
+    def list_kept_fields(self, key: bytes, former: StoredRecord, present: StoredRecord) -> list[str]:
+        """List the fields that differ, and that an autoscaler manages."""
+        one, other = self._open(key, former), self._open(key, present)
+        paths = list_autoscaled_paths(other)
+        return [".".join(path) for path in paths if get_field(one, path) != get_field(other, path)]
+
     def write(self, key: bytes, former: StoredRecord, present: StoredRecord, audit: AuditWriter) -> None:
         wanted, client = self._open(key, former), self.live.client
         name, replacement = name_object(wanted), build_replacement(wanted, self._open(key, present))
@@ -92,13 +102,13 @@ class ObjectVersions:
         written = audit.record_call(("replace", *name.arguments), lambda: client.replace_object(path, replacement))
         # Quorate manages the changed fields now, so the next server-side apply would report a conflict.
         if any(each["operation"] == "Apply" for each in list_field_managers(wanted)):
-            of_status = (
-                each for each in written["metadata"].get("managedFields", ()) if each.get("subresource") == "status"
+            former_entries = (each for each in list_field_managers(wanted) if not is_autoscaler(each))
+            kept_entries = (
+                each
+                for each in written["metadata"].get("managedFields", ())
+                if each.get("subresource") == "status" or is_autoscaler(each)
             )
-            metadata = {
-                "uid": written["metadata"]["uid"],
-                "managedFields": [*list_field_managers(wanted), *of_status],
-            }
+            metadata = {"uid": written["metadata"]["uid"], "managedFields": [*former_entries, *kept_entries]}
             audit.record_call(
                 ("complete", *name.arguments), lambda: client.patch_object(path, {"metadata": metadata})
             )
@@ -156,7 +166,7 @@ class RevertActivities:
                     done.append(item)
                 except (Refusal, Forbidden) as error:
                     left_alone.append(Omission(name, str(error)))
-        return encode_reverted_items(RevertedItems(tuple(done), tuple(left_alone)))
+        return encode_reverted_items(RevertedItems(tuple(done), tuple(left_alone), reversion.kept))
 
 
 @dataclass(frozen=True, slots=True)

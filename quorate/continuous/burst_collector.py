@@ -9,27 +9,23 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from quorate.continuous.bursts import Burst, BurstAction, BurstPlace
+from quorate.continuous.authors import AUTOMATIC_OBJECTS, AuthorKind, RecordChange, find_author
+from quorate.continuous.bursts import BURST_GAP_S, Burst, BurstAction, BurstPlace
 from quorate.continuous.changes import Change, Transaction
 from quorate.continuous.object_keys import ObjectKey, decode_key, parse_object_key
-from quorate.continuous.versions import ContentTracker, VersionAction, list_last_managers
+from quorate.continuous.versions import RecordTracker, Version, VersionAction, find_version
 from quorate.etcd.heartbeats import is_heartbeat_key
 from quorate.etcd.own_keys import OWN_PREFIX, UNDO_KEY
 from quorate.kubernetes.kinds import KubeObject, get_labels
-from quorate.kubernetes.storage_names import RESOURCE_NAMES
 from quorate.kubernetes.stored_objects import decode_stored_object
 
-BURST_GAP_S = 10.0  # a longer pause ends a burst
 EMPTIED_S = 30.0  # a deletion that ends so shortly before that of its namespace is a part of it
 CASCADE_S = 2.0  # Helm and the garbage collector go on within this time
 SLOW_DELETION_S = 600.0  # the longest pause in an uninstall, or in the deletion of an encrypted namespace
 MARK_LATE_S = 60.0  # a put that follows its deletionTimestamp by more is not the put that has set it
 BULK_KEYS = 10  # a revision that deletes so many keys is a burst of its own: Kubernetes deletes one key at a time
-SYSTEM_MANAGERS = frozenset({"k3s", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet"})
-AUTOMATIC_OBJECTS = frozenset({"configmaps/kube-root-ca.crt", "serviceaccounts/default"})
 # Objects without a namespace that Kubernetes deletes after another object.
 FOLLOWING_RESOURCES = frozenset({"apiservices", "ipaddresses", "persistentvolumes", "volumeattachments"})
-ALLOCATION_RESOURCES = frozenset({RESOURCE_NAMES["ranges"]})
 # Objects without a namespace that come and go by themselves.
 TRANSIENT_RESOURCES = frozenset({"certificatesigningrequests", "csinodes", "nodes"})
 
@@ -49,7 +45,7 @@ class BurstCollector:
 
     bursts: list[Burst] = field(default_factory=list)
     latest: dict[BurstPlace, Burst] = field(default_factory=dict)  # the last burst that has reached each place
-    contents: ContentTracker = field(default_factory=ContentTracker)
+    records: RecordTracker = field(default_factory=RecordTracker)
     deleted: dict[bytes, Burst] = field(default_factory=dict)  # the last deletion of each key
     terminating: dict[bytes, Burst] = field(default_factory=dict)
     created_at: dict[bytes, int] = field(default_factory=dict)  # by key, a revision
@@ -92,7 +88,8 @@ class BurstCollector:
                 self.written_at[change.key] = transaction.revision
                 (self.leased.add if change.lease else self.leased.discard)(change.key)
                 place = BurstPlace(BurstAction.WRITTEN, prefix=get_top_prefix(decode_key(change.key)))
-                self._add_write(place, change.key, is_edit=change.version > 1 and not change.lease)
+                version = find_version(RecordChange(change, transaction))
+                self._add_write(place, change.key, version, is_edit=change.version > 1 and not change.lease)
 
     def _forget_recreation(self, keys: Iterable[bytes]) -> None:
         """Count the keys as missing since their former deletion, because their undelete was undone."""
@@ -113,7 +110,7 @@ class BurstCollector:
 
     def _add_object_change(self, change: Change, key: ObjectKey) -> None:
         stored = None if change.is_deletion else decode_stored_object(change.value)
-        action = self.contents.track_change(change, stored, self.transaction)
+        record = self.records.track_change(change, key, stored, self.transaction)
         if stored:
             self.has_owner[change.key] = bool(stored["metadata"].get("ownerReferences"))
         marked_at = stored and stored["metadata"].get("deletionTimestamp")
@@ -121,6 +118,8 @@ class BurstCollector:
             burst = self.terminating.pop(change.key, None) or self._add_object_deletion(change.key, key, marked_at)
             if marked_at:
                 self.terminating[change.key] = burst
+            if change.key in burst.targets and find_author(record).kind is AuthorKind.CONTROLLER:
+                burst.routine.add(change.key)
             if key.is_namespace:
                 burst.is_finished = change.is_deletion
             if change.is_deletion and not key.is_derived:  # what it owned goes now, however long that has taken
@@ -130,18 +129,15 @@ class BurstCollector:
         elif deletion := self._find_container_deletion(key) or self.uninstalls.pop(change.key, None):
             deletion.extend_to(self.transaction)
         else:
-            self._add_object_write(change, key, stored, action)
+            self._add_object_write(change, key, stored, find_version(record))
 
     def _add_object_write(
-        self, change: Change, key: ObjectKey, stored: KubeObject | None, action: VersionAction | None
+        self, change: Change, key: ObjectKey, stored: KubeObject | None, version: Version | None
     ) -> None:
         now = self.transaction
+        action = version.action if version else None
         is_edit = action is VersionAction.CHANGED and not (key.is_helm_release or self._is_routine(change.key, key))
-        is_edit = (
-            is_edit
-            and key.resource not in ALLOCATION_RESOURCES
-            and not (stored and is_written_by_kubernetes(stored, now))
-        )
+        is_edit = is_edit and bool(version and version.author.kind is not AuthorKind.CONTROLLER)
         # An object that returns right after its deletion is an operator's replacement, not the version to restore.
         deletion = self.deleted.get(change.key)
         is_replacement = deletion and now.not_after - deletion.ended_at <= CASCADE_S
@@ -153,7 +149,8 @@ class BurstCollector:
         elif key.is_namespace and not stored and is_edit:
             earlier = self._take_first_write(self.namespace_writes, key.name)
             self.namespace_writes[key.name] = earlier or FirstWrite(change.key, now, SLOW_DELETION_S)
-        self._add_write(BurstPlace(BurstAction.WRITTEN, key.scope), change.key, is_edit=is_edit)
+        listed = version if is_edit or (action is VersionAction.CREATED and not key.is_helm_release) else None
+        self._add_write(BurstPlace(BurstAction.WRITTEN, key.scope), change.key, listed, is_edit=is_edit)
 
     def _note_helm_write(self, change: Change, namespace: str, stored: KubeObject | None) -> None:
         """Note the write that gives a release the status `uninstalling`. Its first two writes install it."""
@@ -163,7 +160,7 @@ class BurstCollector:
         elif not stored and change.version > 2:
             self.helm_writes[namespace] = FirstWrite(change.key, self.transaction, CASCADE_S)
 
-    def _add_write(self, place: BurstPlace, key: bytes, *, is_edit: bool) -> None:
+    def _add_write(self, place: BurstPlace, key: bytes, version: Version | None, *, is_edit: bool) -> None:
         """Add a write. Writes of a status may never pause, so a pause between two edits ends a burst too."""
         burst = self._find_open_burst(place)
         if burst and is_edit and burst.targets:
@@ -171,7 +168,10 @@ class BurstCollector:
             burst = None if is_younger or not self._has_recent_target(burst, BURST_GAP_S) else burst
         elif burst and is_edit and burst.first_revision < self.last_target_revision:
             burst = None  # it would be listed before a mistake that came earlier than this edit
-        self._add_key(burst or self._begin_burst(place), key, is_target=is_edit)
+        burst = burst or self._begin_burst(place)
+        self._add_key(burst, key, is_target=is_edit)
+        if version and version.author.kind is not AuthorKind.CONTROLLER:
+            burst.writes.setdefault((key, version.action, version.author.kind), version)
 
     def _add_object_deletion(self, raw_key: bytes, key: ObjectKey, marked_at: object) -> Burst:
         is_routine = self._is_routine(raw_key, key)
@@ -296,13 +296,6 @@ class BurstCollector:
         burst.recreated.discard(key)
 
 
-def is_written_by_kubernetes(stored: KubeObject, transaction: Transaction) -> bool:
-    if stored["kind"] == "ReplicaSet" and "pod-template-hash" in get_labels(stored):
-        return True  # the garbage collector leaves no field manager when it makes an orphan
-    managers = (each for each in list_last_managers(stored, transaction) if each.get("subresource") != "status")
-    return any(each.get("manager") in SYSTEM_MANAGERS for each in managers)
-
-
 def get_top_prefix(key: str) -> str:
     """Return the first directory of a key with its slash, such as `/app/`; "" if it has none."""
     return key[: key.find("/", 1) + 1]
@@ -317,17 +310,22 @@ def list_bursts(transactions: Iterable[Transaction], namespace: str = "") -> lis
     return sorted(bursts, key=lambda each: each.first_revision)
 
 
-def list_deletions_from(transactions: Iterable[Transaction], revision: int) -> list[Burst]:
-    """List the deletions that begin with a revision. The log is read only until they have surely ended."""
+def list_bursts_at(transactions: Iterable[Transaction], revision: int) -> list[Burst]:
+    """List the deletions that begin with a revision, and the bursts of writes that have it.
+
+    The log is read for ten more minutes, and then until those deletions have surely ended.
+    """
     collector, checked_at = BurstCollector(), 0.0
 
     def list_found() -> list[Burst]:
-        return [each for each in collector.bursts if each.is_deletion and each.first_revision == revision]
+        found = (each for each in collector.bursts if each.first_revision <= revision <= each.last_revision)
+        return [each for each in found if each.first_revision == revision or not each.is_deletion]
 
     for transaction in transactions:
         collector.add_transaction(transaction)
         if transaction.revision >= revision and transaction.not_after - checked_at > SLOW_DELETION_S:
-            if checked_at and all(each.is_finished and each.ended_at <= checked_at for each in list_found()):
+            deletions = (each for each in list_found() if each.is_deletion)
+            if checked_at and all(each.is_finished and each.ended_at <= checked_at for each in deletions):
                 break
             checked_at = transaction.not_after
     return list_found()

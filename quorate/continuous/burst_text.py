@@ -1,13 +1,16 @@
 """A burst of changes in words. It has names of keys, and never a value."""
 
+from collections.abc import Iterable
+from itertools import islice
 from os.path import commonprefix
 
+from quorate.continuous.actions import Action
 from quorate.continuous.bursts import Burst, BurstAction
 from quorate.continuous.object_keys import decode_key, name_key
 from quorate.text.quantities import format_seconds
 
 GROUPS_SHOWN = 6
-NAMES_SHOWN, WRITTEN_NAMES_SHOWN = 3, 20
+NAMES_SHOWN, ACTION_NAMES_SHOWN, WRITTEN_NAMES_SHOWN = 3, 4, 20
 
 
 def describe_burst(burst: Burst) -> str:
@@ -45,3 +48,34 @@ def describe_keys(burst: Burst) -> str:
     rest = sum(count for _, count in counts[GROUPS_SHOWN:])
     shown = (f"{group or 'no prefix'} ({count})" for group, count in counts[:GROUPS_SHOWN])
     return ", ".join(shown) + (f", and {rest} more" if rest else "")
+
+
+def describe_deletion(burst: Burst) -> str:
+    """`deleted deployments/web, secrets/db and 3 more`, `deleted namespace shop, with 36 objects`."""
+    if burst.place.action is BurstAction.NAMESPACE_DELETED:
+        verb = "deleted" if burst.is_finished else "began to delete"
+        return f"{verb} namespace {burst.place.namespace}, with {burst.total} object{'s' * (burst.total != 1)}"
+    if burst.place.is_bulk:
+        return describe_burst(burst)
+    first = [key for key in burst.targets if key not in burst.routine] or list(burst.targets or burst.keys)
+    return f"deleted {list_first_names(first, burst.total, burst.place.namespace)}"
+
+
+def describe_action(action: Action) -> list[str]:
+    """Describe an action in one line for each verb."""
+    burst, namespace = action.burst, action.burst.place.namespace
+    if burst.is_deletion:
+        return [describe_deletion(burst)]
+    if not action.writes:
+        return [f"wrote {list_first_names(burst.keys, burst.total, namespace)}"]
+    parts = {"changed": action.changed, "created": action.created}
+    return [
+        f"{verb} {list_first_names((each.key for each in writes), len(writes), namespace)}"
+        for verb, writes in parts.items()
+        if writes
+    ]
+
+
+def list_first_names(keys: Iterable[bytes], count: int, namespace: str) -> str:
+    names = [name_key(key, namespace) for key in islice(keys, ACTION_NAMES_SHOWN)]
+    return ", ".join(names) + (f" and {count - len(names)} more" if count > len(names) else "")

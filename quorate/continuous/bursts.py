@@ -9,12 +9,15 @@ from itertools import islice
 from os.path import commonprefix
 
 from quorate.advice import NO_ADVICE, Advice, advise
+from quorate.continuous.authors import AuthorKind
 from quorate.continuous.changes import Transaction
 from quorate.continuous.object_keys import decode_key, name_key, parse_object_key
+from quorate.continuous.versions import Version, VersionAction
 from quorate.database.content_digest import OTHER_PREFIXES, get_key_prefix
 from quorate.etcd.own_keys import OWN_PREFIX
 from quorate.kubernetes.storage_names import REGISTRY_PREFIX, rank_kind
 
+BURST_GAP_S = 10.0  # a longer pause ends a burst
 NAMES_MAX, ADVISED_NAMES_MAX = 5, 500
 GROUPS_MAX = 1000  # the keys of further prefixes are counted together
 PLAIN_NAME = re.compile(r"[\w/][\w.:@/-]*", re.ASCII)  # it can neither add a line nor pass for a flag
@@ -52,6 +55,9 @@ class Burst:
     # The keys that an undelete or a revert of the burst is about, each with the revision of its first such change.
     targets: dict[bytes, int] = field(default_factory=dict, repr=False)
     recreated: set[bytes] = field(default_factory=set, repr=False)  # the deleted targets that were created again
+    routine: set[bytes] = field(default_factory=set, repr=False)  # the deleted targets that come and go by themselves
+    # The first creation and the first change of each key by each kind of author, but not by controllers.
+    writes: dict[tuple[bytes, VersionAction, AuthorKind], Version] = field(default_factory=dict, repr=False)
     namespaces: set[str] = field(default_factory=set)  # all that it reaches; "" stands for objects without one
     is_finished: bool = True  # False while a namespace is terminating
     is_exact: bool = True  # False if the deletion may have begun earlier
@@ -66,10 +72,24 @@ class Burst:
         return self.place.action is not BurstAction.WRITTEN
 
     @property
+    def author(self) -> AuthorKind:
+        """A person if a person has made any part of the burst."""
+        if self.is_deletion:
+            return AuthorKind.PERSON if self.targets.keys() - self.routine else AuthorKind.CONTROLLER
+        kinds = {kind for _, _, kind in self.writes}
+        return next((each for each in AuthorKind if each in kinds), AuthorKind.CONTROLLER)
+
+    @property
     def revision_before(self) -> int:
         """The revision that an undelete or a revert of the burst goes back to."""
         first_write = 0 if self.is_deletion else min(self.targets.values(), default=0)
         return (first_write or self.first_revision) - 1
+
+    @property
+    def usable_prefix(self) -> str:
+        """The prefix of all targets; "" if they are objects, or if it overlaps that of another program."""
+        prefix = "" if self.place.prefix is None else find_common_prefix(self.targets)
+        return "" if find_reserved_prefix(prefix) else prefix
 
     @property
     def names(self) -> list[str]:
@@ -108,8 +128,7 @@ class Burst:
 
     def _list_scope_options(self) -> tuple[str, ...]:
         if self.place.prefix is not None:
-            prefix = find_common_prefix(self.targets)
-            return ("--prefix", prefix) if prefix and not find_reserved_prefix(prefix) else ()
+            return ("--prefix", prefix) if (prefix := self.usable_prefix) else ()
         if namespace := self.place.namespace:
             return ("--namespace", namespace) if PLAIN_NAME.fullmatch(namespace) else ()
         return ("--cluster-scoped",)

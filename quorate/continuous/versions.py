@@ -2,16 +2,22 @@
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
-from datetime import datetime
 from enum import StrEnum
 
+from quorate.continuous.authors import (
+    UNKNOWN_AUTHOR,
+    Author,
+    RecordChange,
+    RecordTrace,
+    find_author,
+    list_last_managers,
+    trace_record,
+)
 from quorate.continuous.changes import Change, Transaction
-from quorate.continuous.object_keys import parse_object_key
+from quorate.continuous.object_keys import ObjectKey, parse_object_key
 from quorate.kubernetes.kinds import KubeObject
-from quorate.kubernetes.object_content import read_content
 from quorate.kubernetes.stored_objects import decode_stored_object
 
-MANAGER_LATE_S = 5.0  # a field manager whose time is so much older than a put has not made that put
 DecodeRecord = Callable[[bytes, bytes], KubeObject | None]  # from the key and the value
 
 
@@ -27,40 +33,50 @@ class Version:
     action: VersionAction
     revision: int
     at: float
+    author: Author = UNKNOWN_AUTHOR
 
 
 @dataclass(slots=True)
-class ContentTracker:
-    """Remembers the content of each object that it has seen, by its hash."""
+class RecordTracker:
+    """Remembers a trace of each object that it has seen."""
 
-    hashes: dict[bytes, int] = field(default_factory=dict)
+    traces: dict[bytes, RecordTrace] = field(default_factory=dict)
+    deleted: set[bytes] = field(default_factory=set)
 
     def track_change(
-        self, change: Change, stored: KubeObject | None, transaction: Transaction
-    ) -> VersionAction | None:
-        """Return what the change is; None if it is no version. Each write of an unreadable value is one."""
-        before = self.hashes.pop(change.key, None)
-        if change.is_deletion:
-            return VersionAction.DELETED
-        if stored:
-            self.hashes[change.key] = hash(repr(read_content(stored)))
-        if change.version == 1:
-            return VersionAction.CREATED
-        if not stored:
-            return VersionAction.CHANGED
-        if before is None:  # the version before is not in this part of the log
-            is_same = {each.get("subresource") for each in list_last_managers(stored, transaction)} == {"status"}
-        else:
-            is_same = before == self.hashes[change.key]
-        return None if is_same or stored["metadata"].get("deletionTimestamp") else VersionAction.CHANGED
+        self, change: Change, key: ObjectKey | None, stored: KubeObject | None, transaction: Transaction
+    ) -> RecordChange:
+        before, after = self.traces.pop(change.key, None), trace_record(stored) if stored else None
+        if after:
+            self.traces[change.key] = after
+        if key and change.is_deletion:
+            self.deleted.add(change.key)
+        return RecordChange(change, transaction, key, stored, before, after, was_deleted=change.key in self.deleted)
 
 
-def list_last_managers(stored: KubeObject, transaction: Transaction) -> list[dict[str, str]]:
-    """List the field managers that may have made a put. Their times have whole seconds."""
-    managers = [each for each in stored["metadata"].get("managedFields") or () if each.get("time")]
-    newest = max((each["time"] for each in managers), default="")
-    is_recent = newest and datetime.fromisoformat(newest).timestamp() >= transaction.not_before - MANAGER_LATE_S
-    return [each for each in managers if is_recent and each["time"] == newest]
+def find_version(record: RecordChange) -> Version | None:
+    """Return the version that a change makes. Each write of an unreadable value makes one."""
+    change, transaction = record.change, record.transaction
+    if change.is_deletion:
+        action = VersionAction.DELETED
+    elif change.version == 1:
+        action = VersionAction.CREATED
+    elif has_new_content(record):
+        action = VersionAction.CHANGED
+    else:
+        return None
+    return Version(change.key, action, transaction.revision, transaction.not_after, find_author(record))
+
+
+def has_new_content(record: RecordChange) -> bool:
+    if not (record.stored and record.after):
+        return True
+    if record.stored["metadata"].get("deletionTimestamp"):
+        return False
+    if record.before:
+        return not record.before.has_same_content(record.after)
+    # The version before is not in this part of the log.
+    return {each.get("subresource") for each in list_last_managers(record.stored, record.transaction)} != {"status"}
 
 
 def decode_without_keys(key: bytes, value: bytes) -> KubeObject | None:
@@ -72,10 +88,9 @@ def list_versions(
     is_wanted: Callable[[bytes], bool],
     decode: DecodeRecord = decode_without_keys,
 ) -> Iterator[Version]:
-    tracker = ContentTracker()
+    tracker = RecordTracker()
     for transaction in transactions:
-        for change in transaction.changes:
-            if is_wanted(change.key) and (
-                action := tracker.track_change(change, decode(change.key, change.value), transaction)
-            ):
-                yield Version(change.key, action, transaction.revision, transaction.not_after)
+        for change in (each for each in transaction.changes if is_wanted(each.key)):
+            key, stored = parse_object_key(change.key), decode(change.key, change.value)
+            if version := find_version(tracker.track_change(change, key, stored, transaction)):
+                yield version

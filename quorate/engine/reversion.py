@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from quorate.digest_fields import NotApproved
 from quorate.engine.undeletion import Omission
 
 
@@ -23,6 +24,7 @@ class Reversion:
     seen_revision: int
     items: tuple[RevertItem, ...] = ()
     left_alone: tuple[Omission, ...] = ()  # what was asked for, and cannot be reverted
+    kept: NotApproved[tuple[Omission, ...]] = ()  # what the same action has created, and autoscaled fields
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,3 +33,4 @@ class RevertedItems:
 
     items: tuple[RevertItem, ...] = ()
     left_alone: tuple[Omission, ...] = ()
+    kept: tuple[Omission, ...] = ()

@@ -82,6 +82,9 @@ class Omission:
     def __str__(self) -> str:
         return f"{self.subject}: {self.reason}"
 
+    def describe_with_command(self) -> str:
+        return f"{self}: {self.next}" if self.next else str(self)
+
 
 def name_claim_data(claim: ObjectName) -> str:
     """Return the subject of an omission that concerns the volume of a claim."""

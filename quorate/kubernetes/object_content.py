@@ -7,6 +7,7 @@ from typing import Any
 from quorate.kubernetes.claim_volumes import BOUND_BY_CONTROLLER
 from quorate.kubernetes.kinds import KubeObject, get_annotations, get_group_kind, get_labels
 from quorate.kubernetes.manifest_cleanup import DROPPED_ANNOTATIONS, clean_job, clean_volume, drop_fields
+from quorate.kubernetes.scaled_fields import keep_autoscaled_fields
 from quorate.kubernetes.stored_objects import PROTOBUF_MARK
 
 CONTROLLER_ANNOTATIONS = DROPPED_ANNOTATIONS | {BOUND_BY_CONTROLLER}
@@ -41,7 +42,7 @@ def read_content(kube_object: KubeObject) -> dict[str, Any]:
 
 
 def compare_content(former: KubeObject, present: KubeObject) -> list[FieldDifference]:
-    return list(compare_values(read_content(former), read_content(present), ""))
+    return list(compare_values(read_content(keep_autoscaled_fields(former, present)), read_content(present), ""))
 
 
 def compare_values(former: Any, present: Any, path: str) -> Iterator[FieldDifference]:
@@ -59,7 +60,11 @@ def compare_values(former: Any, present: Any, path: str) -> Iterator[FieldDiffer
 
 
 def build_replacement(former: KubeObject, present: KubeObject) -> KubeObject:
-    """Give the present object the former content. It keeps its identity, owners, status, cluster IP and claim."""
+    """Give the present object the former content.
+
+    It keeps its identity, owners, status, cluster IP and claim, and the replicas of an autoscaler.
+    """
+    former = keep_autoscaled_fields(former, present)
     own = {name: value for name, value in get_annotations(present).items() if name in CONTROLLER_ANNOTATIONS}
     metadata = drop_fields(present["metadata"], {"managedFields"}) | {
         "labels": get_labels(former),

@@ -121,12 +121,13 @@ SERVICE_PORT = {2: ("protocol", TEXT), 3: ("port", NUMBER), 5: ("nodePort", NUMB
 BALANCER = {1: ("ingress", define_list(define_message(define_texts(ip=1, hostname=2))))}
 # The status of a kind that is not listed counts as its content.
 FURTHER_KINDS_WITH_STATUS = (
-    "CertificateSigningRequest", "DaemonSet", "Deployment", "FlowSchema", "HorizontalPodAutoscaler", "Ingress",
-    "Namespace", "Node", "PodDisruptionBudget", "PriorityLevelConfiguration", "ReplicaSet", "ReplicationController",
+    "CertificateSigningRequest", "DaemonSet", "FlowSchema", "HorizontalPodAutoscaler", "Ingress",
+    "Namespace", "Node", "PodDisruptionBudget", "PriorityLevelConfiguration",
     "ResourceClaim", "ResourceQuota", "ServiceCIDR", "ValidatingAdmissionPolicy", "VolumeAttachment",
 )  # fmt: skip
 SCHEMA_BY_KIND: dict[str, Schema] = {
     **dict.fromkeys(FURTHER_KINDS_WITH_STATUS, define_kind()),
+    **dict.fromkeys(("Deployment", "ReplicaSet", "ReplicationController"), define_kind({1: ("replicas", NUMBER)})),
     "ConfigMap": {2: ("data", define_map(TEXT)), 3: ("binaryData", define_map(BYTES)), 4: ("immutable", FLAG)},
     "CronJob": define_kind({4: ("suspend", FLAG)}),
     "Job": define_kind(
@@ -167,7 +168,9 @@ SCHEMA_BY_KIND: dict[str, Schema] = {
         3: ("imagePullSecrets", define_list(define_message(define_texts(name=1)))),
         4: ("automountServiceAccountToken", FLAG),
     },
-    "StatefulSet": define_kind({4: ("volumeClaimTemplates", define_list(define_message(ANY_OBJECT)))}),
+    "StatefulSet": define_kind(
+        {1: ("replicas", NUMBER), 4: ("volumeClaimTemplates", define_list(define_message(ANY_OBJECT)))}
+    ),
 }
 
 

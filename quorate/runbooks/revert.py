@@ -72,7 +72,7 @@ RUNBOOK = Runbook(
         Ending(Outcome.UNDONE, 9, Judgement.NOTHING, "It stopped before it wrote anything."),
         Ending(Outcome.HELD, 10, Judgement.FAILED, "It stopped halfway. The audit trail names what was written."),
     ),
-    fields=("items", "left_alone", "duration_s", "steps"),
+    fields=("items", "left_alone", "kept", "duration_s", "steps"),
     result=OperationResult,
     serves=True,
 )

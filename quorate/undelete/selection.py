@@ -5,6 +5,7 @@ from dataclasses import dataclass, fields, replace
 from difflib import get_close_matches
 from typing import Any
 
+from quorate.continuous.authors import AUTOMATIC_LABEL
 from quorate.continuous.object_keys import (
     DEFINITIONS,
     NAMESPACES,
@@ -47,7 +48,6 @@ WITHHELD_RESOURCES = {
 }
 ALLOCATED_RESOURCES = frozenset({"ipaddresses", "volumeattachments"})
 ACCOUNT_UID = "kubernetes.io/service-account.uid"
-AUTOMATIC_LABEL = "kube-aggregator.kubernetes.io/automanaged"
 PASSING_OWNERS = frozenset({"CronJob", "Job", "Pod"})  # what these own may rightly not come back
 
 

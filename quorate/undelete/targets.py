@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import accumulate, islice
 
+from quorate.continuous.authors import AuthorKind
 from quorate.continuous.bursts import Burst, BurstAction
 from quorate.continuous.object_keys import NAMESPACES, ObjectKey, decode_key, parse_object_key
 from quorate.engine.undeletion import UndeleteChoice
@@ -10,8 +11,6 @@ from quorate.kubernetes.recreation import Recreation
 from quorate.kubernetes.skipped_objects import DELETED_REASON
 
 KEY_NAMES_BYTES_MAX = 1 << 20  # a request has the names twice, and has to fit into one payload
-# Controllers delete these all the time, so their deletion is chosen only if there is no other.
-PASSING_RESOURCES = frozenset({"apiservices", "jobs", "persistentvolumes", "pods"})
 
 
 def is_wanted(key: bytes, choice: UndeleteChoice, selector: str = "") -> bool:
@@ -43,11 +42,11 @@ def list_wanted_keys(burst: Burst, choice: UndeleteChoice, selector: str = "") -
 
 
 def list_open_deletions(bursts: Sequence[Burst], choice: UndeleteChoice, selector: str = "") -> list[Burst]:
-    """List the deletions of something that is still missing, the newest first, back to that of the namespace."""
+    """List a person's deletions of what is still missing, the newest first, back to that of the namespace."""
     found = list[Burst]()
     for burst in reversed(bursts):
         missing = list_wanted_keys(burst, choice, selector) - burst.recreated
-        if missing and (selector or not all(map(is_passing, missing))):
+        if missing and (selector or not all(map(is_helm_release, missing - burst.routine))):
             found.append(burst)
         if (burst.place.action, burst.place.namespace) == (BurstAction.NAMESPACE_DELETED, choice.namespace):
             break
@@ -64,13 +63,16 @@ def list_earlier_claim_deletions(
             yield from islice(((name, each) for each in reversed(earlier) if key in each.keys), 1)
 
 
-def is_passing(key: bytes) -> bool:
-    return bool((name := parse_object_key(key)) and (name.resource in PASSING_RESOURCES or name.is_helm_release))
+def is_helm_release(key: bytes) -> bool:
+    """Tell whether the key is a version of a release. Each upgrade may delete the oldest one."""
+    return bool((name := parse_object_key(key)) and name.is_helm_release)
 
 
 def choose_deletion(bursts: Sequence[Burst], choice: UndeleteChoice, selector: str = "") -> Burst | None:
     """Choose the last deletion of what is missing. If nothing is missing, choose the last one, to compare with it."""
-    last = next((each for each in reversed(bursts) if list_wanted_keys(each, choice, selector)), None)
+    fitting = [each for each in reversed(bursts) if list_wanted_keys(each, choice, selector)]
+    personal = [each for each in fitting if selector or each.author is AuthorKind.PERSON]
+    last = next(iter(personal or fitting), None)
     return last if "/" in selector else next(iter(list_open_deletions(bursts, choice, selector)), last)
 
 

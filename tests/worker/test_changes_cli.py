@@ -19,6 +19,8 @@ from tests.support.manifests import manifest
 from worker.cli.common.local_progress import LocalProgress
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
+from worker.service.mistakes.revert import read_change_query
+from worker.service.mistakes.undelete import find_deletion_scope
 from worker.service.mistakes.undelete_sources import SourceSearch
 
 
@@ -63,11 +65,49 @@ def test_deleted_namespace_is_one_burst_with_its_command(cli: InProcessCli, log:
         ("written", 1, f"revert demo --namespace shop secrets/token --revision {marked - 3}"),
         ("namespace-deleted", 3, f"undelete demo --namespace shop --deletion {marked} --on-member"),
     ]
-    output, text = cli.json("changes", "demo")[1], cli("changes", "demo")[1]
+    output, text = cli.json("changes", "demo")[1], cli("changes", "demo", "--verbose")[1]
     assert output["bursts"][1]["first_revision"] == marked
     assert "deleted namespace shop: 3 objects in 36 s" in text
     assert "deployments/web, pods/web-1, services/web" in text
     assert SECRET_VALUE.decode() not in text + json.dumps(output)
+
+
+def test_list_has_the_actions_of_people_and_counts_the_others(cli: InProcessCli, log: WrittenLog) -> None:
+    marked = log.delete_namespace("shop")
+    log.delete("pods/ci/build")
+    log.put("networkpolicies/blog/deny-all", version=1)
+    changed = log.put("configmaps/blog/web")
+    store_log(cli, log)
+    short, whole = (cli("changes", "demo", *words)[1] for words in ((), ("--all",)))
+    *_, table, ending = short.split("\n\n")
+    assert [line[10:].split() for line in table.splitlines()[-3:]] == [
+        [str(marked), "shop", "deleted", "namespace", "shop,", "with", "3", "objects"],
+        [str(changed), "blog", "changed", "configmaps/web"],
+        ["created", "networkpolicies/deny-all"],
+    ]
+    assert ending.startswith("1 entry of a controller or of Quorate is hidden.")
+    assert f"revert demo --change {changed}" in ending.partition("next:")[2]
+    assert ("pods/build" in short, "controller  deleted pods/build" in whole, "hidden" in whole) == (
+        False,
+        True,
+        False,
+    )
+
+
+def test_id_of_an_entry_names_its_place_and_its_objects(cli: InProcessCli, log: WrittenLog) -> None:
+    marked, keys = log.delete_namespace("shop"), log.delete("/app/users/1", "/app/users/2")
+    changed, _ = log.put("configmaps/blog/web"), log.put("secrets/blog/db")
+    log.put("secrets/blog/new", version=1)
+    store_log(cli, log)
+    wiring = Wiring(load_settings(cli.config), "cli")
+    scopes = [find_deletion_scope(wiring, "demo", "", each) for each in (marked, keys)]
+    assert scopes == [("shop", ""), ("", "/app/users/")]
+    query = read_change_query(wiring, "demo", "", changed)
+    assert (query.namespace, query.selectors) == ("blog", ("configmaps/web", "secrets/db"))
+    assert query.wanted.revision == changed - 1
+    for revision, message in ((marked, "is a deletion"), (changed + 2, "no entry with the id")):
+        code, _, error = cli("revert", "demo", "--change", str(revision), "--dry-run")
+        assert (code, message in error) == (2, True), error
 
 
 def test_earlier_deletion_of_a_namespace_names_its_revision(cli: InProcessCli, log: WrittenLog) -> None:
@@ -103,7 +143,7 @@ def test_deleted_prefix_stands_out_of_steady_deletions(cli: InProcessCli, log: W
         ("deleted", 2, f"undelete demo --prefix /app/queue/ --deletion {first}"),
         ("deleted", 50, f"undelete demo --prefix /app/users/ --deletion {mistake}"),
     ]
-    assert "/app/users (50)" in cli("changes", "demo")[1]
+    assert "deleted 50 keys under /app/users/ at once" in cli("changes", "demo")[1]
 
 
 def test_own_keys_are_no_burst(cli: InProcessCli, log: WrittenLog) -> None:
@@ -177,9 +217,10 @@ def test_key_cannot_forge_a_line(cli: InProcessCli, log: WrittenLog) -> None:
     log.delete("configmaps/shop/a\n  next: rm")
     log.delete("configmaps/other/--confirm=demo")
     store_log(cli, log)
-    lines = cli("changes", "demo")[1].splitlines()
-    assert [line.split()[1] for line in lines if line.startswith("  next:")] == ["quorate"] * 3
-    assert "\x1b" not in "".join(lines)
+    for words, count in ((("--verbose",), 3), ((), 1)):
+        lines = cli("changes", "demo", *words)[1].splitlines()
+        assert [line.split()[1] for line in lines if line.lstrip().startswith("next:")] == ["quorate"] * count
+        assert "\x1b" not in "".join(lines)
 
 
 @pytest.mark.parametrize(

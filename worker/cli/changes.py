@@ -31,6 +31,7 @@ UntilOption = Annotated[
 NamespaceOption = Annotated[
     str, typer.Option("--namespace", "-n", metavar="NAME", help="Show only this namespace and the objects in it.")
 ]
+AllOption = Annotated[bool, typer.Option("--all", help="List the entries of controllers and of Quorate too.")]
 
 
 def changes(
@@ -41,14 +42,15 @@ def changes(
     since: SinceOption = None,
     until: UntilOption = None,
     namespace: NamespaceOption = "",
+    shows_all: AllOption = False,
     store: StoreName = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Show what was written and deleted, to find the moment of a mistake.
 
-    Quorate reads the change log from the store, and groups the writes into bursts. It shows names and never a value,
-    and leaves out heartbeats. A burst has the command that undoes it. No daemon is needed. The exit code
-    is 7 if a segment of the log is damaged.
+    Quorate reads the change log from the store, and lists what people have done. It shows names and never a value.
+    Each entry has an id, by which `quorate undelete` or `quorate revert` undoes it. No daemon is needed. The exit
+    code is 7 if a segment of the log is damaged.
     """
     from quorate.text.times import parse_past_time
     from worker.cli.views.changes import render_changes
@@ -64,5 +66,5 @@ def changes(
     if output is OutputForm.JSON:
         print_json(changes_json(change_list, cli.format_advice))
     else:
-        print_text(render_changes(change_list, cli.style))
+        print_text(render_changes(change_list, cli.style, shows_all=shows_all))
     return Corrupt.exit_code if change_list.damaged else 0

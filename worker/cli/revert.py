@@ -5,6 +5,7 @@ from typing import Annotated
 import typer
 
 from quorate.advice import advise
+from quorate.errors import BadInput
 from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.operation_options import SharedOptions, add_shared_options
@@ -28,6 +29,10 @@ ClusterScopedOption = Annotated[bool, typer.Option("--cluster-scoped", help="Rev
 PrefixOption = Annotated[
     str, typer.Option("--prefix", metavar="PREFIX", help="Revert keys under this prefix that are not Kubernetes'.")
 ]
+ChangeOption = Annotated[
+    int | None,
+    typer.Option("--change", metavar="N", min=2, help="Undo the change that has this id in `quorate changes`."),
+]
 
 
 @add_shared_options()
@@ -39,6 +44,7 @@ def revert(
     namespace: NamespaceOption = "",
     cluster_scoped: ClusterScopedOption = False,
     prefix: PrefixOption = "",
+    change: ChangeOption = None,
     at: AtOption = None,
     revision: RevisionOption = None,
     store: StoreName = "",
@@ -46,8 +52,8 @@ def revert(
 ) -> int:
     """Take objects or keys back to a former version.
 
-    By default, that is the version before the last change. Quorate shows the difference first, and writes objects
-    through the API, so that controllers roll them out.
+    By default, that is the version before a person's last change. Quorate shows the difference first, and writes
+    objects through the API, so that controllers roll them out.
 
     If the objects were deleted, use `quorate undelete`. To get former versions as files, use `quorate snapshots
     extract`. To take the whole cluster back, use `quorate restore`. To undo a held operation of Quorate, use `quorate
@@ -64,14 +70,18 @@ def revert(
     from worker.cli.views.revert import render_differences
     from worker.service.json.plans import dry_run_plan_json
     from worker.service.json.undelete import reversion_json
-    from worker.service.mistakes.revert import RevertQuery, build_revert_request, prepare_revert
+    from worker.service.mistakes.revert import RevertQuery, build_revert_request, prepare_revert, read_change_query
     from worker.service.operations.plan_and_run import PlannedRequest, check_daemon_runs, has_free_daemon
 
     cli, output = get_cli_context(ctx), shared.output
     with json_errors(cli, output, RUNBOOK.build_empty_result(), after_refusal=advise("page", "revert")) as fields:
-        check_one_scope(namespace, prefix, cluster_scoped=cluster_scoped)
+        if not change:
+            check_one_scope(namespace, prefix, cluster_scoped=cluster_scoped)
+        elif objects or namespace or cluster_scoped or prefix or at is not None or revision is not None:
+            raise BadInput("--change chooses the objects and their version, so leave out all that names them")
         query = RevertQuery(namespace, prefix, tuple(dict.fromkeys(objects or ())), read_moment_choice(at, revision))
         wiring = cli.build_wiring(begins_operation=True)
+        query = read_change_query(wiring, cluster, store, change) if change else query
         request = build_revert_request(wiring.settings, cluster, shared.requester, query, store=store)
         if not shared.dry_run:
             check_requester(cli, request)

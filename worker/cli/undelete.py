@@ -40,9 +40,7 @@ PrefixOption = Annotated[
 ]
 DeletionOption = Annotated[
     int | None,
-    typer.Option(
-        "--deletion", metavar="N", min=2, help="Undo the entry of `quorate changes` that begins with this revision."
-    ),
+    typer.Option("--deletion", metavar="N", min=2, help="Undo the deletion that has this id in `quorate changes`."),
 ]
 ExactOption = Annotated[
     bool, typer.Option("--exact", help="Write the former records into etcd, so objects keep uid, status and owners.")
@@ -105,6 +103,7 @@ def undelete(
         EXACT_PLANNING_TITLES,
         PLANNING_TITLES,
         build_undelete_request,
+        find_deletion_scope,
         list_source_options,
         offer_objects,
         plan_undelete,
@@ -113,12 +112,12 @@ def undelete(
 
     cli, output = get_cli_context(ctx), shared.output
     with json_errors(cli, output, RUNBOOK.build_empty_result(), after_refusal=advise("page", "undelete")) as fields:
-        check_one_scope(namespace, prefix, cluster_scoped=cluster_scoped)
-        if exact and through_api:
-            raise BadInput("give either --exact or --through-api")
-        if deletion and (snapshot or at is not None or revision is not None):
-            raise BadInput("--deletion chooses the state, so leave out --at, --revision and --snapshot")
+        check_way_and_state(exact=exact, through_api=through_api, deletion=deletion, state=snapshot or at or revision)
         wiring, moment = cli.build_wiring(begins_operation=True), read_moment_choice(at, revision)
+        if deletion and not (namespace or prefix or cluster_scoped):
+            namespace, prefix = find_deletion_scope(wiring, cluster, store, deletion)
+        else:
+            check_one_scope(namespace, prefix, cluster_scoped=cluster_scoped)
         is_exact = not through_api and bool(exact or prefix or wiring.settings.get_cluster(cluster).undeletes_exactly)
         choice = UndeleteChoice(
             namespace,
@@ -166,6 +165,13 @@ def undelete(
             confirmed = PlannedRequest(planned.request, plan, has_daemon=True)
             result = follow_planned_operation(cli, wiring.settings, confirmed, shared, fields)
     return print_result(result, cli, output)
+
+
+def check_way_and_state(*, exact: bool, through_api: bool, deletion: int | None, state: str | int | None) -> None:
+    if exact and through_api:
+        raise BadInput("give either --exact or --through-api")
+    if deletion and state is not None:
+        raise BadInput("--deletion chooses the state, so leave out --at, --revision and --snapshot")
 
 
 def print_unchanged(cli: CliContext, output: OutputForm, fields: dict[str, Any], plan: "Plan") -> int:

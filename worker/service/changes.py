@@ -8,7 +8,8 @@ from dataclasses import dataclass, replace
 
 from activities.continuous.change_log import UNUSABLE, ChangeLog
 from quorate.advice import Advice, advise
-from quorate.continuous.burst_collector import list_bursts, list_deletions_from
+from quorate.continuous.actions import Action, list_actions
+from quorate.continuous.burst_collector import list_bursts, list_bursts_at
 from quorate.continuous.bursts import Burst
 from quorate.continuous.changes import Transaction
 from quorate.continuous.log_index import Chain, Gap, LogIndex, RestorableRange
@@ -49,8 +50,15 @@ class ChangeList:
     name: str = ""  # of the object or key whose versions are listed in place of bursts
     versions: tuple[Version, ...] = ()
 
-    def advise_undoing(self, burst: Burst) -> Advice:
-        advice = burst.advise_undoing(self.query.cluster)
+    @property
+    def actions(self) -> list[Action]:
+        """The actions in the time span. A burst that reaches into it may have earlier ones."""
+        actions = (each for burst in self.bursts for each in list_actions(burst))
+        recent = (each for each in actions if not each.writes or each.writes[-1].at >= self.query.since)
+        return sorted(recent, key=lambda each: each.at)
+
+    def advise_undoing(self, undone: Burst | Action) -> Advice:
+        advice = undone.advise_undoing(self.query.cluster)
         return advice.with_arguments("--store", self.query.store) if advice and self.query.store else advice
 
 
@@ -161,21 +169,43 @@ def read_deletions(log: ChangeLog, index: LogIndex, since: float) -> list[Burst]
     return [each for part in parts for each in list_bursts(part) if each.is_deletion]
 
 
-def read_deletion(log: ChangeLog, index: LogIndex, revision: int, fits: Callable[[Burst], bool]) -> Burst:
-    """Read the deletion that begins with a revision. BadInput names the gap that hides it."""
+def iterate_actions_at(log: ChangeLog, index: LogIndex, revision: int) -> Iterator[Action]:
+    """Yield the actions of the bursts that have a revision. BadInput names the gap that hides it."""
     runs = ((chain, *run) for chain in reversed(index.chains) for run in chain.runs if run[0] < revision <= run[1])
     if (run := next(runs, None)) is None:
         log.resolve_moment(MomentChoice(revision=revision), index=index)
-    else:
-        chain, after, last = run
-        # Start earlier in the log, so that deletions already under way are not counted with this one.
-        since = chain.estimate_time(revision) - SEARCH_SPANS_S[0] - LEAD_S
-        earlier = min((each.first for each in chain.cover if each.not_after >= since), default=revision)
-        for first in (max(after + 1, min(earlier, revision)), revision):
-            transactions = log.read_transactions(chain.id, after=first - 1, until=last, index=index)
-            if burst := next(filter(fits, list_deletions_from(transactions, revision)), None):
-                return burst
+        return
+    chain, after, last = run
+    # Start earlier in the log, so that deletions already under way are not counted with this one.
+    since = chain.estimate_time(revision) - SEARCH_SPANS_S[0] - LEAD_S
+    earlier = min((each.first for each in chain.cover if each.not_after >= since), default=revision)
+    for first in dict.fromkeys((max(after + 1, min(earlier, revision)), revision)):
+        transactions = log.read_transactions(chain.id, after=first - 1, until=last, index=index)
+        yield from (each for burst in list_bursts_at(transactions, revision) for each in list_actions(burst))
+
+
+def read_deletion(
+    log: ChangeLog, index: LogIndex, revision: int, fits: Callable[[Burst], bool] = lambda _burst: True
+) -> Burst:
+    """Read the deletion that begins with a revision."""
+    bursts = (each.burst for each in iterate_actions_at(log, index, revision))
+    if burst := next((each for each in bursts if each.is_deletion and fits(each)), None):
+        return burst
     raise BadInput(f"no deletion in this place begins with revision {revision}", next=advise("changes", log.cluster))
+
+
+def read_change(log: ChangeLog, index: LogIndex, revision: int) -> Action:
+    """Read the action whose first change has a revision."""
+    for each in iterate_actions_at(log, index, revision):
+        if each.id == revision and each.changed:
+            return each
+        if each.burst.is_deletion:
+            advice = advise("undelete", log.cluster, "--deletion", str(revision))
+            raise BadInput(f"the entry {revision} is a deletion", next=advice)
+    message = (
+        f"no entry with the id {revision} has changed anything that existed before, and a revert deletes nothing"
+    )
+    raise BadInput(message, next=advise("changes", log.cluster))
 
 
 def list_key_versions(wiring: Wiring, query: ChangesQuery, name: str) -> ChangeList:

@@ -9,6 +9,7 @@ from functools import cached_property
 from quorate.advice import Advice, advise
 from quorate.backup.catalogue import Manifest, find_newest_backup
 from quorate.backup.marks import MarkState
+from quorate.continuous.authors import AuthorKind
 from quorate.continuous.burst_text import describe_burst, describe_keys
 from quorate.continuous.bursts import Burst
 from quorate.continuous.log_index import Gap, LogIndex, RestorableRange
@@ -154,10 +155,10 @@ def read_log_coverage(wiring: Wiring, backups: StoredBackups) -> LogCoverage:
 
 
 def search_bursts(wiring: Wiring, backups: StoredBackups, log: LogCoverage, span: SearchSpan) -> BurstSearch:
-    """Find the bursts as `quorate changes` does. What controllers create again, such as Pods, is left out."""
+    """Find the bursts as `quorate changes` does. What controllers have done is left out."""
     query = ChangesQuery(backups.cluster, span.since, span.until, store=backups.store)
     changes = read_changes(wiring.open_change_log(backups.cluster, backups.store), log.index, log.ranges, query)
-    found = [each for each in changes.bursts if not each.place.is_derived]
+    found = [each for each in changes.bursts if each.author is not AuthorKind.CONTROLLER]
     found.sort(key=lambda each: (each.total, each.began_at))
     deletions, writes = [each for each in found if each.is_deletion], [each for each in found if not each.is_deletion]
     largest = (*deletions[-BURSTS_MAX:], *writes[-BURSTS_MAX:])

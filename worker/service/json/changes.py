@@ -4,6 +4,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from quorate.advice import AdviceFormat
+from quorate.continuous.actions import Action, list_actions
 from quorate.continuous.bursts import Burst
 from quorate.continuous.log_index import Gap
 from quorate.continuous.object_keys import decode_key, name_key
@@ -24,6 +25,7 @@ def changes_json(changes: ChangeList, format_advice: AdviceFormat) -> dict[str, 
                 "action": each.action.value,
                 "revision": each.revision,
                 "at": time_json(each.at),
+                "author": each.author.kind.value,
             }
             for each in changes.versions
         ],
@@ -50,6 +52,19 @@ def burst_json(burst: Burst, command: str) -> dict[str, Any]:
         "names": burst.names,
         "all_names": [name_key(key, burst.place.namespace) for key in burst.keys],
         "next": command or None,
+        "author": burst.author.value,
+        "entries": [action_json(each) for each in list_actions(burst)],
+    }
+
+
+def action_json(action: Action) -> dict[str, Any]:
+    namespace = action.burst.place.namespace
+    return {
+        "id": action.id,
+        "author": action.author.value,
+        "managers": action.managers,
+        "changed": [name_key(each.key, namespace) for each in action.changed],
+        "created": [name_key(each.key, namespace) for each in action.created],
     }
 
 

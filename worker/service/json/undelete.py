@@ -46,5 +46,5 @@ def unchanged_json(plan: Plan, format_advice: AdviceFormat) -> dict[str, Any]:
 
 
 def reversion_json(reversion: Reversion) -> dict[str, Any]:
-    fields: dict[str, Any] = to_json_value(RevertedItems(reversion.items, reversion.left_alone))
+    fields: dict[str, Any] = to_json_value(RevertedItems(reversion.items, reversion.left_alone, reversion.kept))
     return fields

@@ -10,7 +10,8 @@ from activities.undelete.deleted_records import REGISTRY
 from activities.undelete.former_records import FormerRecords, Records
 from activities.undelete.revert_activities import Versions
 from quorate.advice import advise
-from quorate.continuous.burst_collector import BURST_GAP_S
+from quorate.continuous.authors import AuthorKind
+from quorate.continuous.bursts import BURST_GAP_S, find_common_prefix
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.object_keys import decode_key, format_object_key, name_key, parse_object_key
 from quorate.continuous.versions import Version, VersionAction, list_versions
@@ -28,7 +29,8 @@ from quorate.runbooks.undelete import check_choice
 from quorate.undelete.targets import select_fitting_keys
 from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
-from worker.service.changes import explain_missing_log, iterate_search_spans
+from worker.service.changes import explain_missing_log, iterate_search_spans, read_change
+from worker.service.mistakes.created_objects import list_created_beside
 from worker.service.operations.requests import build_request
 from worker.service.requester import Requester
 
@@ -43,6 +45,7 @@ class RevertQuery:
     prefix: str
     selectors: tuple[str, ...]
     wanted: MomentChoice | None
+    keys: tuple[bytes, ...] = ()  # those of `selectors`, if an entry of `quorate changes` has named them
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +62,18 @@ class PlannedRevert:
     request: OperationRequest
     plan: Plan
     differences: tuple[ItemDifferences, ...]
+
+
+def read_change_query(wiring: Wiring, cluster: str, store: str, revision: int) -> RevertQuery:
+    """Ask for the revert of one entry of `quorate changes`."""
+    log = wiring.open_change_log(cluster, store)
+    action = read_change(log, log.read_index(), revision)
+    place, keys = action.burst.place, tuple(each.key for each in action.changed)
+    prefix = "" if place.prefix is None else find_common_prefix(keys)
+    if place.prefix is not None and not prefix:
+        raise BadInput(f"the keys of the entry {revision} have no common prefix: name each with --prefix")
+    names = tuple(name_key(key, place.namespace) for key in keys)
+    return RevertQuery(place.namespace, prefix, names, MomentChoice(revision=revision - 1), keys)
 
 
 def build_revert_request(
@@ -81,7 +96,7 @@ def prepare_revert(wiring: Wiring, request: OperationRequest, query: RevertQuery
     items, shown, left_alone = dict[bytes, RevertItem](), list[ItemDifferences](), list[Omission]()
     with wiring.revert_activities.open_versions(request, query.prefix, lambda _text: None) as (past, versions):
         seen_revision = past.etcd.linearizable_revision()
-        keys = select_keys(past.etcd.list_keys(query.prefix.encode() or REGISTRY, seen_revision), query)
+        keys = query.keys or select_keys(past.etcd.list_keys(query.prefix.encode() or REGISTRY, seen_revision), query)
         present = past.etcd.read_records(keys, seen_revision)
         if query.wanted:
             moment = past.log.resolve_moment(query.wanted, past.backups, index=past.index).moment
@@ -92,6 +107,7 @@ def prepare_revert(wiring: Wiring, request: OperationRequest, query: RevertQuery
             require_keys(keys, present, request.cluster, query)
             wait_for_log(wiring, past, max((each.revision for each in present.values() if not each.lease), default=0))
             revisions, former = find_last_changes(past, versions, present, query)
+        kept = list[Omission]()
         for key, revision in revisions.items():
             name = name_key(key, query.namespace)
             try:
@@ -103,12 +119,17 @@ def prepare_revert(wiring: Wiring, request: OperationRequest, query: RevertQuery
                     items[key] = RevertItem(decode_key(key), revision, tuple(each.path for each in differences))
                     is_secret = name.startswith("secrets/") or is_encrypted(present[key].value)
                     shown.append(ItemDifferences(name, differences, is_secret))
+                    if fields := versions.list_kept_fields(key, former[key], present[key]):
+                        kept.append(Omission(name, f"an autoscaler manages {', '.join(fields)}", tuple(fields)))
             except (Refusal, Forbidden) as error:
                 left_alone.append(Omission(name, str(error)))
+        kept += list_created_beside(past, items, query.namespace)
     names = [*items, *(each.subject.encode() for each in left_alone)]
     if len(select_fitting_keys(names)) < len(names):
         raise BadInput(f"{len(names)} keys are too many for one revert: choose a longer prefix")
-    reversion = Reversion(query.namespace, query.prefix, seen_revision, tuple(items.values()), tuple(left_alone))
+    reversion = Reversion(
+        query.namespace, query.prefix, seen_revision, tuple(items.values()), tuple(left_alone), tuple(kept)
+    )
     request = replace(request, options=RevertOptions(reversion))
     return PlannedRevert(request, plan_revert(request), tuple(shown))
 
@@ -154,7 +175,7 @@ def wait_for_log(wiring: Wiring, past: FormerRecords, revision: int) -> None:
 def find_last_changes(
     past: FormerRecords, versions: Versions, present: Records, query: RevertQuery
 ) -> tuple[dict[bytes, int], Records]:
-    """Find the version before the last change of each named item, or of each key of the last burst."""
+    """Find the version before a person's last change of each named item, or of each key of the last burst."""
     keys = {key for key, each in present.items() if query.selectors or not each.lease}
     advice = advise("changes", past.log.cluster, comment="then choose the version with --at or --revision")
     revisions, former = dict[bytes, int](), Records()
@@ -163,7 +184,8 @@ def find_last_changes(
             (each for _, each in past.log.read_since(since)), keys.__contains__, versions.decode_record
         )
         # The version before an object was created again is that before its deletion.
-        last = {each.key: each for each in found if each.action is not VersionAction.CREATED}
+        changed = (each for each in found if each.action is not VersionAction.CREATED)
+        last = {each.key: each for each in changed if not is_controller_change(each)}
         changes = list(last.values()) if query.selectors else select_last_burst(last.values())
         revisions = {each.key: each.revision - 1 for each in changes}
         if not changes or (query.selectors and last.keys() != keys):
@@ -176,8 +198,13 @@ def find_last_changes(
             break
     if not revisions or (query.selectors and revisions.keys() != keys):
         names = ", ".join(map(name_key, sorted(keys - revisions.keys()))) if query.selectors else query.prefix
-        raise BadInput(f"the change log has no change of {names}", next=advice)
+        raise BadInput(f"the change log has no change of {names} by a person", next=advice)
     return revisions, former
+
+
+def is_controller_change(version: Version) -> bool:
+    """Tell whether a revert passes over this version. Quorate's own revert was a person's wish, so it counts."""
+    return version.action is VersionAction.CHANGED and version.author.kind is AuthorKind.CONTROLLER
 
 
 def has_same_content(versions: Versions, key: bytes, one: StoredRecord, other: StoredRecord) -> bool:

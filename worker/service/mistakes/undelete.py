@@ -12,6 +12,7 @@ from quorate.engine.operation import OperationRequest
 from quorate.engine.options import UndeleteOptions
 from quorate.engine.plan import Plan
 from quorate.engine.undeletion import UndeleteChoice
+from quorate.errors import BadInput
 from quorate.kubernetes.recreation import Recreation
 from quorate.restore.untried_distributions import add_untried_gate
 from quorate.runbooks.prove import build_reading_request
@@ -21,6 +22,7 @@ from quorate.undelete.targets import was_terminating
 from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
 from worker.service.backups.progress import Progress
+from worker.service.changes import read_deletion
 from worker.service.mistakes.undelete_sources import Source, SourceSearch
 from worker.service.operations.requests import build_request
 from worker.service.requester import Requester
@@ -65,13 +67,21 @@ def plan_undelete(
     with progress.track_step("find"):
         if not choice.prefix:
             wiring.undelete_activities.require_api_server(request)
-        sources = SourceSearch(wiring, request.cluster, store, progress).iterate_sources(choice, wanted)
+        search = SourceSearch(wiring, request.cluster, store, progress)
+        sources = search.iterate_sources(choice, wanted)
         first = next(sources)
     for source in chain((first,), sources):
         request = use_source(request, source)
         plan, recreation = plan_from_source(wiring, request, source, progress)
         if not (was_terminating(recreation) or is_outdated(source, plan, recreation)):
             break
+    # The log may lack the owners of a deleted object. Only its former record shows that it went with a Pod.
+    for revision in source.other_deletions:
+        if not has_nothing_to_report(plan):
+            break
+        other = next(search.iterate_sources(replace(choice, deletion=revision), None))
+        request = use_source(request, other)
+        plan, recreation = plan_from_source(wiring, request, other, progress)
     plan = add_untried_gate(plan, request, wiring.list_tried_distributions)
     choice = replace(get_choice(request), planning_s=round(time.monotonic() - began, 3))
     return PlannedUndelete(replace(request, options=UndeleteOptions(choice)), plan, recreation)
@@ -88,6 +98,11 @@ def plan_from_source(
         if choice.is_exact:
             return wiring.exact_activities.plan(request, tick)
         return wiring.undelete_activities.plan_from_objects(request, source.manifest, recreation), recreation
+
+
+def has_nothing_to_report(plan: Plan) -> bool:
+    undeletion = plan.chosen.undeletion
+    return bool(undeletion and undeletion.is_empty and not (plan.refusals or plan.losses))
 
 
 def is_outdated(source: Source, plan: Plan, recreation: Recreation) -> bool:
@@ -134,3 +149,13 @@ def read_objects(wiring: Wiring, request: OperationRequest, progress: Progress) 
     if session.left:
         progress.show_note(session.left)
     return recreation
+
+
+def find_deletion_scope(wiring: Wiring, cluster: str, store: str, revision: int) -> tuple[str, str]:
+    """Return the namespace and the prefix of an entry of `quorate changes`. Both are "" without a namespace."""
+    log = wiring.open_change_log(cluster, store)
+    burst = read_deletion(log, log.read_index(), revision)
+    if burst.place.prefix is not None and not burst.usable_prefix:
+        message = f"the keys of the deletion {revision} have no prefix that an undelete may write"
+        raise BadInput(message, next=burst.advise_undoing(cluster))
+    return burst.place.namespace, burst.usable_prefix

@@ -9,7 +9,7 @@ from itertools import islice
 from activities.continuous.change_log import ChangeLog
 from activities.undelete.former_records import open_state_fold
 from quorate.backup.catalogue import LATEST, Manifest
-from quorate.continuous.burst_text import describe_burst
+from quorate.continuous.burst_text import describe_deletion
 from quorate.continuous.bursts import Burst
 from quorate.continuous.changes import Moment
 from quorate.continuous.log_index import LogIndex
@@ -48,6 +48,7 @@ class Source:
     origin: str = ""
     states: tuple[FormerState, ...] = ()  # as in `UndeleteChoice`
     existing: frozenset[bytes] = frozenset()  # by the log; if the cluster lacks one of these, this state is outdated
+    other_deletions: tuple[int, ...] = ()  # the first revisions of the other candidates, the newest first
 
 
 @dataclass(frozen=True)
@@ -175,10 +176,12 @@ class SourceSearch:
             if burst not in chosen
         )
         notes += (
-            f"warning: another deletion stays ({describe_burst(each)}, at {format_utc_time(each.began_at)}). "
+            f"warning: another deletion stays ({describe_deletion(each)}, at {format_utc_time(each.began_at)}). "
             f"To undo that one, add --deletion {each.first_revision}."
             for each in list(others)[:OTHER_DELETIONS_SHOWN]
         )
+        if (rest := len(others) - OTHER_DELETIONS_SHOWN) > 0:
+            notes.append(f"warning: earlier deletions that stay too: {rest}. `quorate changes` lists them.")
         notes += (
             f"warning: an earlier {claim} was deleted at {format_utc_time(earlier.began_at)}, and may have had "
             f"another volume. For that one, add --deletion {earlier.first_revision} while no claim has this name."
@@ -192,7 +195,8 @@ class SourceSearch:
         is_home_deleted = home in last_deletions and home not in last_deletions[home].recreated
         if not is_home_deleted and not any("/" in each for each in choice.selectors):
             recreated |= {home}
-        yield replace(self._resolve_deletions(chosen, *notes), existing=recreated)
+        revisions = () if choice.selectors else tuple(each.first_revision for each in others)
+        yield replace(self._resolve_deletions(chosen, *notes), existing=recreated, other_deletions=revisions)
 
     def _resolve_deletions(self, chosen: dict[Burst, tuple[str, ...]], *notes: str) -> Source:
         states, origin = list[FormerState](), list[str]()

@@ -240,6 +240,7 @@ def list_reverted_items(plan: Plan) -> list[PlanSection]:
     return [
         PlanSection(f"will be reverted ({len(items)})", list(map(show_on_one_line, items))),
         PlanSection("cannot be reverted", [show_on_one_line(str(each)) for each in reversion.left_alone]),
+        PlanSection("stays", [show_on_one_line(each.describe_with_command()) for each in reversion.kept]),
     ]
 
 

@@ -208,10 +208,11 @@ def list_deciding_facts(plan: Plan, now: float) -> Iterator[PlanFact]:
         yield from list_undelete_facts(plan)
         return
     if plan.chosen.reversion:
-        reverted, left_alone = list_reverted_items(plan)
+        reverted, left_alone, kept = list_reverted_items(plan)
         more = len(reverted.lines) - NAMES_MAX
         yield PlanFact("reverts", [*reverted.lines[:NAMES_MAX], *[f"and {more} more"] * (more > 0)])
         yield PlanFact("cannot revert", left_alone.lines, True)
+        yield PlanFact("keeps", kept.lines, True)
     if plan.chosen.runbook == "restore":
         yield PlanFact("from", [summarize_restore_source(plan, now)])
     yield PlanFact("loses", plan.losses, True)

@@ -81,6 +81,7 @@ def summarize_differences(result: "OperationResult") -> Iterator[Fact]:
 def count_written(result: "OperationResult") -> Iterator[Fact]:
     if done := result.reverted:
         yield "reverted", f"{len(done.items)} of {len(done.items) + len(done.left_alone)}"
+        yield from (("kept", each.describe_with_command()) for each in done.kept)
     if result.undeleted and result.undeleted.keys:
         yield "keys", f"{len(result.undeleted.keys)} written"
     elif objects := result.undeleted:  # what did not come back is among the findings
