@@ -244,6 +244,9 @@ class EtcdClient(Protocol):
     def commit_write(self, write: GuardedWrite) -> int:
         """Carry out one transaction and return its revision; 0 if a guard does not hold, and nothing is written."""
 
+    def grant_lease(self, ttl_s: int) -> int:
+        """Return the id of a new lease. etcd deletes its keys after this time, counted anew by each new leader."""
+
     def delete(self, key: str) -> int: ...
 
     def delete_prefix(self, prefix: str) -> int:
@@ -592,7 +595,9 @@ class KubeObjectClient(Protocol):
     def read_object(self, path: str) -> dict[str, Any] | None:
         """Return the object; None if there is none. Forbidden if this user may not read it."""
 
-    def create_object(self, collection: str, manifest: Mapping[str, Any], manager: str) -> dict[str, Any]:
+    def create_object(
+        self, collection: str, manifest: Mapping[str, Any], manager: str, *, dry_run: bool = False
+    ) -> dict[str, Any]:
         """Create the object in the name of a field manager, and return it. AlreadyThere if its name is taken."""
 
     def patch_object(self, path: str, patch: Mapping[str, Any]) -> dict[str, Any]:

@@ -25,6 +25,7 @@ from quorate.errors import (
     Refusal,
     Unreachable,
 )
+from quorate.kubernetes.admission_fence import BINDING_PATH, get_fence_operation
 from quorate.kubernetes.api_health import (
     WEBHOOK_KINDS,
     ApiHealth,
@@ -111,7 +112,10 @@ class KubeApis:
             reader.ready()  # a server that has just started refuses everybody
             raise
         leases = {role: lease for role, each in found.items() if (lease := parse_leader_lease(each))}
-        return ApiHealth(leases, self._connect(kubeconfig, url, dial, TRIAL_TIMEOUT).find_blocking_webhook())
+        fence = ""
+        with suppress(Forbidden):
+            fence = get_fence_operation(reader.read_object(BINDING_PATH))
+        return ApiHealth(leases, self._connect(kubeconfig, url, dial, TRIAL_TIMEOUT).find_blocking_webhook(), fence)
 
     def _connect(self, kubeconfig: str, url: str, dial: str, waits_s: tuple[float, float]) -> "KubeApi":
         connect_s, read_s = map(self.links.find_farthest((urlsplit(url).hostname or "",)).extend_wait, waits_s)
@@ -272,8 +276,10 @@ class KubeApi:
     def read_object(self, path: str) -> dict[str, Any] | None:
         return self._call("GET", path, fine=404)
 
-    def create_object(self, collection: str, manifest: Mapping[str, Any], manager: str) -> dict[str, Any]:
-        return self._write_object("POST", f"{collection}?fieldManager={manager}", manifest)
+    def create_object(
+        self, collection: str, manifest: Mapping[str, Any], manager: str, *, dry_run: bool = False
+    ) -> dict[str, Any]:
+        return self._write_object("POST", f"{collection}?fieldManager={manager}{'&dryRun=All' * dry_run}", manifest)
 
     def patch_object(self, path: str, patch: Mapping[str, Any]) -> dict[str, Any]:
         return self._write_object("PATCH", f"{path}?fieldManager=quorate", patch)

@@ -208,6 +208,9 @@ class AuditedEtcd:
     def commit_write(self, write: GuardedWrite) -> int:
         return self.writer.record_call(("etcd", "txn", *write.list_words()), lambda: self.etcd.commit_write(write))
 
+    def grant_lease(self, ttl_s: int) -> int:
+        return self.writer.record_call(("etcd", "lease", "grant", str(ttl_s)), lambda: self.etcd.grant_lease(ttl_s))
+
     def delete(self, key: str) -> int:
         return self.writer.record_call(("etcd", "delete", key), lambda: self.etcd.delete(key))
 

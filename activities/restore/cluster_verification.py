@@ -31,6 +31,7 @@ from quorate.etcd.consistency_checks import (
 from quorate.etcd.members import EtcdStatus, HashKV, compute_member_id
 from quorate.etcd.membership import order_leader_last
 from quorate.etcd.own_keys import build_canary_key
+from quorate.kubernetes.admission_fence import BINDING_KEY
 from quorate.ports import EtcdClient
 from quorate.remote.command import Ticket
 from quorate.restore.canary_writes import find_overtaken_mark
@@ -142,6 +143,8 @@ class ClusterVerification:
         )
         require_condition("the members differ", find_hash_mismatch(hashes))
         run_for_each(self.etcds, lambda name: self.etcds[name].delete(self.canary))
+        if self.task.api_urls and self._any().get(BINDING_KEY.decode()):  # the backup is from during an undelete
+            self._any().delete(BINDING_KEY.decode())
         return EtcdVerification(
             cluster_id=next(iter(seen.values())).cluster_id,
             served_revision=first,

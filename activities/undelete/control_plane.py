@@ -32,10 +32,11 @@ from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.supervision.supervised_processes import SupervisedProcess
-from quorate.ports import KubeObjectClient
+from quorate.ports import EtcdClients, KubeObjectClient
 from quorate.remote.command import Command, Node, Ticket, build_node
 from quorate.sandbox.api_server import ENCRYPTION_FLAG
-from quorate.undelete.exact_gates import ControlNode
+from quorate.undelete.exact_gates import SUPER_ADMIN_FILE, ControlNode
+from quorate.undelete.exact_way import get_lease_holder
 from quorate.undelete.record_keys import DecryptRecord, RecordKeys
 from quorate.undelete.rights import Right
 
@@ -53,6 +54,7 @@ ControlNodes = Mapping[str, ControlNode | NoAnswer]
 class ControlPlanes:
     services: Services
     decrypt: DecryptRecord
+    etcds: EtcdClients  # for reading, which needs no ticket
 
     def survey_nodes(self, request: OperationRequest) -> ControlNodes:
         machines: tuple[Member | ApiServer, ...] = (*request.settings.members, *request.settings.api_servers)
@@ -101,13 +103,34 @@ class ControlPlanes:
         nodes = list_guarded_nodes(request)
         run_on_nodes(request, sorted(nodes, key=has_quorum) if request.settings.distribution else nodes, resume_node)
 
+    def list_serving_members(self, request: OperationRequest) -> list[str]:
+        """List the members that answer a linearizable read."""
+
+        def read_revision(member: str) -> int:
+            target = build_etcd_target(request.settings, request.settings.member(member, request.cluster))
+            with self.etcds.at(target) as etcd:
+                return etcd.linearizable_revision()
+
+        answers = ask_all((each.name for each in request.settings.members), read_revision)
+        return [name for name, each in answers.items() if not isinstance(each, NoAnswer)]
+
+    def require_spare_member(self, request: OperationRequest, member: str) -> None:
+        """Refuse the restart of a server with etcd if a member has failed, and the others would lose their quorum."""
+        count, others = len(request.settings.members), set(self.list_serving_members(request)) - {member}
+        if len(others) < count - 1 and len(others) <= count // 2:
+            raise Failed(f"the restart of {member} would cost the cluster its quorum; run the same command again")
+
     def _require_quorum(self, request: OperationRequest, member: str, ticket: Ticket) -> None:
         target = build_etcd_target(request.settings, request.settings.member(member, request.cluster))
         with self.services.etcds.at(target, ticket) as etcd:
             etcd.linearizable_revision()
 
     def _survey_node(self, request: OperationRequest, node: Node) -> ControlNode:
-        settings, process, probe = request.settings, find_controller_manager(request.settings), Probe(running=True)
+        settings, process, probe = (
+            request.settings,
+            find_controller_manager(request.settings),
+            Probe(running=True, paths=(SUPER_ADMIN_FILE,)),
+        )
         if process:
             probe |= ControllerPause(process).look() | ControllerHold(process).build_probe()
         seen, read = self.services.hosts.survey(node, probe), partial(self._read_output, node)
@@ -120,12 +143,18 @@ class ControlPlanes:
             is_fixed = is_argument and not server.is_enabled(PAUSE_SETTING)
             obstacles = (found.obstacle, *server.problems, f"its unit sets {PAUSE_SETTING}" * is_fixed)
             found = ControlNode(config_file=server.config_file, obstacle=", ".join(filter(None, obstacles)))
-            path = f"{server.server_dir}/{BOOTSTRAP_FILES['EncryptionConfig']}"
+            path = (
+                server.get_api_server_flag(ENCRYPTION_FLAG)
+                or f"{server.server_dir}/{BOOTSTRAP_FILES['EncryptionConfig']}"
+            )
             command = Command(("sh", "-c", '[ ! -e "$1" ] || cat -- "$1"', "read", path))
         encryption = parse_encryption_config(text) if command and (text := read(command)) else EncryptionConfig()
         if encryption is None:
             raise Failed(f"{node.name}: {path} is no valid encryption configuration")
-        return replace(found, encryption=encryption)
+        host_name = read(Command(("uname", "-n"))).decode(errors="replace").strip()
+        return replace(
+            found, encryption=encryption, host_name=host_name, has_super_admin=SUPER_ADMIN_FILE in seen.paths
+        )
 
     def _read_output(self, node: Node, command: Command) -> bytes:
         return b"".join(self.services.hosts.read(node, command))
@@ -160,9 +189,13 @@ def run_on_nodes(
         each.result()
 
 
-def free_leader_lease(client: KubeObjectClient, audit: AuditWriter) -> None:
+def free_leader_lease(client: KubeObjectClient, audit: AuditWriter, only_holder: str = "") -> None:
     """Let the next controller manager lead at once. It would wait 15 s for the stopped one."""
-    if (lease := client.read_object(LEADER_LEASE)) and lease["spec"].get("holderIdentity"):
+    if (
+        (lease := client.read_object(LEADER_LEASE))
+        and (holder := get_lease_holder(lease))
+        and only_holder in {"", holder}
+    ):
         freed = lease | {"spec": lease["spec"] | {"holderIdentity": ""}}
         audit.record_call(("free", f"lease/{CONTROLLER_MANAGER}"), lambda: client.replace_object(LEADER_LEASE, freed))
 

@@ -171,6 +171,7 @@ class ObjectCreation:
 
     def _post_manifest(self, name: ObjectName, manifest: KubeObject, *fallbacks: KubeObject) -> None:
         collection, client = self.live.format_collection(name), self.live.client
+        manifest = self.live.convert_to_served(manifest)
         try:
             self.created[name] = self._record_write(
                 "create", name, lambda: client.create_object(collection, manifest, CREATING_MANAGER)

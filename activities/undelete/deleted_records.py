@@ -4,11 +4,12 @@ from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from itertools import filterfalse
 
 from activities.undelete.former_records import SYSTEM_NAMESPACE_SUFFIX, FormerRecords, Records, RecordState
 from activities.undelete.live_objects import LiveObjects
 from quorate.continuous.object_keys import DEFINITIONS, ObjectKey, format_object_key, parse_object_key
-from quorate.engine.undeletion import FormerState, ObjectName, UndeleteChoice, Undeletion, Untouched
+from quorate.engine.undeletion import FormerState, ObjectName, Omission, UndeleteChoice, Undeletion, Untouched
 from quorate.errors import BadInput
 from quorate.etcd.heartbeats import is_heartbeat_key
 from quorate.etcd.transactions import BATCH_KEYS
@@ -27,9 +28,11 @@ from quorate.undelete.comparison import (
     index_objects,
     is_terminating,
     list_compared_names,
+    list_owner_uids,
     name_volume,
     select_lasting,
 )
+from quorate.undelete.job_clocks import EXPIRED_REASON, find_expired
 from quorate.undelete.record_keys import SEALED_FIELD, RecordKeys
 from quorate.undelete.selection import (
     ACCOUNT_UID,
@@ -44,7 +47,9 @@ from quorate.undelete.selection import (
 REGISTRY = REGISTRY_PREFIX.encode()
 SYSTEM_NAMESPACE_KEY = REGISTRY.rstrip(b"/") + SYSTEM_NAMESPACE_SUFFIX
 # The API server or a controller has to allocate something for these, or has to look at them anew.
-CREATED_RESOURCES = frozenset({"ipaddresses", "nodes", "persistentvolumes", "pods", "services", "volumeattachments"})
+CREATED_RESOURCES = frozenset(
+    {"ipaddresses", "nodes", "persistentvolumes", "pods", "resourceclaims", "services", "volumeattachments"}
+)
 
 
 @dataclass(frozen=True)
@@ -91,6 +96,14 @@ class DeletedRecords:
         going = self.list_going(present) & self.objects.keys()
         present = {name: each for name, each in present.items() if name not in going}
         undeletion, untouched = compare_objects(choice, self.recreation, present, ())
+        if not choice.is_exact:
+            return replace(undeletion, is_exact=True, through_api=undeletion.creates), untouched, present
+        if expired := sorted(find_expired(self.objects, choice.asked_at).intersection(undeletion.creates)):
+            left_out = (Omission(name.format_outside(choice.namespace), EXPIRED_REASON) for name in expired)
+            untouched = replace(untouched, left_out=(*untouched.left_out, *left_out))
+            undeletion = replace(
+                undeletion, creates=tuple(filterfalse(set(expired).__contains__, undeletion.creates))
+            )
         retained = {each.claim for each in undeletion.binds if is_retained(present.get(name_volume(each.volume)))}
         unbound = index_bound_claims(self.recreation).keys() - retained
         through_api = tuple(
@@ -102,6 +115,11 @@ class DeletedRecords:
             or is_created_through_api(self.parse_key(name), self.objects[name].former)
         )
         return replace(undeletion, is_exact=True, through_api=through_api), untouched, present
+
+    def has_written_owners(self, undeletion: Undeletion) -> bool:
+        """Tell whether an object gets its former uid again that the garbage collector remembers as deleted."""
+        written = set(undeletion.creates) - set(undeletion.through_api)
+        return not {self.objects[name].old_uid for name in written}.isdisjoint(self.recreation.owner_uids)
 
     def list_problems(
         self, undeletion: Undeletion, present: LiveState, etcd: EtcdClient, live: LiveObjects
@@ -156,7 +174,9 @@ def has_record_with_kms_key(etcd: EtcdClient, resource: str, plugin: str, key_id
 
 def read_deleted_records(past: FormerRecords, keys: RecordKeys, choice: UndeleteChoice) -> DeletedRecords:
     """Read what the undelete is about. BadInput if the former state lacks what is named."""
-    parts = [StateReading(past, keys, choice.namespace, each).read() for each in choice.list_states()]
+    parts = [
+        StateReading(past, keys, choice.namespace, each, choice.is_exact).read() for each in choice.list_states()
+    ]
     records = {key: record for part in reversed(parts) for key, record in part.records.items()}
     return DeletedRecords(merge_recreations([part.recreation for part in parts]), records, keys)
 
@@ -169,6 +189,7 @@ class StateReading:
     keys: RecordKeys
     namespace: str
     state: FormerState
+    is_exact: bool
 
     def read(self) -> DeletedRecords:
         return self.past.read_state(self.state.snapshot, self.state.moment, self._read_objects)
@@ -196,7 +217,10 @@ class StateReading:
             for key, each in bound.items()
             if (found := self.keys.decode_record(key, each.value))
         }
-        recreation = build_recreation(objects, selection, volumes, is_exact=True)
+        recreation = build_recreation(objects, selection, volumes, is_exact=self.is_exact)
+        # Any object may have been the owner of one that cannot be opened.
+        owners = {each.old_uid for each in recreation.objects} if set(sealed) - selection.named else set()
+        recreation = replace(recreation, owner_uids=tuple(owners.union(*map(list_owner_uids, objects.values()))))
         return DeletedRecords(
             recreation, {each.key.encode(): records[each.key.encode()] for each in recreation.objects}, self.keys
         )
@@ -217,7 +241,7 @@ class StateReading:
     def _open_record(self, key: bytes, name: ObjectKey, value: bytes) -> KubeObject:
         """Open a record. Field managers are most of its memory, and only a creation through the API needs them."""
         each = self.keys.open_record(key, value)
-        if name.resource not in {*CREATED_RESOURCES, "persistentvolumeclaims", "serviceaccounts"}:
+        if self.is_exact and name.resource not in {*CREATED_RESOURCES, "persistentvolumeclaims", "serviceaccounts"}:
             each["metadata"].pop("managedFields", None)
         return each
 

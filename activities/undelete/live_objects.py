@@ -30,6 +30,13 @@ from quorate.undelete.comparison import (
 )
 from quorate.undelete.rights import RBAC_GROUP, Right, list_granted_rights
 
+# In the release in which a kind becomes stable, Kubernetes stores it as beta, and does not serve that version.
+STABLE_VERSIONS = {
+    "certificates.k8s.io/v1beta1": "certificates.k8s.io/v1",
+    "resource.k8s.io/v1beta2": "resource.k8s.io/v1",
+    "storage.k8s.io/v1beta1": "storage.k8s.io/v1",
+}
+
 
 @dataclass
 class LiveObjects:
@@ -61,15 +68,22 @@ class LiveObjects:
         self.resources |= list_defined_resources(definition)
 
     def find_resource(self, name: ObjectName) -> Resource | None:
-        """Return the resource of an object; None if the cluster does not serve its kind in that version."""
-        version = name.api_version
-        if (version, name.kind) not in self.resources and version not in self.discovered:
-            listing = self.client.read_object(f"/{'apis' if name.group else 'api'}/{quote(version)}") or {}
+        """Return the resource of an object; None if the cluster serves its kind in no version of the same form."""
+        versions = (name.api_version, *filter(None, [STABLE_VERSIONS.get(name.api_version)]))
+        return next(filter(None, (self._discover(each, name.kind) for each in versions)), None)
+
+    def _discover(self, version: str, kind: str) -> Resource | None:
+        if (version, kind) not in self.resources and version not in self.discovered:
+            listing = self.client.read_object(f"/{'apis' if '/' in version else 'api'}/{quote(version)}") or {}
             self.discovered.add(version)
             for each in listing.get("resources") or ():
                 if "/" not in each["name"]:
                     self.resources[version, each["kind"]] = Resource(version, each["name"], each["namespaced"])
-        return self.resources.get((version, name.kind))
+        return self.resources.get((version, kind))
+
+    def convert_to_served(self, manifest: KubeObject) -> KubeObject:
+        resource = self.find_resource(name_object(manifest))
+        return manifest | {"apiVersion": resource.api_version} if resource else manifest
 
     def format_collection(self, name: ObjectName) -> str:
         if resource := self.find_resource(name):
@@ -106,7 +120,8 @@ class LiveObjects:
             "metadata": stored["metadata"] | {"resourceVersion": present["metadata"]["resourceVersion"]}
         }
         return compare_content(
-            self.client.replace_object(path, build_replacement(former, stored), dry_run=True), present
+            self.client.replace_object(path, self.convert_to_served(build_replacement(former, stored)), dry_run=True),
+            present,
         )
 
     def build_right(self, verb: str, name: ObjectName) -> Right | None:

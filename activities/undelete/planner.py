@@ -2,6 +2,7 @@
 
 from activities.cluster.survey import ignore_message
 from activities.undelete.exact_activities import ExactActivities
+from activities.undelete.exact_planner import ExactPlanner
 from activities.undelete.prefix_activities import PrefixActivities
 from activities.undelete.undelete_activities import UndeleteActivities
 from quorate.engine.operation import OperationRequest
@@ -16,5 +17,5 @@ def plan_chosen_undelete(
     if choice.prefix:
         return keys.plan(request, ignore_message)
     if choice.is_exact:
-        return records.plan(request, ignore_message)[0]
+        return ExactPlanner(records).plan(request, ignore_message)[0]
     return objects.plan(request)

@@ -1,4 +1,4 @@
-"""Write the approved records while no controller manager runs, and remove them again. Both can be repeated."""
+"""Write the approved records while no controller can act on them, and remove them again. Both can be repeated."""
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
@@ -33,6 +33,7 @@ from quorate.undelete.comparison import (
     is_unfinished,
     name_volume,
 )
+from quorate.undelete.exact_way import list_owners_first
 
 ATTEMPTS = 5
 READABLE_S, READ_POLL_S = 30.0, 0.1  # an API server needs a moment to serve a definition
@@ -40,8 +41,8 @@ READABLE_S, READ_POLL_S = 30.0, 0.1  # an API server needs a moment to serve a d
 
 class WritePhase(Enum):
     CONTAINERS = auto()
-    BUILT_IN = auto()
-    OWNERS = auto()  # custom resources, after what is created through the API
+    EARLY = auto()
+    LATE = auto()  # after what is created through the API
     ADMISSION = auto()  # last: a former quota counts the Services already, and the pods of a webhook do not run yet
 
 
@@ -64,26 +65,19 @@ class RecordWrite:
         through_api = set(self.undeletion.through_api)
         self.names = [name for name in self.undeletion.creates if name not in through_api]
 
-    def write_objects(self, servers: Sequence[LiveObjects], *, is_repeated: bool) -> UndeletedObjects:
-        """Write in such an order that an operator finds all that belongs to its custom resource."""
+    def write_objects(
+        self, servers: Sequence[LiveObjects], *, is_repeated: bool, is_fenced: bool = False
+    ) -> UndeletedObjects:
         live, deleted = servers[0], self.deleted
         for name, each in deleted.objects.items():
             for server in servers if name.kind == DEFINITION_KIND else ():
                 server.expect_definition(each.former)
-        phases = {phase: list[ObjectName]() for phase in WritePhase}
-        for name in self.names:
-            phases[
-                WritePhase.OWNERS
-                if deleted.parse_key(name).is_custom
-                else PHASE_BY_KIND.get(name.kind, WritePhase.BUILT_IN)
-            ].append(name)
+        phases = self._sort_into_phases(is_fenced=is_fenced)
         for name, present in deleted.read_present(self.etcd, self.undeletion.creates).items():
             if is_terminating(present):
                 raise Failed(f"{name} is still being deleted; run the same command again")
         self._reserve_volumes(live)
-        written = self._write_records(phases[WritePhase.CONTAINERS]) + self._write_records(
-            phases[WritePhase.BUILT_IN]
-        )
+        written = self._write_records(phases[WritePhase.CONTAINERS]) + self._write_records(phases[WritePhase.EARLY])
         readable = self._read_through_api(written, servers)
         accounts = (name for name in self.names if name not in readable and deleted.objects[name].is_default_account)
         rest = replace(self.undeletion, creates=(*accounts, *self.undeletion.through_api))
@@ -93,7 +87,7 @@ class RecordWrite:
             raise Failed(
                 f"{claims[0]} was rejected, so its workload would get another claim: {creation.failures[claims[0]]}"
             )
-        readable |= self._read_through_api(self._write_records(phases[WritePhase.OWNERS]), servers)
+        readable |= self._read_through_api(self._write_records(phases[WritePhase.LATE]), servers)
         done = creation.complete_objects()
         self._link_owners(readable, live)
         last = self._read_through_api(self._write_records(phases[WritePhase.ADMISSION]), servers)
@@ -105,6 +99,19 @@ class RecordWrite:
             bound=tuple(each for each in self.undeletion.binds if each.claim in back),
             existing=tuple(dict.fromkeys((*(name for name in self.names if name not in back), *done.existing))),
         )
+
+    def _sort_into_phases(self, *, is_fenced: bool) -> dict[WritePhase, list[ObjectName]]:
+        """Behind a fence the garbage collector runs, so owners come first.
+
+        Without a fence operators can act, so a custom resource comes after all that belongs to it.
+        """
+        objects, phases = self.deleted.objects, {phase: list[ObjectName]() for phase in WritePhase}
+        created_uids = {objects[name].old_uid for name in self.undeletion.through_api}
+        for name in list_owners_first(self.names, objects) if is_fenced else self.names:
+            has_created_owner = any(owner["uid"] in created_uids for owner in objects[name].owners)
+            is_late = has_created_owner if is_fenced else self.deleted.parse_key(name).is_custom
+            phases[PHASE_BY_KIND.get(name.kind, WritePhase.LATE if is_late else WritePhase.EARLY)].append(name)
+        return phases
 
     def remove_records(self, *, containers: bool) -> None:
         """Remove what was written, owners first. A namespace or a definition stays if anything is in it by now."""
@@ -119,8 +126,13 @@ class RecordWrite:
             self.etcd, {key: each for key, each in present if each.create_revision != former[key].create_revision}
         )
 
-    def has_written_records(self) -> bool:
-        return bool(self._read_written(self.names))
+    def find_first_revision(self) -> int:
+        """Return the revision of the first record that was written; 0 if there is none."""
+        former, present = self.deleted.records, self._read_written(self.names).items()
+        revisions = (
+            each.create_revision for key, each in present if each.create_revision != former[key].create_revision
+        )
+        return min(revisions, default=0)
 
     def remove_unreadable_records(self, live: LiveObjects) -> None:
         """Remove the encrypted records of each kind that cannot be listed, unless somebody has written them since."""

@@ -97,7 +97,10 @@ class ObjectVersions:
 
     def write(self, key: bytes, former: StoredRecord, present: StoredRecord, audit: AuditWriter) -> None:
         wanted, client = self._open(key, former), self.live.client
-        name, replacement = name_object(wanted), build_replacement(wanted, self._open(key, present))
+        name, replacement = (
+            name_object(wanted),
+            self.live.convert_to_served(build_replacement(wanted, self._open(key, present))),
+        )
         path = self.live.format_path(name)
         written = audit.record_call(("replace", *name.arguments), lambda: client.replace_object(path, replacement))
         # Quorate manages the changed fields now, so the next server-side apply would report a conflict.

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
 
 from temporalio import activity
 
@@ -12,13 +13,12 @@ from activities.undelete.creation import ObjectCreation
 from activities.undelete.deleted_objects import DeletedObjects
 from activities.undelete.live_objects import LiveClusters, LiveObjects
 from activities.undelete.object_check import ObjectCheck
-from quorate.advice import Advice
+from activities.undelete.stuck_deletion import StuckDeletion
 from quorate.backup.catalogue import Manifest, find_backup
 from quorate.converge import Clock, Heartbeat, Receipt
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
-from quorate.engine.undeletion import ObjectName
-from quorate.errors import DidNotConverge
+from quorate.engine.undeletion import ObjectName, Undeletion
 from quorate.kubernetes.recreation import Recreation
 from quorate.ports import ObjectStores
 from quorate.remote.command import Ticket
@@ -34,8 +34,6 @@ from quorate.undelete.comparison import (
     is_terminating,
     list_compared_names,
 )
-
-POLL_S = 1.0
 
 
 @dataclass(frozen=True)
@@ -77,7 +75,7 @@ class UndeleteActivities:
 
     def _wait_for_deletion(self, task: UndeleteStepInput, tick: Heartbeat) -> dict[str, str]:
         with self.clusters.open_cluster(task.cluster, task.request.settings) as live:
-            wait_until_gone(live, task.undeletion.creates, task.patience_s, self.services.clock, tick)
+            wait_until_gone(live, task.undeletion, task.patience_s, self.services.clock, tick)
         return {}
 
     def _create_objects(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
@@ -96,22 +94,15 @@ class UndeleteActivities:
 
 
 def wait_until_gone(
-    live: LiveObjects, names: tuple[ObjectName, ...], patience_s: float, clock: Clock, tick: Heartbeat
+    live: LiveObjects, undeletion: Undeletion, patience_s: float, clock: Clock, tick: Heartbeat
 ) -> None:
+    def is_going(name: ObjectName) -> bool:
+        return bool((found := live.read_object(name)) and is_terminating(found))
+
     deadline = clock.monotonic() + patience_s
-    for name in names:
-        while (found := live.read_object(name)) and is_terminating(found):
-            if clock.monotonic() > deadline:
-                raise build_stuck_error(name, patience_s)
-            tick(f"{name} is terminating")
-            clock.sleep(POLL_S)
-
-
-def build_stuck_error(name: ObjectName, waited_s: float) -> DidNotConverge:
-    return DidNotConverge(
-        f"{name} is still terminating after {waited_s:.0f} s, and nothing was created",
-        next=Advice("kubectl describe", name.arguments, "shows what the deletion waits for"),
-    )
+    for name in filter(is_going, undeletion.creates):
+        stuck = StuckDeletion(name, undeletion, Recreation())
+        stuck.wait(partial(is_going, name), live, deadline - clock.monotonic(), clock, tick)
 
 
 def open_audit(services: Services, ticket: Ticket, place: str) -> AuditWriter:

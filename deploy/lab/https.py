@@ -52,14 +52,14 @@ class Caller:
     """One kept-alive connection; not for two threads at once."""
 
     def __init__(self, url: str, identity: Identity, timeout_s: float = TIMEOUT_S) -> None:
-        self.url = url
+        self.url, self.headers = url, {"Content-Type": "application/json"}
         self.connection = NearConnection(urlsplit(url).netloc, identity.context(), timeout_s)
 
     def call(self, method: str, path: str, body: object = None, fine: tuple[int, ...] = (200, 201)) -> Any:
         """The JSON that came back, or the bare text where it is not JSON."""
         sent = None if body is None else json.dumps(body)
         try:
-            self.connection.request(method, path, sent, {"Content-Type": "application/json"})
+            self.connection.request(method, path, sent, self.headers)
             answer = self.connection.getresponse()
             text = answer.read()
         except (OSError, HTTPException) as error:

@@ -16,6 +16,7 @@ from quorate.continuous.object_keys import ObjectKey, decode_key, parse_object_k
 from quorate.continuous.versions import RecordTracker, Version, VersionAction, find_version
 from quorate.etcd.heartbeats import is_heartbeat_key
 from quorate.etcd.own_keys import OWN_PREFIX, UNDO_KEY
+from quorate.kubernetes.admission_fence import BINDING_KEY, POLICY_KEY
 from quorate.kubernetes.kinds import KubeObject, get_labels
 from quorate.kubernetes.stored_objects import decode_stored_object
 
@@ -23,7 +24,9 @@ EMPTIED_S = 30.0  # a deletion that ends so shortly before that of its namespace
 CASCADE_S = 2.0  # Helm and the garbage collector go on within this time
 SLOW_DELETION_S = 600.0  # the longest pause in an uninstall, or in the deletion of an encrypted namespace
 MARK_LATE_S = 60.0  # a put that follows its deletionTimestamp by more is not the put that has set it
+REPLACED_CLAIM_S = 86400.0  # after this time, a claim that has replaced another one has the data that counts
 BULK_KEYS = 10  # a revision that deletes so many keys is a burst of its own: Kubernetes deletes one key at a time
+FENCE_KEYS = frozenset({BINDING_KEY, POLICY_KEY})
 # Objects without a namespace that Kubernetes deletes after another object.
 FOLLOWING_RESOURCES = frozenset({"apiservices", "ipaddresses", "persistentvolumes", "volumeattachments"})
 # Objects without a namespace that come and go by themselves.
@@ -51,6 +54,7 @@ class BurstCollector:
     created_at: dict[bytes, int] = field(default_factory=dict)  # by key, a revision
     written_at: dict[bytes, int] = field(default_factory=dict)  # the revision of the last write to or into each key
     has_owner: dict[bytes, bool] = field(default_factory=dict)
+    replaced_claims: dict[bytes, Burst] = field(default_factory=dict)  # the deletion before a claim's creation
     leased: set[bytes] = field(default_factory=set)
     target_times: dict[Burst, float] = field(default_factory=dict)  # when each burst last got a target
     helm_writes: dict[str, FirstWrite] = field(default_factory=dict)  # by namespace
@@ -66,7 +70,7 @@ class BurstCollector:
         changes = [
             each
             for each in transaction.changes
-            if not (is_heartbeat_key(each.key) or each.key.startswith(OWN_PREFIX.encode()))
+            if not (is_heartbeat_key(each.key) or each.key.startswith(OWN_PREFIX.encode()) or each.key in FENCE_KEYS)
         ]
         if any(each.key == UNDO_KEY for each in transaction.changes):
             self._forget_recreation(each.key for each in changes)
@@ -113,6 +117,8 @@ class BurstCollector:
         record = self.records.track_change(change, key, stored, self.transaction)
         if stored:
             self.has_owner[change.key] = bool(stored["metadata"].get("ownerReferences"))
+        if key.resource == "persistentvolumeclaims" and change.version == 1 and record.was_deleted:
+            self._note_new_claim(record)
         marked_at = stored and stored["metadata"].get("deletionTimestamp")
         if change.is_deletion or marked_at:
             burst = self.terminating.pop(change.key, None) or self._add_object_deletion(change.key, key, marked_at)
@@ -130,6 +136,13 @@ class BurstCollector:
             deletion.extend_to(self.transaction)
         else:
             self._add_object_write(change, key, stored, find_version(record))
+
+    def _note_new_claim(self, record: RecordChange) -> None:
+        """Note a claim that anybody but Quorate has created in the place of a deleted one. It may have no data."""
+        key, deletion = record.change.key, self.deleted.get(record.change.key)
+        self.replaced_claims.pop(key, None)
+        if deletion and key not in deletion.routine and find_author(record).kind is not AuthorKind.QUORATE:
+            self.replaced_claims[key] = deletion
 
     def _add_object_write(
         self, change: Change, key: ObjectKey, stored: KubeObject | None, version: Version | None
@@ -293,6 +306,8 @@ class BurstCollector:
     def _add_deleted_key(self, burst: Burst, key: bytes, *, is_target: bool) -> None:
         self._add_key(burst, key, is_target=is_target)
         self.deleted[key] = burst
+        if (earlier := self.replaced_claims.get(key)) and burst.began_at - earlier.ended_at < REPLACED_CLAIM_S:
+            burst.replaced_claims[key] = earlier.first_revision
         burst.recreated.discard(key)
 
 

@@ -58,6 +58,8 @@ class Burst:
     routine: set[bytes] = field(default_factory=set, repr=False)  # the deleted targets that come and go by themselves
     # The first creation and the first change of each key by each kind of author, but not by controllers.
     writes: dict[tuple[bytes, VersionAction, AuthorKind], Version] = field(default_factory=dict, repr=False)
+    # The deleted claims that had taken the place of a deleted one, each with the first revision of that deletion.
+    replaced_claims: dict[bytes, int] = field(default_factory=dict, repr=False)
     namespaces: set[str] = field(default_factory=set)  # all that it reaches; "" stands for objects without one
     is_finished: bool = True  # False while a namespace is terminating
     is_exact: bool = True  # False if the deletion may have begun earlier

@@ -16,7 +16,7 @@ def add_missing_daemon(findings: Sequence[Finding], *, has_schedule: bool) -> tu
 
 
 def mark_interrupted(finding: Finding) -> Finding:
-    if finding.id != "controllers-paused":
+    if finding.id not in {"admission-fence", "controllers-paused"}:
         return finding
     advice = START_DAEMON.with_comment("the daemon continues the undelete")
     return replace(finding, message=f"an undelete was interrupted: {finding.message}", advice=advice)

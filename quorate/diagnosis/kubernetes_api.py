@@ -37,7 +37,17 @@ def diagnose_kubernetes_api(case: DiagnosisContext) -> Iterator[Finding]:
         advice = advise_starting_component(case) or advise("page", "api-unreachable")
         facts = (("", "etcd serves, so do NOT restore"),)
         yield Finding("api-unreachable", "WARN", "no API server of Kubernetes answers", evidence, advice, facts=facts)
+    yield from diagnose_fence(case)
     yield from diagnose_stale_leases(case)
+
+
+def diagnose_fence(case: DiagnosisContext) -> Iterator[Finding]:
+    if operation := next(
+        (each.fence for each in case.apis.values() if isinstance(each, ApiHealth) and each.fence), ""
+    ):
+        message = f"an admission fence refuses writes to the objects that {operation} brings back"
+        evidence = "it ends by itself within 3 minutes unless the daemon renews it"
+        yield Finding("admission-fence", "WARN", message, evidence, advise("operations ls", comment="shows its step"))
 
 
 def report_webhook(case: DiagnosisContext, url: str, rejection: WebhookRejection) -> Finding:

@@ -47,6 +47,7 @@ class ServerSettings:
     values: Mapping[str, Setting] = field(default_factory=dict, repr=False)
     problems: tuple[str, ...] = ()  # why some settings may be missing
     tls_names: tuple[str, ...] = ()  # all items of `tls-san`, from all sources
+    api_server_arguments: tuple[str, ...] = field(default=(), repr=False)  # likewise of `kube-apiserver-arg`
 
     def get_setting(self, name: str) -> Setting:
         return self.values.get(name, Setting())
@@ -57,6 +58,11 @@ class ServerSettings:
     def get_path(self, name: str) -> str:
         """Return a setting as an absolute path; "" if it is not set."""
         return posixpath.normpath(posixpath.join("/", value)) if (value := self.get_value(name)) else ""
+
+    def get_api_server_flag(self, flag: str) -> str:
+        """Return the value that `kube-apiserver-arg` gives a flag; "" if it gives none."""
+        pairs = (each.lstrip("-").partition("=") for each in reversed(self.api_server_arguments))
+        return next((value for name, _, value in pairs if name == flag), "")
 
     def is_enabled(self, name: str) -> bool:
         return self.get_value(name).lower() in TRUE_WORDS
@@ -90,12 +96,16 @@ def parse_unit_settings(program: str, words: tuple[str, ...], environment: Mappi
     arguments = list(parse_server_arguments(started.argv[1:] if is_known else ()))
     values |= dict(arguments)
     tls_names = tuple(each.value for name, each in arguments if name == "tls-san")
+    api_arguments = tuple(each.value for name, each in arguments if name == "kube-apiserver-arg")
     named_file = started.environment.get(f"{prefix}_CONFIG_FILE") or values.get("config", Setting()).value
-    problems = () if is_known else (f"its unit does not start {program} itself, so the arguments are unknown",)
+    problems: tuple[str, ...] = (
+        () if is_known else (f"its unit does not start {program} itself, so the arguments are unknown",)
+    )
     if "://" in named_file:
-        return ServerSettings(program, "", values, (*problems, "its configuration file is a URL"), tls_names)
+        problems = (*problems, "its configuration file is a URL")
+        return ServerSettings(program, "", values, problems, tls_names, api_arguments)
     config_file = posixpath.join("/", named_file or f"/etc/rancher/{program}/config.yaml")
-    return ServerSettings(program, config_file, values, problems, tls_names)
+    return ServerSettings(program, config_file, values, problems, tls_names, api_arguments)
 
 
 def parse_server_arguments(words: tuple[str, ...]) -> Iterator[tuple[str, Setting]]:
@@ -115,7 +125,7 @@ def parse_server_arguments(words: tuple[str, ...]) -> Iterator[tuple[str, Settin
 
 def add_config_files(settings: ServerSettings, contents: Mapping[str, str | bytes]) -> ServerSettings:
     """Add the configuration file and those in its directory `.d`, which are given by path."""
-    configured, problems, tls_names = dict[str, Setting](), list(settings.problems), list[str]()
+    configured, problems, lists = dict[str, Setting](), list(settings.problems), dict[str, list[str]]()
     for path in sorted(contents):
         if path != settings.config_file and not path.lower().endswith((".yaml", ".yml")):
             continue
@@ -127,8 +137,7 @@ def add_config_files(settings: ServerSettings, contents: Mapping[str, str | byte
         for key, values in entries:
             written_name = key.removesuffix("+")
             name = SHORT_FLAGS.get(written_name, written_name)
-            if name == "tls-san":
-                tls_names = [*(tls_names if key != written_name else ()), *values]
+            lists[name] = [*(lists.get(name, ()) if key != written_name else ()), *values]
             if values:
                 configured[name] = Setting(values[-1], path)
             elif key == written_name:  # an empty list gives no flag, so the environment counts again
@@ -138,7 +147,8 @@ def add_config_files(settings: ServerSettings, contents: Mapping[str, str | byte
         settings,
         values={**settings.values, **configured, **arguments},
         problems=tuple(problems),
-        tls_names=(*tls_names, *settings.tls_names),
+        tls_names=(*lists.get("tls-san", ()), *settings.tls_names),
+        api_server_arguments=(*lists.get("kube-apiserver-arg", ()), *settings.api_server_arguments),
     )
 
 

@@ -14,6 +14,7 @@ class FormerState:
     moment: Moment | None
     selectors: tuple[str, ...] = ()
     deleted: tuple[str, ...] = ()  # the keys of the deletion that followed; empty if the log was not asked
+    replaced_claims: tuple[tuple[str, int], ...] = ()  # as in `Burst`
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +32,8 @@ class UndeleteChoice:
     prefix: str = ""  # of keys that are not Kubernetes'
     deletion: int = 0  # the first revision of the entry of `quorate changes` that is undone
     states: tuple[FormerState, ...] = ()  # one for each deletion, the newest first; the last is that of `snapshot`
+    may_fence: bool = False  # False in a request of 0.4.0, which is planned again with its own steps
+    asked_at: float = 0.0  # every plan judges the clocks of Jobs by this time, so that its digest stays the same
 
     def list_states(self) -> tuple[FormerState, ...]:
         return self.states or (FormerState(self.snapshot, self.moment, self.selectors),)
@@ -107,6 +110,7 @@ class Undeletion:
     later_revisions: Added[tuple[int, ...]] = ()
     prefix: Added[str] = ""
     keys: Added[tuple[str, ...]] = ()  # under `prefix`; they are written in place of objects
+    restarts_controllers: Added[bool] = False  # behind an admission fence
 
     @property
     def is_empty(self) -> bool:
@@ -121,6 +125,7 @@ class Untouched:
     left_out: tuple[Omission, ...] = ()  # nobody needs them again, or a controller creates them
     lost: tuple[Omission, ...] = ()
     effects: tuple[Omission, ...] = ()  # what an object sets off when it is back
+    blockers: tuple[Omission, ...] = ()  # what keeps the deletion from ending
 
 
 @dataclass(frozen=True, slots=True)

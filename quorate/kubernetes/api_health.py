@@ -37,6 +37,7 @@ class ApiHealth:
 
     leases: dict[str, LeaderLease] = field(default_factory=dict)  # by the role of the controller
     rejection: WebhookRejection | None = None
+    fence: str = ""  # the undelete whose admission fence is in force
 
 
 def parse_webhook_rejection(resource: str, answer: str) -> WebhookRejection | None:
@@ -46,6 +47,11 @@ def parse_webhook_rejection(resource: str, answer: str) -> WebhookRejection | No
         if match := _FAILED_CALL.search(message) or _DENIAL.search(message):
             return WebhookRejection(match[1], resource, message, is_denial=match.re is _DENIAL)
     return None
+
+
+def is_webhook_message(message: str) -> bool:
+    """Tell whether the message of an API server says that a webhook cannot be called."""
+    return bool(_FAILED_CALL.search(message))
 
 
 def parse_leader_lease(lease: Mapping[str, Any]) -> LeaderLease | None:

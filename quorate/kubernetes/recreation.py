@@ -66,6 +66,7 @@ OWN_FINALIZERS = frozenset(
         "kubernetes.io/pv-protection",
         "kubernetes.io/pvc-protection",
         "orphan",
+        "resource.kubernetes.io/delete-protection",
         "service.kubernetes.io/load-balancer-cleanup",
     }
 )
@@ -134,6 +135,7 @@ class Recreation:
     unselected_claims: tuple[UnselectedClaim, ...] = ()
     awaited: tuple[SkippedObject, ...] = ()  # controllers should create these again
     withheld: tuple[SkippedObject, ...] = ()  # nobody creates these again, unless a person names them
+    owner_uids: tuple[str, ...] = ()  # of the objects that had dependents; only the exact way knows them
 
     @property
     def kinds(self) -> dict[str, int]:

@@ -117,6 +117,7 @@ OBJECT_TYPE = define_texts(apiVersion=1, kind=2)
 REFERENCE = define_message(
     define_texts(kind=1, namespace=2, name=3, uid=4, apiVersion=5, resourceVersion=6, fieldPath=7)
 )
+CONDITION = define_texts(type=1, status=2) | {4: ("lastTransitionTime", TIME)}
 SERVICE_PORT = {2: ("protocol", TEXT), 3: ("port", NUMBER), 5: ("nodePort", NUMBER)}
 BALANCER = {1: ("ingress", define_list(define_message(define_texts(ip=1, hostname=2))))}
 # The status of a kind that is not listed counts as its content.
@@ -127,16 +128,21 @@ FURTHER_KINDS_WITH_STATUS = (
 )  # fmt: skip
 SCHEMA_BY_KIND: dict[str, Schema] = {
     **dict.fromkeys(FURTHER_KINDS_WITH_STATUS, define_kind()),
-    **dict.fromkeys(("Deployment", "ReplicaSet", "ReplicationController"), define_kind({1: ("replicas", NUMBER)})),
+    **dict.fromkeys(("ReplicaSet", "ReplicationController"), define_kind({1: ("replicas", NUMBER)})),
     "ConfigMap": {2: ("data", define_map(TEXT)), 3: ("binaryData", define_map(BYTES)), 4: ("immutable", FLAG)},
+    "ControllerRevision": {3: ("revision", NUMBER)},
     "CronJob": define_kind({4: ("suspend", FLAG)}),
+    "Deployment": define_kind({1: ("replicas", NUMBER), 7: ("paused", FLAG)}),
     "Job": define_kind(
         {
+            3: ("activeDeadlineSeconds", NUMBER),
             4: ("selector", define_message({})),
             5: ("manualSelector", FLAG),
             6: ("template", define_message(ANY_OBJECT)),
+            8: ("ttlSecondsAfterFinished", NUMBER),
+            10: ("suspend", FLAG),
         },
-        {1: ("conditions", define_list(define_message(define_texts(type=1, status=2))))},
+        {1: ("conditions", define_list(define_message(CONDITION))), 2: ("startTime", TIME)},
     ),
     "PersistentVolume": define_kind(
         {4: ("claimRef", REFERENCE), 5: ("persistentVolumeReclaimPolicy", TEXT)}, define_texts(phase=1)

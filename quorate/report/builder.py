@@ -42,7 +42,7 @@ from quorate.report.objectives import (
 )
 from quorate.report.record_checks import build_report_checks
 from quorate.runbooks import find_runbook
-from quorate.runbooks.undelete import PAUSE_STEP, WRITE_STEP
+from quorate.runbooks.undelete import PAUSE_STEP, RESTART_STEP, WRITE_STEP
 from quorate.sandbox.wording import describe_proof_facts
 from quorate.text.actor_names import NOT_PROVED, PROVING_LOGINS, Actor, warn_of_unlisted_requester
 from quorate.text.released_strings import (
@@ -126,7 +126,10 @@ def list_scope(told: ReportInput) -> Iterator[ReportFact]:
     if told.plan:
         yield ReportFact("Plan", f"digest {told.plan.chosen.digest()}")
         nodes = [f"{share.node.name} ({share.member})" for share in told.plan.chosen.shares]
-        paused = sorted({act.place for act in told.acts if act.step == PAUSE_STEP.key})
+        paused = sorted(
+            {act.place for act in told.acts if act.step in {PAUSE_STEP.key, RESTART_STEP.key}}
+            - {told.plan.chosen.cluster}
+        )
         yield ReportFact("Nodes", ", ".join(nodes or paused) or "none")
     if told.plan and told.plan.chosen.snapshot.etcd_version:
         yield ReportFact("etcd", told.plan.chosen.snapshot.etcd_version)

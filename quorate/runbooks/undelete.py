@@ -8,6 +8,7 @@ from typing import Any
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.bursts import RESERVED_PREFIXES, find_reserved_prefix
+from quorate.continuous.object_keys import is_built_in_group
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import ApprovedPlan, Step
 from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids
@@ -25,6 +26,7 @@ from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.runbooks.restore import build_snapshot_ref
 from quorate.undelete.differences import MISSING_REASON, advise_mending
 from quorate.undelete.exact_gates import CONTROLLERS_RULE, RECORDS_RULE, SOURCE_RULE
+from quorate.undelete.exact_way import ExactWay
 from quorate.undelete.rights import Right
 
 INCOMPLETE, UNCHANGED = "incomplete", "unchanged"
@@ -74,6 +76,32 @@ COMPARE_STEP = Step(
 )
 API_STEPS = (WAIT_STEP, CREATE_STEP)
 EXACT_STEPS = (replace(WAIT_STEP, verb="exact.wait"), PAUSE_STEP, WRITE_STEP, RESUME_STEP, COMPARE_STEP)
+FENCE_STEP = Step(
+    "fence",
+    "Put up the admission fence",
+    "fence.put-up",
+    "cluster",
+    undo="fence.lift",
+    patience_s=READING_S,
+    expected_s=3,
+)
+RESTART_STEP = Step(
+    "restart", "Restart the leading controller manager", "fence.restart", "cluster", patience_s=900, expected_s=3
+)
+FENCED_STEPS = (
+    EXACT_STEPS[0],
+    FENCE_STEP,
+    replace(WRITE_STEP, verb="fence.write", undo="fence.remove", expected_s=4),
+    RESTART_STEP,
+    Step("lift", "Lift the admission fence", "fence.lift", "cluster", commits=True),
+    COMPARE_STEP,
+)
+STEPS_BY_WAY = {
+    ExactWay.FENCE: tuple(each for each in FENCED_STEPS if each is not RESTART_STEP),
+    ExactWay.FENCE_AND_RESTART: FENCED_STEPS,
+    ExactWay.PAUSE: EXACT_STEPS,
+    ExactWay.CREATION: (EXACT_STEPS[0], replace(CREATE_STEP, verb="exact.create")),
+}
 KEY_STEPS = (
     replace(WRITE_STEP, verb="prefix.write", undo="prefix.remove"),
     replace(COMPARE_STEP, verb="prefix.compare", expected_s=1),
@@ -144,20 +172,31 @@ def build_approved_plan(request: OperationRequest, runbook: str, steps: tuple[St
 
 
 def plan_undelete(
-    request: OperationRequest, manifest: Manifest, undeletion: Undeletion, untouched: Untouched, gates: Iterable[Gate]
+    request: OperationRequest,
+    manifest: Manifest,
+    undeletion: Undeletion,
+    untouched: Untouched,
+    gates: Iterable[Gate],
+    way: ExactWay = ExactWay.PAUSE,
 ) -> Plan:
     settings, choice = request.settings, get_choice(request)
-    steps: tuple[Step, ...] = KEY_STEPS if choice.prefix else EXACT_STEPS if choice.is_exact else API_STEPS
+    steps: tuple[Step, ...] = KEY_STEPS if choice.prefix else STEPS_BY_WAY[way] if choice.is_exact else API_STEPS
     if settings.distribution:
-        restarts_s = SERVER_RESTART_S * len(settings.members)
+        restarts = {PAUSE_STEP: len(settings.members), RESUME_STEP: len(settings.members), RESTART_STEP: 1}
         steps = tuple(
-            replace(each, expected_s=restarts_s) if each in {PAUSE_STEP, RESUME_STEP} else each for each in steps
+            replace(each, expected_s=SERVER_RESTART_S * restarts[each]) if each in restarts else each
+            for each in steps
         )
     later_revisions = tuple(each.moment.revision for each in choice.states[:-1] if each.moment)
     chosen = replace(
         build_approved_plan(request, RUNBOOK.name, steps),
         snapshot=build_snapshot_ref(manifest, settings.backup.identities),
-        undeletion=replace(undeletion, is_exact=choice.is_exact, later_revisions=later_revisions),
+        undeletion=replace(
+            undeletion,
+            is_exact=choice.is_exact,
+            later_revisions=later_revisions,
+            restarts_controllers=RESTART_STEP.key in {each.key for each in steps},
+        ),
     )
     return Plan(
         request.operation,
@@ -167,25 +206,46 @@ def plan_undelete(
         seen=tuple(choice.origin.splitlines()),
         incident=request.incident,
         reason=request.reason,
-        changes=tuple(describe_way(choice, settings)),
+        changes=tuple(describe_way(choice, settings, way, undeletion)),
         untouched=untouched,
     )
 
 
-def describe_way(choice: UndeleteChoice, settings: Cluster) -> Iterator[str]:
+def describe_way(choice: UndeleteChoice, settings: Cluster, way: ExactWay, undeletion: Undeletion) -> Iterator[str]:
     if choice.prefix:
         yield "Quorate writes the former values into etcd, each only if its key is absent."
     elif not choice.is_exact:
         yield "Quorate creates the objects through the API, so they get new uids."
         if settings.kubernetes and settings.kubernetes.undelete is None and find_controller_manager(settings):
             yield "With --exact they keep their uid, status and owners, and no sandbox is needed."
+    elif way is ExactWay.CREATION:
+        yield (
+            "A node is down, and the controllers cannot be restarted safely. So Quorate creates the objects from "
+            "their records through the API, and they get new uids."
+        )
     else:
         yield "Quorate writes the former records into etcd. That bypasses admission and the audit log of Kubernetes."
+        yield from describe_interruption(settings, way, undeletion)
+
+
+def describe_interruption(settings: Cluster, way: ExactWay, undeletion: Undeletion) -> Iterator[str]:
+    if way is ExactWay.PAUSE:
         yield f"The controller manager stops for that time on {', '.join(each.name for each in settings.members)}."
-        if settings.distribution:
-            yield "For that, each server restarts twice, one after another. Pods keep running."
-        if settings.distribution and not settings.has_spare_member:
-            yield "The cluster has no spare server, so its API is down during each restart."
+        if not all(is_built_in_group(name.group) for name in undeletion.creates):
+            yield "Stop the operators of the custom resources first: Quorate cannot keep them from these objects."
+    else:
+        yield "For that time, the API refuses the writes of others to these objects."
+    if way is ExactWay.FENCE_AND_RESTART and not settings.distribution:
+        yield "The controller manager that leads restarts once."
+    elif settings.distribution and way is not ExactWay.FENCE:
+        restarts = "Each server restarts twice, one after another" if way is ExactWay.PAUSE else "One server restarts"
+        yield f"{restarts}. Pods keep running. K3s then applies its own manifests again, which resets edits to them."
+        if not settings.has_spare_member:
+            yield "The cluster has no spare server, so its API is down during a restart."
+
+
+def check_writes(rejection: str) -> str:
+    return rejection and f"a webhook blocks writes, so no controller can work: {rejection}"
 
 
 def check_rights(missing_rights: Collection[Right]) -> str:
@@ -200,8 +260,9 @@ def check_kinds_read(unread: Collection[Omission]) -> str:
 
 RIGHTS_RULE = GateRule("missing-rights", check_rights, Override.NEVER)
 KINDS_RULE = GateRule("kinds-unread", check_kinds_read, Override.ALLOWED)
+WRITES_RULE = GateRule("writes-blocked", check_writes, Override.NEVER)
 # Planning judges each of these by itself, as soon as it has read the facts for it.
-UNDELETE_GATES: GateTable[Any] = (RIGHTS_RULE, KINDS_RULE, CONTROLLERS_RULE, RECORDS_RULE, SOURCE_RULE)
+UNDELETE_GATES: GateTable[Any] = (RIGHTS_RULE, KINDS_RULE, CONTROLLERS_RULE, RECORDS_RULE, SOURCE_RULE, WRITES_RULE)
 
 
 def list_undelete_gates(missing_rights: Collection[Right], unread: Collection[Omission]) -> Iterator[Gate]:
@@ -278,7 +339,7 @@ RUNBOOK = Runbook(
     name="undelete",
     title="Recovery of deleted objects",
     question="Bring these back in",
-    steps=(*EXACT_STEPS, CREATE_STEP),
+    steps=(*FENCED_STEPS, PAUSE_STEP, RESUME_STEP, CREATE_STEP),
     endings=(
         Ending("undeleted", 0, Judgement.PASSED, "The comparison shows that it is back. Nothing was overwritten."),
         Ending(

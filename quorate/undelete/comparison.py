@@ -234,6 +234,7 @@ def compare_objects(
     lost = (
         *(Omission(name.format_outside(choice.namespace), reasons[name]) for name in missing if name in reasons),
         *volume_losses,
+        *describe_replaced_claims(choice, {objects[name].key: name for name in creates}),
         *describe_missing_claims(recreation, creates, lasting),
         *convert_remarks(select_changes(recreation, creates)),
         *convert_remarks(recreation.unread),
@@ -272,6 +273,18 @@ def choose_volumes(
                 advice = f"if its disk is still there and unused, undelete it with `--cluster-scoped pv/{name}`"
                 lost.append(Omission(subject, f"the claim waits for its volume {name}, which is deleted; {advice}"))
     return tuple(binds), tuple(lost)
+
+
+def describe_replaced_claims(choice: UndeleteChoice, created: Mapping[str, ObjectName]) -> Iterator[Omission]:
+    """Name the claims that were deleted twice. The second one comes back, and the first one may have had the data."""
+    for key, revision in (each for state in choice.states for each in state.replaced_claims):
+        if claim := created.get(key):
+            yield Omission(
+                name_claim_data(claim),
+                "this claim had replaced one that was deleted before, and that may have had another volume; "
+                f"for that one, add `--deletion {revision}` while no claim has this name",
+                next=str(advise("page", "undelete", comment="has the steps")),
+            )
 
 
 def describe_missing_claims(

@@ -1,6 +1,6 @@
 """Find what is missing or differs from the former state, and the command that mends it. Both ways use this."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -15,9 +15,14 @@ from quorate.kubernetes.recreation import RecreatedObject, Recreation, list_fore
 from quorate.kubernetes.skipped_objects import HISTORY_KINDS
 from quorate.kubernetes.stored_objects import UNNAMED
 from quorate.undelete.comparison import LiveState, index_objects, is_superseded, name_object, name_volume
+from quorate.undelete.job_clocks import OVERDUE_REASON, find_expired, is_overdue
+from quorate.undelete.pod_versions import REVISION_LABEL, get_pod_version
 from quorate.undelete.selection import has_custom_status, is_custom_object
 
 MISSING_REASON = "it is missing, or is being deleted again"
+FORMER_POD_EFFECT = "it comes back at its version, which is not its workload's newest"
+# That controller replaces a pod that is not available at once, whatever `maxUnavailable` says.
+FORMER_DAEMON_EFFECT = "it gets the newest version of its DaemonSet at once, unless that has the strategy OnDelete"
 UNKNOWN_FIELDS = "(unknown fields)"
 FIELDS_SHOWN = 12
 # A revert leaves these fields as they are, or the API server refuses to change them.
@@ -45,10 +50,19 @@ class StateComparison:
     def created(self) -> frozenset[ObjectName]:
         return frozenset((*self.undeletion.creates, *self.undeletion.completes))
 
+    @cached_property
+    def former_pods(self) -> frozenset[ObjectName]:
+        """The pods that come back because their controller would give them another version. It may replace them."""
+        return frozenset(
+            name
+            for name, each in self.objects.items()
+            if get_controller(each.former) and get_pod_version(each.former)
+        )
+
     def list_different(self, live: LiveState) -> Iterator[Omission]:
         """List the objects with other content. One that was never deleted may rightly have changed since."""
         for name, each in self.objects.items():
-            if (present := live.get(name)) is None or is_superseded(each, live):
+            if (present := live.get(name)) is None or is_superseded(each, live) or name in self.former_pods:
                 continue
             is_uninstalled = name.name.startswith(HELM_RELEASE_PREFIX) and has_uninstalled_label(present)
             is_affected = name in self.created or present["metadata"]["uid"] != each.old_uid or is_uninstalled
@@ -66,10 +80,11 @@ class StateComparison:
                 command = self._advise("undelete", name, each.revision)
                 yield Omission(self._format(name), f"{each.reason}; if you want it all the same, run `{command}`")
 
-    def list_missing(self, live: LiveState) -> Iterator[Omission]:
+    def list_missing(self, live: LiveState, now: float = 0.0) -> Iterator[Omission]:
         """List what is missing. If it was named, the same command would end in the same way."""
+        excused = self.former_pods | find_expired(self.objects, now)
         for name, each in self.objects.items():
-            if name not in live and not is_superseded(each, live):
+            if name not in live and not (name in excused or is_superseded(each, live)):
                 is_named = str(name) in self.undeletion.selectors
                 advice = MENDING_PAGE if is_named else self._advise("undelete", name, each.revision)
                 yield Omission(self._format(name), MISSING_REASON, next=str(advice))
@@ -101,12 +116,38 @@ class StateComparison:
                 advice = inspection if is_generated else self._advise("undelete", name, each.revision)
                 yield Omission(self._format(name), "its controller has not created it again", next=str(advice))
 
-    def list_effects(self) -> Iterator[Omission]:
-        """List what the objects set off when they are back."""
+    def list_other_versions(self, listed: LiveState) -> Iterator[Omission]:
+        """List the pods that run another version. A workload with a new uid may rightly have new hashes."""
+        created = [self.objects[name].former for name in sorted(self.former_pods & self.created)]
+        written = self.created - set(self.undeletion.through_api) if self.undeletion.is_exact else ()
+        written_uids = {self.objects[name].old_uid for name in written}
+        awaited = [each.former for each in self.recreation.awaited if each.creator_uid in written_uids]
+        for former in (*created, *(each for each in awaited if name_object(each) in listed)):
+            name, version = name_object(former), get_pod_version(former)
+            if version and (name not in listed or get_labels(listed[name]).get(REVISION_LABEL) != version):
+                reason = f"it had the version {version}, and its controller has replaced it with another one"
+                yield Omission(self._format(name), reason, next=str(MENDING_PAGE))
+
+    def list_overdue_jobs(self, now: float) -> Iterator[Omission]:
+        """List the Jobs whose records are written, and whose deadline has passed."""
+        for name in self.undeletion.creates if self.undeletion.is_exact else ():
+            if is_overdue(self.objects[name].former, now) and name not in self.undeletion.through_api:
+                yield Omission(self._format(name), OVERDUE_REASON, next=str(MENDING_PAGE))
+
+    def list_effects(self, stuck: Collection[str] = (), now: float = 0.0) -> Iterator[Omission]:
+        """List what the objects set off when they are back. The finalizer of a `stuck` one has not done its work."""
         through_api = set(self.undeletion.through_api if self.undeletion.is_exact else self.undeletion.creates)
         for name in self.undeletion.creates:
-            for effect in describe_effects(self.objects[name], is_written=name not in through_api):
-                yield Omission(self._format(name), effect)
+            each, subject, is_written = self.objects[name], self._format(name), name not in through_api
+            if name in self.former_pods:
+                is_daemon = get_controller(each.former)["kind"] == "DaemonSet"
+                yield Omission(subject, FORMER_DAEMON_EFFECT if is_daemon else FORMER_POD_EFFECT)
+            elif not (is_written and is_overdue(each.former, now)):
+                yield from (Omission(subject, effect) for effect in describe_effects(each, is_written=is_written))
+            if subject not in stuck and (finalizers := ", ".join(list_foreign_finalizers(each.former))):
+                yield Omission(
+                    subject, f"what its finalizer {finalizers} has removed outside the cluster does not come back"
+                )
 
     def _list_fields(self, each: RecreatedObject, present: KubeObject) -> tuple[str, ...]:
         paths = [difference.path for difference in compare_content(each.former, present)]
@@ -182,8 +223,6 @@ def describe_effects(each: RecreatedObject, *, is_written: bool) -> Iterator[str
         yield "its load balancer may get another address"
     elif has_custom_status(each) and not is_written:
         yield "its operator may see it before it gets its status, and take it for a new object"
-    if finalizers := list_foreign_finalizers(former):
-        yield f"what its finalizer {', '.join(finalizers)} has removed outside the cluster does not come back"
 
 
 def advise_mending(lost: Iterable[Omission]) -> Advice:

@@ -10,6 +10,7 @@ from quorate.errors import NoAnswer
 from quorate.kubernetes.encryption import EncryptionConfig
 
 NAMES_SHOWN = 3
+SUPER_ADMIN_FILE = "/etc/kubernetes/super-admin.conf"
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +20,8 @@ class ControlNode:
     encryption: EncryptionConfig = field(default_factory=EncryptionConfig, repr=False)
     config_file: str = ""  # of a server of K3s
     obstacle: str = ""  # why its controller manager cannot be stopped and started
+    host_name: str = ""  # with which the name of its controller manager begins
+    has_super_admin: bool = False  # it has kubeadm's kubeconfig that needs no role binding
 
 
 def check_control_nodes(answers: Mapping[str, object]) -> str:

@@ -16,7 +16,7 @@ from quorate.continuous.object_keys import (
 )
 from quorate.engine.undeletion import FormerState
 from quorate.errors import BadInput
-from quorate.kubernetes.claim_volumes import CLAIM, STATEFUL_SET, list_bound_claims
+from quorate.kubernetes.claim_volumes import CLAIM, list_bound_claims
 from quorate.kubernetes.kinds import KubeObject, get_annotations, get_controller, get_group_kind, get_labels
 from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE, clean_object, describe_cleanup
 from quorate.kubernetes.namespace_contents import NamespaceContents, ObjectRemark
@@ -40,6 +40,7 @@ from quorate.kubernetes.skipped_objects import (
     SkipRules,
 )
 from quorate.undelete.cluster_kinds import parse_stored_kind
+from quorate.undelete.pod_versions import find_former_versions, get_pod_version
 
 FormerObjects = Mapping[ObjectKey, KubeObject]
 WITHHELD_RESOURCES = {
@@ -161,9 +162,11 @@ def build_recreation(
     definitions = {key.name: each for key, each in objects.items() if key.resource == DEFINITIONS and "spec" in each}
     rules = SkipRules(NamespaceContents(going, tuple(objects.values()), volumes, tuple(definitions.values()), unread))
     kept, skipped = dict[ObjectKey, KubeObject](), dict[ObjectKey, str]()
+    former_versions = find_former_versions(objects[key] for key in keys)
     for key in sorted(keys, key=lambda key: (get_creation_rank(objects[key]), key.namespace, key.resource)):
         is_needed = key in selection.named or key.is_namespace or key.resource == DEFINITIONS
-        if not is_needed and (reason := find_skip_reason(key, objects[key], rules, is_exact=is_exact)):
+        reason = "" if is_needed else find_skip_reason(key, objects[key], rules, is_exact=is_exact)
+        if reason and not (reason == CONTROLLER_REASON and objects[key]["metadata"]["uid"] in former_versions):
             skipped[key] = reason
         else:
             kept[key] = objects[key]
@@ -210,7 +213,8 @@ def find_skip_reason(key: ObjectKey, each: KubeObject, rules: SkipRules, *, is_e
         return WITHHELD_RESOURCES[key.resource]
     if key.resource in ALLOCATED_RESOURCES or AUTOMATIC_LABEL in get_labels(each):
         return RECREATED_REASON
-    if key.is_custom and {owner["kind"] for owner in each["metadata"].get("ownerReferences") or ()} == {"Pod"}:
+    is_for_pods = key.is_custom or key.resource == "podcertificaterequests"
+    if is_for_pods and {owner["kind"] for owner in each["metadata"].get("ownerReferences") or ()} == {"Pod"}:
         return CONTROLLER_REASON
     reason, controller = rules.find_skip_reason(each, is_named=False), get_controller(each)
     if not is_exact or reason == DELETED_REASON:
@@ -224,6 +228,8 @@ def prepare_object(key: ObjectKey, each: KubeObject, definition: KubeObject | No
     manifest = clean_object(each)
     if get_group_kind(each) == ("", "Service"):  # it asks for its former addresses first
         manifest["spec"] = each["spec"]
+    if prefix := get_pod_version(each) and each["metadata"].get("generateName"):
+        manifest["metadata"]["generateName"] = prefix
     if has_plain_status(each, definition):
         manifest["status"] = each["status"]
     stored_key = decode_key(format_object_key(key.resource, key.namespace, key.name))
@@ -252,9 +258,6 @@ def describe_certain_losses(key: ObjectKey, each: KubeObject, *, is_exact: bool)
     if is_exact or key.resource == "services":
         return
     yield from describe_cleanup(each, each)
-    status = each.get("status") or {}
-    if get_group_kind(each) == STATEFUL_SET and status.get("currentRevision") != status.get("updateRevision"):
-        yield "its rollout was not finished, and all its pods get the new version; --exact keeps the rollout"
 
 
 def list_awaited(

@@ -1,11 +1,11 @@
 """What an undelete looks for in the change log and in backups."""
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
-from itertools import accumulate, islice
+from collections.abc import Collection, Iterable, Sequence
+from itertools import accumulate
 
 from quorate.continuous.authors import AuthorKind
 from quorate.continuous.bursts import Burst, BurstAction
-from quorate.continuous.object_keys import NAMESPACES, ObjectKey, decode_key, parse_object_key
+from quorate.continuous.object_keys import NAMESPACES, decode_key, parse_object_key
 from quorate.engine.undeletion import UndeleteChoice
 from quorate.kubernetes.recreation import Recreation
 from quorate.kubernetes.skipped_objects import DELETED_REASON
@@ -51,16 +51,6 @@ def list_open_deletions(bursts: Sequence[Burst], choice: UndeleteChoice, selecto
         if (burst.place.action, burst.place.namespace) == (BurstAction.NAMESPACE_DELETED, choice.namespace):
             break
     return found
-
-
-def list_earlier_claim_deletions(
-    bursts: Sequence[Burst], chosen: Burst, choice: UndeleteChoice, selector: str
-) -> Iterator[tuple[ObjectKey, Burst]]:
-    """List each selected claim with its deletion before the chosen one. Its successor may have had no data."""
-    earlier = bursts[: bursts.index(chosen)]
-    for key in sorted(list_wanted_keys(chosen, choice, selector)):
-        if (name := parse_object_key(key)) and name.resource == "persistentvolumeclaims":
-            yield from islice(((name, each) for each in reversed(earlier) if key in each.keys), 1)
 
 
 def is_helm_release(key: bytes) -> bool:

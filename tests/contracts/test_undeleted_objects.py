@@ -278,9 +278,9 @@ def test_terminating_namespace_is_awaited_and_named_if_it_is_stuck(team: Team) -
     team.kubectl(f"delete namespace {team.namespace} --wait=false")
     undeletion = team.plan(recreation)
     with pytest.raises(DidNotConverge, match=f"namespace/{team.namespace} is still terminating"):
-        wait_until_gone(team.connect(), undeletion.creates, 0, time, print)
+        wait_until_gone(team.connect(), undeletion, 0, time, print)
     team.kubectl("""patch configmap/slow --type=merge -p '{"metadata": {"finalizers": null}}'""")
-    wait_until_gone(team.connect(), undeletion.creates, 300, time, print)
+    wait_until_gone(team.connect(), undeletion, 300, time, print)
     assert team.plan(recreation) == undeletion
     assert [each.name for each in team.create(recreation, undeletion).created] == [team.namespace, "slow"]
 

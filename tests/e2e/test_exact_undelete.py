@@ -13,6 +13,7 @@ from tests.support.e2e.api_servers import (
     restart_api_servers,
     write_encryption_keys,
 )
+from tests.support.e2e.inventory_edits import temporary_fields
 from tests.support.e2e.lab_histories import record_history
 from tests.support.e2e.quorate_cli import run_on_node
 from tests.support.mistakes.seeds import OWNED, delete_by_label, delete_namespace
@@ -47,7 +48,7 @@ def test_staged_and_paused_rollouts_stay_as_they_were_also_after_a_compaction(cl
 
     operation = cluster.undelete()["operation"]
 
-    record_history(cluster.cli, "undelete", "exact")
+    record_history(cluster.cli, "undelete", "fenced")
     assert (shop.list_differences(), shop.restores) == (set(), [])
     assert cluster.read_object("pod/cache-0")["spec"]["containers"][0]["env"] == [{"name": "MODE", "value": "good"}]
     # The race is rare, so the order is checked too: no controller has acted before the last record was written.
@@ -58,7 +59,8 @@ def test_staged_and_paused_rollouts_stay_as_they_were_also_after_a_compaction(cl
     assert (
         cluster.find_stored_values("token-of-the-shop", b64encode(b"token-of-the-shop").decode(), "last-year") == []
     )
-    assert [cluster.cli.run(*words, operation).returncode for words in (("audit", "verify"), ("report",))] == [0, 0]
+    assert cluster.cli.run("audit", "verify", operation).returncode == 0
+    assert f"| Nodes | {shop.lab.nodes[0].name} |" in cluster.cli.run("report", operation, "-f", "md").stdout
     assert cluster.undelete()["outcome"] == "unchanged"
 
 
@@ -168,7 +170,7 @@ def test_what_no_state_has_is_refused(cluster, words, message):
     assert message in cluster.undelete(words, exit_code=2)["error"]["message"]
 
 
-def test_undelete_survives_a_killed_daemon_in_every_step_and_the_timer_starts_the_controllers(cluster):
+def test_undelete_survives_a_killed_daemon_in_every_step(cluster):
     shop, cli = cluster.shop, cluster.cli
     shop.kubectl("create configmap slow")
     shop.patch("configmap/slow", metadata={"finalizers": ["example.com/slow"]})
@@ -177,22 +179,37 @@ def test_undelete_survives_a_killed_daemon_in_every_step_and_the_timer_starts_th
         cli.kill("daemon")
         shop.patch("configmap/slow", metadata={"finalizers": None})
         for step, word in (
-            ("pause", "stop"),
-            ("write", "/registry/secrets/shop/orders"),
-            ("resume", "sh"),
+            ("fence", "grant"),
+            ("write", "service/web"),
+            ("restart", "stop"),
+            ("lift", "txn"),
             ("compare", "create"),
         ):
             cluster.journey.start_daemon()
             cluster.kill_daemon_at(operation, step, word)
-            if step == "write":
-                assert read_controller_state(cluster) == "inactive"
-                cluster.fire_timers()
-                assert read_controller_state(cluster) == "active"
     cluster.journey.start_daemon()
     assert cli.json("watch", operation)["outcome"] == "undeleted"
-    # If the daemon died before it wrote this account, the controllers that the timer has started have created it.
-    differences = shop.list_differences() - {("serviceaccount/default", "metadata.uid")}
-    assert (differences, shop.restores, cluster.list_timer_files()) == (set(), [], [])
+    assert (shop.list_differences(), shop.restores) == (set(), [])
+    assert (cluster.list_timers(), cluster.list_fence_objects()) == ([], [])
+
+
+def test_user_without_the_right_to_fence_stops_the_controller_manager(cluster, tmp_path):
+    shop, cli = cluster.shop, cluster.cli
+    rule = {"apiGroups": ["", "apps", "coordination.k8s.io", "shop.example.com"], "resources": ["*"], "verbs": ["*"]}
+    role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": "narrow"}}
+    shop.kubectl("create -f -", text=json.dumps(role | {"rules": [rule]}))
+    shop.kubectl("-n default create serviceaccount narrow")
+    shop.kubectl("create clusterrolebinding narrow --clusterrole narrow --serviceaccount default:narrow")
+    kubeconfig = json.loads(shop.kubectl("config view --flatten -o json"))
+    kubeconfig["users"][0]["user"] = {"token": shop.kubectl("-n default create token narrow").strip()}
+    (path := tmp_path / "narrow").write_text(json.dumps(kubeconfig))
+    path.chmod(0o600)
+    shop.kubectl("delete db/orders")
+    shop.wait_until_missing(*OWNED)
+    with temporary_fields(cli, {"clusters": {"prod": {"kubernetes": {"kubeconfig": f"file:{path}"}}}}):
+        assert "Stop the operators" in cli.run("undelete", "prod", "-n", "shop", "--dry-run").stdout
+        assert "pause" in {step["id"] for step in cluster.undelete()["steps"]}
+    assert (shop.list_differences(), read_controller_state(cluster)) == (set(), "active")
 
 
 def test_object_of_a_pipeline_stays_and_its_fields_are_named(cluster):
@@ -208,6 +225,6 @@ def test_object_of_a_pipeline_stays_and_its_fields_are_named(cluster):
     report = cluster.cli.run("report", result["operation"], "-f", "md").stdout
     assert "| nothing is missing or different | deployment.apps/web | FAILED |" in report
     assert "| kept object | shop | secret/web |" in report
-    assert f"| Nodes | {shop.lab.nodes[0].name} |" in report
+    assert "| Nodes | none |" in report  # no owner was written, so nothing has restarted
     cluster.run(result["next"])
     assert "minReadySeconds" not in cluster.read_object("deployment/web")["spec"]

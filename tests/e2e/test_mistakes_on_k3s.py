@@ -14,7 +14,7 @@ SEEDS = list_seeds(3)
 
 @pytest.fixture(scope="module")
 def journey(tmp_path_factory):
-    for lab in run_k3s_lab("m3", members=3 if len(SEEDS) == 1 else 1):  # each seed restarts each server twice
+    for lab in run_k3s_lab("m3", members=3 if len(SEEDS) == 1 else 1):  # each seed restarts a server
         with begin_journey(lab, tmp_path_factory.mktemp("mistakes"), etcd=build_tool_entry(lab.spec)) as journey:
             define_databases(lab, f"shop-{SEEDS[0]}")
             journey.protect()

@@ -1,4 +1,6 @@
-"""If the daemon dies during an exact undelete, a timer starts the controllers of kubeadm and of K3s again."""
+"""If the daemon dies behind the fence, a timer restarts the controllers of kubeadm or K3s, and the fence ends."""
+
+from contextlib import suppress
 
 import pytest
 
@@ -7,6 +9,7 @@ from tests.support.e2e.journey import begin_journey
 from tests.support.e2e.k3s_lab import run_k3s_lab
 from tests.support.e2e.labs import run_lab
 from tests.support.mistakes.application import define_databases, run_shop
+from tests.support.mistakes.seeds import OWNED
 from tests.support.mistakes.small_cluster import SmallCluster
 from tests.support.waiting import wait_until
 
@@ -24,30 +27,30 @@ def cluster(request, tmp_path):
                 yield SmallCluster(journey, shop)
 
 
-def has_default_account(shop, namespace):
-    try:
-        return "default" in shop.kubectl(f"-n {namespace} get serviceaccounts -o name")
-    except AssertionError:  # the server of K3s restarts
-        return False
+def read_leader(shop):
+    return shop.kubectl("-n kube-system get lease kube-controller-manager -o jsonpath={.spec.holderIdentity}")
 
 
-def test_timer_starts_the_controllers_and_the_next_daemon_finishes(cluster):
-    shop = cluster.shop
-    shop.kubectl("delete configmap/web service/web")
+def test_fence_outlives_the_old_controllers_and_the_next_daemon_finishes(cluster):
+    shop, leader = cluster.shop, read_leader(cluster.shop)
+    shop.kubectl("delete db/orders service/web")
+    shop.wait_until_missing(*OWNED)
     shop.kubectl("create quota none --hard=services=0")  # the step tries a rejected Service for some seconds
     with cluster.start_operation("undelete", "--namespace", "shop") as operation:
-        cluster.kill_daemon_at(operation, "write", "free")
+        cluster.kill_daemon_at(operation, "write", "service/web")
     shop.kubectl("delete quota none")
-    shop.kubectl("create namespace witness")
-    assert not has_default_account(shop, "witness")
+    with pytest.raises(AssertionError, match=f"{operation} is writing this object back"):
+        shop.kubectl("label secret/orders refused=yes")
     (overview,) = cluster.cli.json(exit_code=3)["clusters"]
-    paused = next(each for each in overview["findings"] if each["level"] == "FAIL")
-    assert (paused["id"], "up --detach" in paused["next"]) == ("controllers-paused", True)
-    assert not {"control-plane", "frozen"} & {each["id"] for each in overview["findings"]}
+    fence = next(each for each in overview["findings"] if each["id"] == "admission-fence")
+    assert "up --detach" in fence["next"]
 
-    cluster.fire_timers()
+    def has_new_leader():
+        with suppress(AssertionError):  # the server of K3s restarts
+            return read_leader(shop) != leader and cluster.list_fence_objects()
 
-    wait_until(lambda: has_default_account(shop, "witness"), deadline_s=180, poll_s=1)
+    wait_until(has_new_leader, deadline_s=180, poll_s=2)
+    wait_until(lambda: not cluster.list_fence_objects(), deadline_s=300, poll_s=2)
     cluster.journey.start_daemon()
     assert cluster.cli.json("watch", operation)["outcome"] == "undeleted"
-    assert (shop.list_differences(), cluster.list_timer_files()) == (set(), [])
+    assert (shop.list_differences(), cluster.list_timers(), cluster.list_fence_objects()) == (set(), [], [])

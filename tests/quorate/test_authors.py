@@ -128,3 +128,13 @@ def test_burst_that_controllers_keep_open_has_an_action_for_each_apply():
         (created, ["helm"], ["created configmaps/early"]),
         (changed, ["kubectl"], ["changed deployments/web", "created networkpolicies/deny-all"]),
     ]
+
+
+@pytest.mark.parametrize(("manager", "is_named"), [("kube-controller-manager", True), ("quorate-undelete", False)])
+def test_claim_that_was_deleted_twice_names_the_first_deletion(manager, is_named):
+    log, key = WrittenLog(), "persistentvolumeclaims/shop/data"
+    first = log.delete(key)
+    put(log, key, build_manager(log, manager), version=1)
+    log.now += 60
+    log.delete(key)
+    assert list_bursts(log.transactions)[-1].replaced_claims == ({expand_key(key): first} if is_named else {})

@@ -8,8 +8,9 @@ from quorate.continuous.object_keys import ObjectKey
 from quorate.engine.undeletion import FormerState, UndeleteChoice, VolumeBinding
 from quorate.errors import BadInput
 from quorate.kubernetes.object_content import build_replacement, compare_content
-from quorate.undelete.comparison import compare_objects, name_object
+from quorate.undelete.comparison import compare_objects, index_objects, name_object
 from quorate.undelete.differences import StateComparison, advise_mending
+from quorate.undelete.exact_way import build_fence_scope, list_owners_first
 from quorate.undelete.selection import build_recreation, select_objects
 
 CUSTOM = "example.com/v1"
@@ -108,11 +109,61 @@ def test_adopted_object_comes_back_and_one_that_no_controller_creates_is_reporte
     assert list_names(recreate(DATABASE, other, selectors=("part.example.com/other",))) == {"other"}
 
 
-def test_staged_stateful_set_is_a_loss_only_through_the_api():
-    staged = make_object(
-        "StatefulSet", "db", "apps/v1", spec={}, status={"currentRevision": "a", "updateRevision": "b"}
+def make_rollout(kind):
+    """Return a workload with two revisions, and a pod of each."""
+    workload = make_object(kind, "db", "apps/v1", spec={})
+    objects = [workload]
+    for number, name in enumerate(("old", "new"), 1):
+        hashed = {"labels": {"controller-revision-hash": name}}
+        objects.append(make_object("ControllerRevision", f"db-{name}", "apps/v1", workload, hashed, revision=number))
+        label = f"db-{name}" if kind == "StatefulSet" else name
+        objects.append(
+            make_object(
+                "Pod", name, owner=workload, metadata={"labels": {"controller-revision-hash": label}}, spec={}
+            )
+        )
+    return objects
+
+
+@pytest.mark.parametrize("is_exact", [False, True])
+@pytest.mark.parametrize("kind", ["StatefulSet", "DaemonSet"])
+def test_pod_of_a_former_version_comes_back_and_its_replacement_is_reported(kind, is_exact):
+    *_, old_pod, _, new_pod = objects = make_rollout(kind)
+    recreation = recreate(*objects, is_exact=is_exact)
+    assert list_names(recreation) & {"old", "new"} == {"old"}
+    upgraded = old_pod | {"metadata": new_pod["metadata"] | {"name": "old"}}
+    found = [list(compare(recreation).list_other_versions(index_live(each))) for each in (old_pod, upgraded)]
+    assert [[each.subject for each in lost] for lost in found] == [[], ["pod/old"]]
+
+
+def test_former_replica_set_with_pods_comes_back_through_the_api():
+    web = make_object("Deployment", "web", "apps/v1", spec={})
+    sets = (
+        make_object(
+            "ReplicaSet",
+            f"web-{number}",
+            "apps/v1",
+            web,
+            {"annotations": {"deployment.kubernetes.io/revision": str(number)}},
+            spec={"replicas": replicas},
+        )
+        for number, replicas in ((8, 0), (9, 3), (10, 1))
     )
-    assert [len(recreate(staged, is_exact=each).changed) for each in (False, True)] == [1, 0]
+    assert list_names(recreate(web, *sets)) == {"web", "web-9"}
+
+
+def test_fenced_write_begins_with_the_owners_and_covers_no_more_than_comes_back():
+    recreation = recreate(DATABASE, SECRET, is_exact=True)
+    objects, undeletion = index_objects(recreation), compare(recreation).undeletion
+    assert [name.name for name in list_owners_first(undeletion.creates, objects)][-2:] == ["db", "password"]
+    scope = build_fence_scope(undeletion, objects)
+    assert (scope.namespaces, ("secrets", "shop", "password") in scope.names) == (set(), True)
+    whole, _ = compare_objects(UndeleteChoice("shop"), recreation, {}, ())
+    scope = build_fence_scope(whole, objects)
+    assert (scope.namespaces, {resource for resource, *_ in scope.names}) == (
+        {"shop"},
+        {"namespaces", "customresourcedefinitions"},
+    )
 
 
 def test_replaced_objects_are_named_with_their_fields_and_one_command():

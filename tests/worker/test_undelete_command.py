@@ -84,7 +84,7 @@ def test_claim_that_was_deleted_twice_names_its_earlier_deletion(tmp_path: Path,
     search = SourceSearch(Wiring(load_settings(cli.config), "cli"), "demo", "", LocalProgress("", {}, ""))
 
     last = next(search.iterate_sources(UndeleteChoice("shop", ("pvc/data",)), None))
-    assert f"For that one, add --deletion {first} " in last.origin
+    assert [revision for _, revision in last.states[0].replaced_claims] == [first]
     earlier = next(search.iterate_sources(UndeleteChoice("shop", ("pvc/data",), deletion=first), None))
     assert (earlier.moment.revision, last.moment.revision) == (first - 1, second - 1)
 

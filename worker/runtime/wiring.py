@@ -78,6 +78,7 @@ if TYPE_CHECKING:
     from activities.engine.step_tracker import StepTracker
     from activities.site.bundle_opening import BundleOpener
     from activities.undelete.exact_activities import ExactActivities
+    from activities.undelete.fenced_activities import FencedActivities
     from activities.undelete.handover import ObjectHandover
     from activities.undelete.prefix_activities import PrefixActivities
     from activities.undelete.revert_activities import RevertActivities
@@ -429,9 +430,15 @@ class Wiring(StoreWiring):
         return ExactActivities(
             services=self.services,
             sources=sources,
-            planes=ControlPlanes(self.services, decrypt_record),
+            planes=ControlPlanes(self.services, decrypt_record, self.etcds),
             clusters=self.undelete_activities.clusters,
         )
+
+    @cached_property
+    def fenced_activities(self) -> "FencedActivities":
+        from activities.undelete.fenced_activities import FencedActivities
+
+        return FencedActivities(self.exact_activities)
 
     @cached_property
     def prefix_activities(self) -> "PrefixActivities":

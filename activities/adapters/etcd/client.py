@@ -335,6 +335,11 @@ class GrpcEtcd:
         answer = self._call("KV/Txn", request, rpc.TxnResponse, self.call_s)
         return answer.header.revision if answer.succeeded else 0
 
+    def grant_lease(self, ttl_s: int) -> int:
+        return self._call(
+            "Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=ttl_s), rpc.LeaseGrantResponse, self.call_s
+        ).ID
+
     def delete(self, key: str) -> int:
         request = rpc.DeleteRangeRequest(key=key.encode())
         return self._call("KV/DeleteRange", request, rpc.DeleteRangeResponse, self.call_s).header.revision

@@ -80,7 +80,7 @@ class ControllerPause:
         if not self.config_file:
             return self.process.interrupt(seen, waited_s, kill=False)
         if RESTART_MARKER in seen.paths:
-            return self._finish_start(seen, waited_s)
+            return self.finish_start(seen, waited_s)
         return (
             Command(
                 ("install", "-D", "-m", "0600", "/dev/stdin", self.setting_file), stdin=f"{PAUSE_SETTING}: true\n"
@@ -92,9 +92,9 @@ class ControllerPause:
     def resume(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         if SCRIPT in seen.paths:
             return (Command(("sh", SCRIPT), given=(SCRIPT,)),)
-        return self._finish_start(seen, waited_s)
+        return self.finish_start(seen, waited_s)
 
-    def _finish_start(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+    def finish_start(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         """Wait for the process and not for a port, which a controller manager need not have."""
         state = self.process.seen(seen)
         return () if state.state == "active" and not state.queued else self.process.finish_restart(seen, waited_s)

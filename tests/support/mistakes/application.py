@@ -135,8 +135,10 @@ def define_databases(lab, *namespaces):
 
 
 @contextmanager
-def run_shop(lab, namespace):
-    with run_operator(connect_api(lab, -1), namespace) as restores:
+def run_shop(lab, namespace, *, deletes_orphans=False):
+    api = connect_api(lab, -1)
+    api.headers |= {"Impersonate-User": "database-operator", "Impersonate-Group": "system:masters"}
+    with run_operator(api, namespace, deletes_orphans=deletes_orphans) as restores:
         shop = Shop(lab, namespace, restores)
         define_databases(lab, namespace)
         shop.kubectl("create --validate=false -f -", text=BASE.replace("NAME", namespace))

@@ -1,4 +1,7 @@
-"""An operator that does harm if a Database comes back without its Secret, its claim or its status."""
+"""An operator that does harm if a Database comes back without its Secret, its claim or its status.
+
+Like ECK, it can also delete each Secret whose Database its cache does not have yet.
+"""
 
 import secrets
 import threading
@@ -10,15 +13,19 @@ POLL_S = 0.2
 
 
 @contextmanager
-def run_operator(api, namespace):
+def run_operator(api, namespace, *, deletes_orphans=False):
     """Yield the list of the restores that it has started."""
     stop, restores = threading.Event(), []
     databases = f"/apis/{namespace}.example.com/v1/namespaces/{namespace}/databases"
 
     def reconcile_all():
+        listed = []
         while not stop.wait(POLL_S):
             with suppress(NoAnswerError):
-                for each in api.call("GET", databases)["items"]:
+                cached, listed = list_uids(listed), api.call("GET", databases)["items"]
+                if deletes_orphans:
+                    delete_orphans(api, namespace, cached)
+                for each in (each for each in listed if each["metadata"]["uid"] in cached or not deletes_orphans):
                     create_missing_parts(api, each)
                     if not each.get("status"):
                         restores.append(secrets.token_hex(4))
@@ -32,6 +39,18 @@ def run_operator(api, namespace):
     finally:
         stop.set()
         thread.join()
+
+
+def list_uids(objects):
+    return {each["metadata"]["uid"] for each in objects}
+
+
+def delete_orphans(api, namespace, known_uids):
+    path = f"/api/v1/namespaces/{namespace}/secrets"
+    for each in api.call("GET", path)["items"]:
+        owners = each["metadata"].get("ownerReferences", ())
+        if any(owner["kind"] == "Database" and owner["uid"] not in known_uids for owner in owners):
+            api.call("DELETE", f"{path}/{each['metadata']['name']}")
 
 
 def create_missing_parts(api, database):

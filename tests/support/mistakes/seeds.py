@@ -101,7 +101,7 @@ def reaches_after(burst, revision):
 
 def check_seed(journey, seed):
     mistakes = draw_mistakes(seed)
-    with run_shop(journey.lab, f"shop-{seed}") as shop:
+    with run_shop(journey.lab, f"shop-{seed}", deletes_orphans=True) as shop:
         commands = list_advised_commands(journey, shop, mistakes)
         assert 1 <= len(commands) <= len(mistakes)
         results = [run_command(journey, each) for each in commands]

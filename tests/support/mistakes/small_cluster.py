@@ -74,16 +74,12 @@ class SmallCluster:
         )
         self.cli.kill("daemon")
 
-    def list_timer_files(self, node=0):
-        search = "find /etc/systemd/system /var/lib/quorate/fence -name '*quorate-resume*' -o -name resume.sh"
-        return run_on_node(self.shop.lab, search, node).split()
+    def list_timers(self, node=0):
+        units = run_on_node(self.shop.lab, "systemctl list-timers --plain --no-legend 'quorate-*'", node)
+        return [word for word in units.split() if word.endswith(".timer")]
 
-    def fire_timers(self):
-        """Let the timer of one node after another end its pause now."""
-        shorten = "sed -i 's/OnActiveSec=.*/OnActiveSec=1/' /etc/systemd/system/quorate-resume.timer"
-        for node in range(len(self.shop.lab.nodes)):
-            run_on_node(self.shop.lab, f"{shorten} && systemctl daemon-reload", node)
-            wait_until(lambda node=node: not self.list_timer_files(node), poll_s=0.5)
+    def list_fence_objects(self):
+        return self.shop.kubectl("get validatingadmissionpolicies,validatingadmissionpolicybindings -o name").split()
 
     def find_stored_values(self, *values):
         """Return the values that are in the state directory, which has the records and Temporal's database."""

@@ -44,8 +44,8 @@ AREAS = {
     "ssh": """batch converge distance far_link forwarding host machines node_output node_scripts noisy_nodes openssh
         proxy ssh test_guard""",
     "stores": "azure cache directory_marker far_link object_lock s3 store upload",
-    "undelete": """browse.py decoding deletions extract mistakes_on object_handover record_keys revert test_changes
-        undelete""",
+    "undelete": """authors browse.py decoding deletions exact_way extract mistakes_on object_handover record_keys
+        revert test_changes undelete""",
 }
 # A test of another file, such as a stage of a journey, is in an area if its name has the area's name or one of these.
 NAME_WORDS = {

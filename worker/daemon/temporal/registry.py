@@ -129,6 +129,7 @@ def list_step_activities(wiring: Wiring) -> Activities:
         # Deleted and overwritten objects.
         wiring.undelete_activities,
         wiring.exact_activities,
+        wiring.fenced_activities,
         wiring.prefix_activities,
         wiring.revert_activities,
         # Drills.

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from itertools import chain
 
 from activities.drill.sandbox_session import SESSION_TITLES
+from activities.undelete.exact_planner import ExactPlanner
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.object_keys import decode_key
 from quorate.engine.operation import OperationRequest
@@ -50,7 +51,14 @@ def build_undelete_request(
     settings: Settings, cluster: str, requester: Requester, choice: UndeleteChoice, *, store: str = ""
 ) -> OperationRequest:
     """Build the request. BadInput if a name is invalid, or if the cluster has no API server or no sandbox."""
-    request = build_request(settings, RUNBOOK.name, cluster, requester, UndeleteOptions(choice), store=store)
+    request = build_request(
+        settings,
+        RUNBOOK.name,
+        cluster,
+        requester,
+        UndeleteOptions(replace(choice, may_fence=choice.is_exact, asked_at=time.time())),
+        store=store,
+    )
     check_choice(choice, cluster, request.settings)
     if not choice.is_exact:
         build_reading_request(
@@ -96,7 +104,7 @@ def plan_from_source(
         if choice.prefix:
             return wiring.prefix_activities.plan(request, tick), recreation
         if choice.is_exact:
-            return wiring.exact_activities.plan(request, tick)
+            return ExactPlanner(wiring.exact_activities).plan(request, tick)
         return wiring.undelete_activities.plan_from_objects(request, source.manifest, recreation), recreation
 
 

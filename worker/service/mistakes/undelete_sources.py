@@ -14,7 +14,7 @@ from quorate.continuous.bursts import Burst
 from quorate.continuous.changes import Moment
 from quorate.continuous.log_index import LogIndex
 from quorate.continuous.moment_choice import MomentChoice
-from quorate.continuous.object_keys import NAMESPACES, format_object_key
+from quorate.continuous.object_keys import NAMESPACES, decode_key, format_object_key
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import Outcome
@@ -25,7 +25,6 @@ from quorate.undelete.targets import (
     choose_deletion,
     has_targets,
     list_deleted_keys,
-    list_earlier_claim_deletions,
     list_open_deletions,
     list_wanted_keys,
 )
@@ -182,13 +181,6 @@ class SourceSearch:
         )
         if (rest := len(others) - OTHER_DELETIONS_SHOWN) > 0:
             notes.append(f"warning: earlier deletions that stay too: {rest}. `quorate changes` lists them.")
-        notes += (
-            f"warning: an earlier {claim} was deleted at {format_utc_time(earlier.began_at)}, and may have had "
-            f"another volume. For that one, add --deletion {earlier.first_revision} while no claim has this name."
-            for burst, selectors in chosen.items()
-            for selector in selectors
-            for claim, earlier in list_earlier_claim_deletions(bursts, burst, choice, selector)
-        )
         last_deletions = {key: burst for burst in bursts for key in burst.targets}
         recreated = frozenset(key for burst in chosen for key in burst.recreated if last_deletions.get(key) is burst)
         home = format_object_key(NAMESPACES, "", choice.namespace)
@@ -204,7 +196,8 @@ class SourceSearch:
             found = self.log.resolve_moment(
                 MomentChoice(revision=burst.revision_before), self.backups, index=self.index
             )
-            states.append(FormerState(found.manifest.id, found.moment, selectors, list_deleted_keys(burst)))
+            claims = tuple((decode_key(key), revision) for key, revision in burst.replaced_claims.items())
+            states.append(FormerState(found.manifest.id, found.moment, selectors, list_deleted_keys(burst), claims))
             subject = f"{', '.join(selectors)}: revision {burst.revision_before}" if len(chosen) > 1 else "This"
             origin.append(
                 f"{subject} is the last revision before the deletion began, at {format_utc_time(burst.began_at)}."

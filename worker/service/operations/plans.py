@@ -44,6 +44,8 @@ def choose_next_command(plan: Plan, typed_command: Advice) -> NextCommand:
         words = (each for each in typed_command.arguments if each != "--exact")
         comment = "creates new objects, and writes no record into etcd"
         return NextCommand(Advice(typed_command.command, (*words, "--through-api"), comment))
+    if any(gate.id == "writes-blocked" for gate in plan.refusals):
+        return NextCommand(advise("inspect", plan.chosen.cluster, comment="names the webhook's configuration"))
     if plan.ways:
         best = plan.ways[0]
         if best.id == LONGER_LOOK_OPTION:

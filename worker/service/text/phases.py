@@ -130,6 +130,11 @@ def declare_restore_phases(keys: Sequence[str]) -> Sequence[Phase]:
 
 
 def declare_undelete_phases(keys: Sequence[str]) -> Sequence[Phase]:
+    if "fence" in keys:
+        return (
+            Phase("Write", "Put up an admission fence, and write the former records."),
+            Phase("Verify", "Lift the fence, and compare with the former state.", "lift"),
+        )
     if "pause" in keys:
         return (
             Phase("Write", "Stop the controller managers, and write the former records."),

@@ -227,7 +227,14 @@ def list_undeleted_objects(plan: Plan) -> list[PlanSection]:
         PlanSection(f"exists and stays as it is ({len(existing)})", existing),
         PlanSection("is left out", list(group_by_reason(untouched.left_out))),
         PlanSection("when they are back", list(map(str, untouched.effects))),
+        PlanSection("the deletion waits for", describe_blockers(untouched)),
     ]
+
+
+def describe_blockers(untouched: Untouched) -> list[str]:
+    rest = len(untouched.blockers) - NAMES_SHOWN
+    shown = (each.describe_with_command() for each in untouched.blockers[:NAMES_SHOWN])
+    return [*shown, *[f"and {rest} more objects"] * (rest > 0)]
 
 
 def list_reverted_items(plan: Plan) -> list[PlanSection]:

@@ -16,6 +16,7 @@ from worker.service.operations.open_operation import describe_signing_keys
 from worker.service.operations.plans import get_replaced_member
 from worker.service.text.phases import list_phases
 from worker.service.text.plan import (
+    describe_blockers,
     describe_frozen_host,
     describe_lay_starts,
     describe_snapshot,
@@ -242,6 +243,7 @@ def list_undelete_facts(plan: Plan) -> Iterator[PlanFact]:
     completes = [name.format_outside(undeletion.namespace) for name in undeletion.completes]
     yield PlanFact("links", [f"to their owners again: {shorten_names(completes)}"] if completes else ())
     yield PlanFact("sets off", list(group_by_reason(untouched.effects, shown_max=len(untouched.effects))), True)
+    yield PlanFact("waits for", describe_blockers(untouched), True)
     yield PlanFact("warning", plan.losses[len(untouched.lost) :], True)
     yield PlanFact("exists, but differs", [str(each) for each in untouched.lost if each.fields], True)
     yield PlanFact("cannot come back", [str(each) for each in untouched.lost if not each.fields], True)

@@ -1,0 +1,180 @@
+"""`undelete` and `revert` among Kubernetes' own controllers: an autoscaler, rollouts, Jobs, devices, finalizers."""
+
+import shlex
+import time
+import zlib
+
+import pytest
+
+from tests.support.e2e.journey import begin_journey
+from tests.support.e2e.labs import run_lab
+from tests.support.mistakes.application import Shop
+from tests.support.mistakes.small_cluster import SmallCluster
+from tests.support.waiting import wait_until
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+WORKLOAD = """
+apiVersion: apps/v1
+kind: KIND
+metadata: {name: web}
+spec:
+  selector: {matchLabels: {app: web}}
+  template: {metadata: {labels: {app: web}}, spec: {containers: [{name: main, image: "IMAGE"}]}}
+"""
+ON_DELETE = "  replicas: 3\n  podManagementPolicy: Parallel\n  updateStrategy: {type: OnDelete}\n"
+DENY_ALL = """---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: deny-all}
+spec: {podSelector: {}}
+"""
+JOB = """
+apiVersion: batch/v1
+kind: Job
+metadata: {name: NAME}
+spec: {FIELDS, template: {spec: {restartPolicy: Never, containers: [{name: main, image: job}]}}}
+"""
+CLAIM = """
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+"""
+DEVICES = """
+apiVersion: resource.k8s.io/v1
+kind: ResourceClaimTemplate
+metadata: {name: gpu}
+spec: {spec: {devices: {requests: [{name: gpu, exactly: {deviceClassName: gpu}}]}}}
+---
+apiVersion: resource.k8s.io/v1
+kind: ResourceClaim
+metadata: {name: gpu}
+spec: {devices: {requests: [{name: gpu, exactly: {deviceClassName: gpu}}]}}
+"""
+
+
+@pytest.fixture(scope="module")
+def journey(tmp_path_factory):
+    for lab in run_lab("ac", members=1, control_plane="systemd"):
+        with begin_journey(lab, tmp_path_factory.mktemp("controllers")) as journey:
+            journey.protect()
+            yield journey
+
+
+@pytest.fixture
+def cluster(journey, request):
+    shop = Shop(journey.lab, f"team-{zlib.crc32(request.node.name.encode()):x}", [])
+    shop.kubectl(f"create namespace {shop.namespace}")
+    wait_until(lambda: "default" in shop.kubectl("get serviceaccounts"), deadline_s=120, poll_s=0.5)
+    return SmallCluster(journey, shop)
+
+
+def apply_workload(shop, kind, image, more=""):
+    shop.kubectl("apply -f -", text=WORKLOAD.replace("KIND", kind).replace("IMAGE", image) + more)
+
+
+def undelete(cluster, exit_code=0):
+    return cluster.run(f"quorate undelete prod --namespace {cluster.shop.namespace}", exit_code)
+
+
+def list_images(cluster):
+    return [each["spec"]["containers"][0]["image"] for each in cluster.read_object("pods")["items"]]
+
+
+def test_revert_takes_back_the_image_and_keeps_the_replicas_of_the_autoscaler(cluster):
+    shop = cluster.shop
+
+    def read_spec():
+        spec = cluster.read_object("deployment/web")["spec"]
+        return spec["template"]["spec"]["containers"][0]["image"], spec["replicas"]
+
+    apply_workload(shop, "Deployment", "good")
+    shop.kubectl("autoscale deployment/web --min=1 --max=9")
+    time.sleep(11)  # a pause ends an action
+    apply_workload(shop, "Deployment", "bad", DENY_ALL)
+    shop.patch("hpa/web", spec={"minReplicas": 4})
+    wait_until(lambda: read_spec() == ("bad", 4), deadline_s=120, poll_s=0.5)
+    cluster.wait_for_log()
+    screen = cluster.journey.type(f"quorate changes prod --namespace {shop.namespace}")
+    assert "created networkpolicies/deny-all" in screen.said
+    assert "pods/" not in screen.said
+
+    result = cluster.run(f"quorate revert prod --namespace {shop.namespace} deployment/web")
+
+    assert read_spec() == ("good", 4)
+    replicas, policy = result["kept"]
+    assert (replicas["fields"], policy["subject"]) == (["spec.replicas"], "networkpolicies/deny-all")
+    shop.kubectl("", *shlex.split(policy["next"])[1:])
+    cluster.run(screen.next)
+    assert cluster.read_object("hpa/web")["spec"]["minReplicas"] == 1
+
+
+def test_pods_of_a_stateful_set_come_back_at_their_version(cluster):
+    shop = cluster.shop
+    apply_workload(shop, "StatefulSet", "one", ON_DELETE)
+    wait_until(lambda: len(list_images(cluster)) == 3, poll_s=0.5)
+    apply_workload(shop, "StatefulSet", "two", ON_DELETE)
+    wait_until(lambda: len(cluster.read_object("controllerrevisions")["items"]) == 2, poll_s=0.5)
+    shop.kubectl("delete pod/web-2")
+    wait_until(lambda: list_images(cluster) == ["one", "one", "two"], poll_s=0.5)
+    shop.kubectl(f"delete namespace {shop.namespace}")
+    undelete(cluster)
+    wait_until(lambda: len(list_images(cluster)) == 3, poll_s=0.5)
+    assert list_images(cluster) == ["one", "one", "two"]
+    assert cluster.read_object("pod/web-0")["metadata"]["ownerReferences"][0]["kind"] == "StatefulSet"
+
+
+def test_expired_job_is_left_out_and_an_overdue_one_is_named(cluster):
+    shop, began = cluster.shop, time.monotonic()
+    for name, fields in (
+        ("done", "completions: 0, ttlSecondsAfterFinished: 20"),
+        ("late", "activeDeadlineSeconds: 20"),
+    ):
+        shop.kubectl("create -f -", text=JOB.replace("NAME", name).replace("FIELDS", fields))
+    shop.kubectl("wait --for=condition=complete job/done")
+    shop.kubectl("delete jobs --all")
+    time.sleep(max(0, began + 25 - time.monotonic()))
+    result = undelete(cluster, exit_code=3)
+    assert [each["name"] for each in result["created"]] == ["late"]
+    assert [each["subject"] for each in result["lost"]] == ["job.batch/late"]
+    shop.kubectl("wait --for=condition=failed job/late")
+
+
+def test_claims_of_devices_come_back_without_a_restart_although_their_stored_version_is_not_served(cluster):
+    shop = cluster.shop
+    shop.kubectl("create -f -", text=DEVICES)
+    before = [cluster.read_object(f"{kind}/gpu") for kind in ("resourceclaimtemplate", "resourceclaim")]
+    shop.kubectl("delete resourceclaimtemplate/gpu resourceclaim/gpu")
+    assert [step["id"] for step in undelete(cluster)["steps"]] == ["wait", "fence", "write", "lift", "compare"]
+    after = [cluster.read_object(f"{kind}/gpu") for kind in ("resourceclaimtemplate", "resourceclaim")]
+    assert [each["spec"] for each in after] == [each["spec"] for each in before]
+    assert [one["metadata"]["uid"] == other["metadata"]["uid"] for one, other in zip(before, after, strict=True)] == [
+        True,
+        False,
+    ]
+
+
+def test_plan_names_the_finalizer_of_a_stuck_namespace_and_its_command_leads_out(cluster):
+    shop, plans = cluster.shop, []
+    shop.kubectl("create configmap stuck")
+    shop.patch("configmap/stuck", metadata={"finalizers": ["example.com/gone"]})
+    shop.kubectl(f"delete namespace {shop.namespace} --wait=false")
+    cluster.wait_for_log()
+
+    def has_blocker():
+        plans.append(cluster.cli.json("undelete", "prod", "--namespace", shop.namespace, "--dry-run")["plan"])
+        return plans[-1]["blockers"]
+
+    wait_until(has_blocker, deadline_s=90, poll_s=3)
+    (blocker,) = plans[-1]["blockers"]
+    assert (blocker["subject"], "example.com/gone" in blocker["reason"]) == ("configmap/stuck", True)
+    shop.kubectl("", *shlex.split(blocker["next"])[1:])
+    assert "stuck" in {each["name"] for each in undelete(cluster)["created"]}
+
+
+def test_claim_that_was_deleted_twice_comes_back_incomplete(cluster):
+    for _ in range(2):
+        cluster.shop.kubectl("create -f -", text=CLAIM)
+        cluster.shop.kubectl("delete pvc/data")
+    (lost,) = undelete(cluster, exit_code=3)["lost"]
+    assert (lost["subject"], "--deletion" in lost["reason"]) == ("the data of persistentvolumeclaim/data", True)
