@@ -615,6 +615,9 @@ class KubeObjectClient(Protocol):
     def is_allowed(self, attributes: Mapping[str, str]) -> bool:
         """Tell whether this user may do what the resource attributes of an access review say."""
 
+    def list_webhook_owners(self, webhook: str) -> Iterator[str]:
+        """List the configurations that have this webhook, as KIND/NAME; none if they cannot be listed."""
+
 
 class KubeObjectClients(Protocol):
     def open_objects(self, kubeconfig: str, url: str, dial: str = "") -> KubeObjectClient:

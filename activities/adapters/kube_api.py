@@ -247,9 +247,9 @@ class KubeApi:
                     found = rejection
                 if (found and not found.is_denial) or time.monotonic() - began > SLOW_TRIAL_S:
                     break
-        return found and replace(found, configurations=tuple(self._list_webhook_owners(found.webhook)))
+        return found and replace(found, configurations=tuple(self.list_webhook_owners(found.webhook)))
 
-    def _list_webhook_owners(self, webhook: str) -> Iterator[str]:
+    def list_webhook_owners(self, webhook: str) -> Iterator[str]:
         for kind in WEBHOOK_KINDS:
             with suppress(Unreachable):
                 listing = self._call("GET", f"{ADMISSION}/{kind}s") or {}

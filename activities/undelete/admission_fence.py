@@ -1,6 +1,5 @@
-"""Raise, renew, prove and lift the admission fence of one operation. Each of these can be repeated."""
+"""Put up, renew, prove and lift the admission fence of one operation. Each of these can be repeated."""
 
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
@@ -35,7 +34,7 @@ USER_REVIEWS = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
 FENCE_RIGHTS = tuple(
     Right(verb, ADMISSION_GROUP, resource)
     for resource in (POLICIES, BINDINGS)
-    for verb in ("get", "create", "delete")
+    for verb in ("get", "create", "delete")  # the last is for a person who removes the fence by hand
 )
 
 
@@ -50,16 +49,16 @@ class AdmissionFence:
         """Create the binding, give it a lease, and only then create the policy. So no crash leaves a fence."""
         binding = self.client.read_object(BINDING_PATH)
         if binding is None or get_fence_operation(binding) != self.operation:
-            self.lift()
+            remove_fence_records(self.etcd)
             binding = self._create(BINDING_PATH, build_binding(self.operation))
-        self.renew()
+        self.renew_lease()
         if not self.client.read_object(POLICY_PATH):
             review = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
             user = self.client.create_object(USER_REVIEWS, review, "quorate")["status"]["userInfo"]["username"]
             policy = build_policy(self.operation, scope, user=user, binding_uid=binding["metadata"]["uid"])
             self._create(POLICY_PATH, policy)
 
-    def renew(self) -> None:
+    def renew_lease(self) -> None:
         """Give the record of the binding a new lease. Unreachable if the fence has ended, so the step begins anew."""
         if record := self.etcd.read_records([BINDING_KEY]).get(BINDING_KEY):
             renewed = StoredRecord(record.value, lease=self.etcd.grant_lease(LEASE_S))
@@ -67,7 +66,7 @@ class AdmissionFence:
                 return
         raise Unreachable("the admission fence has ended, or somebody has changed it")
 
-    def prove(self, server: LiveObjects, tick: Heartbeat) -> None:
+    def require_enforcement(self, server: LiveObjects, tick: Heartbeat) -> None:
         """Wait until the server refuses the probe. Only the fence's own message is a proof."""
         clock = self.audit.clock
         deadline = clock.monotonic() + PROOF_S
@@ -77,15 +76,6 @@ class AdmissionFence:
                 raise Failed(f"{server.url} does not enforce the admission fence: {reason}")
             tick(f"waiting until {server.url} enforces the fence")
             clock.sleep(PROOF_POLL_S)
-
-    def lift(self) -> None:
-        for path in (BINDING_PATH, POLICY_PATH):
-            if present := self.client.read_object(path):
-                delete = partial(self.client.delete_object, path, present["metadata"]["uid"])
-                with suppress(Refusal):  # the lease or the garbage collector may be faster
-                    self.audit.record_call(("delete", name_path(path)), delete)
-                if self.client.read_object(path):
-                    raise Failed(f"{name_path(path)} could not be deleted")
 
     def _create(self, path: str, manifest: KubeObject) -> KubeObject:
         create = partial(self.client.create_object, path.rpartition("/")[0], manifest, "quorate")

@@ -14,8 +14,9 @@ from quorate.converge import Heartbeat, converge, require_success
 from quorate.distributions.server_settings import ARGUMENTS_SOURCE
 from quorate.distributions.server_state import read_server_state
 from quorate.engine.operation import OperationRequest
-from quorate.errors import AlreadyThere, Failed, NoAnswer, Refusal
-from quorate.etcd.members import build_etcd_target
+from quorate.engine.recovery_option import RecoveryOption
+from quorate.errors import AlreadyThere, Failed, NoAnswer, Refusal, Unreachable
+from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.inventory.machines import ApiServer, Member
 from quorate.kubernetes.encryption import EncryptionConfig, parse_encryption_config
 from quorate.node.controllers.controller_hold import ControllerHold
@@ -36,7 +37,8 @@ from quorate.ports import EtcdClients, KubeObjectClient
 from quorate.remote.command import Command, Node, Ticket, build_node
 from quorate.sandbox.api_server import ENCRYPTION_FLAG
 from quorate.undelete.exact_gates import SUPER_ADMIN_FILE, ControlNode
-from quorate.undelete.exact_way import get_lease_holder
+from quorate.undelete.exact_way import get_lease_holder, restart_costs_quorum
+from quorate.undelete.locked_out import ADMIN_BINDING_KEY, offer_admin_binding
 from quorate.undelete.record_keys import DecryptRecord, RecordKeys
 from quorate.undelete.rights import Right
 
@@ -48,6 +50,32 @@ LEASE_RIGHTS = tuple(
 NODE_S = 240.0
 COLLECTOR_S, COLLECTOR_POLL_S = 120.0, 0.25
 ControlNodes = Mapping[str, ControlNode | NoAnswer]
+
+
+@dataclass(frozen=True, slots=True)
+class ControllerHost:
+    """The controller manager of one node, in one attempt of a step."""
+
+    services: Services
+    node: Node
+    pause: ControllerPause
+    ticket: Ticket
+    tick: Heartbeat
+
+    def run_commands(self, *commands: Command) -> None:
+        host = self.services.hosts.at(self.node, Probe(), self.ticket)
+        host.look()
+        require_success(host.do(commands, self.tick))
+
+    def stop_process(self, start_after_s: int) -> None:
+        """Stop the process, and see that it has ended. A timer starts it again if Quorate does not."""
+        self.run_commands(self.pause.build_timer_command(start_after_s))
+        host = self.services.hosts.at(self.node, self.pause.look(), self.ticket)
+        converge(host, self.pause.pause, NODE_S, self.services.clock, self.tick)
+
+    def start_process(self) -> None:
+        host = self.services.hosts.at(self.node, self.pause.look(), self.ticket)
+        converge(host, self.pause.resume, NODE_S, self.services.clock, self.tick)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,21 +108,13 @@ class ControlPlanes:
                 after_s += SERVER_TURN_S * (len(members) + [each.name for each in members].index(node.name))
                 for other in (each.name for each in members if each.name != node.name):
                     self._require_quorum(request, other, ticket)
-            host = self.services.hosts.at(node, Probe(), ticket)
-            host.look()
-            require_success(host.do((pause.build_timer_command(after_s),), tick))
-            converge(
-                self.services.hosts.at(node, pause.look(), ticket), pause.pause, NODE_S, self.services.clock, tick
-            )
+            ControllerHost(self.services, node, pause, ticket, tick).stop_process(after_s)
 
         run_on_nodes(request, list_guarded_nodes(request), pause_node)
 
     def resume_controllers(self, request: OperationRequest, ticket: Ticket, tick: Heartbeat) -> None:
         def resume_node(node: Node, process: SupervisedProcess) -> None:
-            pause = ControllerPause(process)
-            converge(
-                self.services.hosts.at(node, pause.look(), ticket), pause.resume, NODE_S, self.services.clock, tick
-            )
+            ControllerHost(self.services, node, ControllerPause(process), ticket, tick).start_process()
 
         def has_quorum(node: Node) -> bool:
             return not isinstance(try_asking(self._require_quorum, request, node.name, ticket), NoAnswer)
@@ -107,8 +127,7 @@ class ControlPlanes:
         """List the members that answer a linearizable read."""
 
         def read_revision(member: str) -> int:
-            target = build_etcd_target(request.settings, request.settings.member(member, request.cluster))
-            with self.etcds.at(target) as etcd:
+            with self.etcds.at(build_member_target(request, member)) as etcd:
                 return etcd.linearizable_revision()
 
         answers = ask_all((each.name for each in request.settings.members), read_revision)
@@ -116,13 +135,21 @@ class ControlPlanes:
 
     def require_spare_member(self, request: OperationRequest, member: str) -> None:
         """Refuse the restart of a server with etcd if a member has failed, and the others would lose their quorum."""
-        count, others = len(request.settings.members), set(self.list_serving_members(request)) - {member}
-        if len(others) < count - 1 and len(others) <= count // 2:
+        if restart_costs_quorum(
+            len(request.settings.members), len(set(self.list_serving_members(request)) - {member})
+        ):
             raise Failed(f"the restart of {member} would cost the cluster its quorum; run the same command again")
 
+    def offer_admin_binding(self, request: OperationRequest) -> tuple[RecoveryOption, ...]:
+        """Offer the way out if kubeadm's role binding for administrators is missing. Only etcd can tell that."""
+        for member in self.list_serving_members(request)[:1]:
+            with suppress(Failed, Unreachable), self.etcds.at(build_member_target(request, member)) as etcd:
+                if not etcd.read_records([ADMIN_BINDING_KEY]):
+                    return offer_admin_binding(request.settings, self.survey_nodes(request))
+        return ()
+
     def _require_quorum(self, request: OperationRequest, member: str, ticket: Ticket) -> None:
-        target = build_etcd_target(request.settings, request.settings.member(member, request.cluster))
-        with self.services.etcds.at(target, ticket) as etcd:
+        with self.services.etcds.at(build_member_target(request, member), ticket) as etcd:
             etcd.linearizable_revision()
 
     def _survey_node(self, request: OperationRequest, node: Node) -> ControlNode:
@@ -158,6 +185,10 @@ class ControlPlanes:
 
     def _read_output(self, node: Node, command: Command) -> bytes:
         return b"".join(self.services.hosts.read(node, command))
+
+
+def build_member_target(request: OperationRequest, member: str) -> EtcdTarget:
+    return build_etcd_target(request.settings, request.settings.member(member, request.cluster))
 
 
 def find_pause_obstacle(process: SupervisedProcess, seen: NodeState) -> str:

@@ -8,12 +8,13 @@ from activities.engine.services import Services
 from activities.undelete.control_plane import (
     LEADER_LEASE,
     NODE_S,
+    ControllerHost,
     ControlNodes,
     free_leader_lease,
     list_guarded_nodes,
 )
 from activities.undelete.undelete_activities import open_audit
-from quorate.converge import Heartbeat, converge, require_success
+from quorate.converge import Heartbeat, converge
 from quorate.engine.operation import OperationRequest
 from quorate.errors import Refusal, Unreachable
 from quorate.node.controllers.controller_pause import PAUSE_S, SCRIPT, ControllerPause, find_controller_manager
@@ -21,7 +22,7 @@ from quorate.node.controllers.restart_timer import DISARM, TIMER_PROBE, build_ar
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.ports import KubeObjectClient
-from quorate.remote.command import Command, Node, Ticket
+from quorate.remote.command import Node, Ticket
 from quorate.undelete.exact_gates import ControlNode
 from quorate.undelete.exact_way import get_lease_holder, select_leading_nodes
 
@@ -40,7 +41,7 @@ class ControllerRestart:
     armed: set[str] = field(default_factory=set)  # by this attempt
 
     @property
-    def process(self) -> SupervisedProcess:
+    def controller_manager(self) -> SupervisedProcess:
         process = find_controller_manager(self.request.settings)
         assert process, "the plan has checked it"
         return process
@@ -49,16 +50,16 @@ class ControllerRestart:
         """Arm the timer of the leader. One that has lost the lease has ended by itself."""
         leading = self._require_leading_nodes(client)
         for node in self._select_nodes(leading):
-            self._run(node, build_arm_command(self.process, TIMER_S))
+            self._reach_host(node).run_commands(build_arm_command(self.controller_manager, TIMER_S))
         for node in self._select_nodes(self.armed - set(leading)):
-            try_asking(self._run, node, DISARM)
+            try_asking(self._reach_host(node).run_commands, DISARM)
         self.armed.update(leading)
 
     def disarm_timers(self) -> None:
         for node, seen in self._survey_nodes():
             self._end_pause(node, seen)
             if is_armed(seen):
-                self._run(node, DISARM)
+                self._reach_host(node).run_commands(DISARM)
 
     def restart_armed(self, client: KubeObjectClient, require_spare_member: Callable[[str], None]) -> None:
         """Restart one node after another. `require_spare_member` gets the name of a server with etcd before that.
@@ -72,7 +73,7 @@ class ControllerRestart:
         if holder and not {node.name for node, _ in surveyed}.issuperset(self._require_leading_nodes(client)):
             raise Unreachable(f"the node of the leading controller manager {holder} does not answer")
         for node in (node for node, seen in surveyed if is_armed(seen)):
-            if self.process.runs_control_plane:
+            if self.controller_manager.runs_control_plane:
                 require_spare_member(node.name)
                 self._restart_server(node)
             else:
@@ -81,17 +82,15 @@ class ControllerRestart:
                 self._free_lease(client, holder)
 
     def _restart_server(self, node: Node) -> None:
-        self._run(node, *self.process.build_restart_commands(), DISARM)
-        host = self.services.hosts.at(node, self.process.look(), self.ticket)
-        converge(host, ControllerPause(self.process).finish_start, NODE_S, self.services.clock, self.tick)
+        self._reach_host(node).run_commands(*self.controller_manager.build_restart_commands(), DISARM)
+        host = self.services.hosts.at(node, self.controller_manager.look(), self.ticket)
+        converge(host, ControllerPause(self.controller_manager).finish_start, NODE_S, self.services.clock, self.tick)
 
     def _stop_and_start(self, node: Node) -> None:
-        """Stop the process, and see that it has ended. The timer of a pause would start it again."""
-        pause, clock = ControllerPause(self.process), self.services.clock
-        self._run(node, pause.build_timer_command(PAUSE_S))
-        converge(self.services.hosts.at(node, pause.look(), self.ticket), pause.pause, NODE_S, clock, self.tick)
-        converge(self.services.hosts.at(node, pause.look(), self.ticket), pause.resume, NODE_S, clock, self.tick)
-        self._run(node, DISARM)
+        host = self._reach_host(node)
+        host.stop_process(PAUSE_S)
+        host.start_process()
+        host.run_commands(DISARM)
 
     def _free_lease(self, client: KubeObjectClient, holder: str) -> None:
         """Spare the next leader its wait for the one that has ended. It would lead after 15 s without this."""
@@ -103,9 +102,7 @@ class ControllerRestart:
     def _end_pause(self, node: Node, seen: NodeState) -> None:
         """Start a controller manager that an earlier attempt has left stopped."""
         if SCRIPT in seen.paths:
-            pause = ControllerPause(self.process)
-            host = self.services.hosts.at(node, pause.look(), self.ticket)
-            converge(host, pause.resume, NODE_S, self.services.clock, self.tick)
+            self._reach_host(node).start_process()
 
     def _require_leading_nodes(self, client: KubeObjectClient) -> list[str]:
         leading, problem = find_leading_nodes(client, self.nodes)
@@ -123,10 +120,8 @@ class ControllerRestart:
     def _select_nodes(self, names: Collection[str]) -> list[Node]:
         return [each for each in list_guarded_nodes(self.request) if each.name in names]
 
-    def _run(self, node: Node, *commands: Command) -> None:
-        host = self.services.hosts.at(node, Probe(), self.ticket)
-        host.look()
-        require_success(host.do(commands, self.tick))
+    def _reach_host(self, node: Node) -> ControllerHost:
+        return ControllerHost(self.services, node, ControllerPause(self.controller_manager), self.ticket, self.tick)
 
 
 def list_host_names(nodes: ControlNodes) -> dict[str, str]:

@@ -14,9 +14,9 @@ from quorate.kubernetes.kinds import KubeObject
 from quorate.kubernetes.manifest_cleanup import drop_fields, list_address_fallbacks
 from quorate.kubernetes.recreation import RecreatedObject, Recreation, list_foreign_finalizers
 from quorate.kubernetes.stored_objects import PROTOBUF_MARK
+from quorate.kubernetes.written_fields import CREATING_MANAGER
 from quorate.undelete.comparison import (
     CLAIM_KIND,
-    CREATING_MANAGER,
     DEFINITION_KIND,
     build_reservation_patch,
     find_volume_obstacle,
@@ -216,4 +216,6 @@ class ObjectCreation:
 
     def _list_omissions(self, reasons: dict[ObjectName, str]) -> tuple[Omission, ...]:
         namespace = self.undeletion.namespace
-        return tuple(Omission(name.format_outside(namespace), reason) for name, reason in reasons.items())
+        return tuple(
+            self.live.explain_rejection(name.format_outside(namespace), reason) for name, reason in reasons.items()
+        )

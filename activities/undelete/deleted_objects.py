@@ -65,7 +65,10 @@ class DeletedObjects:
     def read(self, request: OperationRequest, tick: Heartbeat) -> Recreation:
         return self.kept.read(
             request,
-            lambda: self.handover.take_objects(request) or self.read_in_session(self.open_session(tick), request),
+            lambda: (
+                self.handover.take_objects(request).recreation
+                or self.read_in_session(self.open_session(tick), request)
+            ),
         )
 
     def read_in_session(self, session: SandboxSession, request: OperationRequest) -> Recreation:

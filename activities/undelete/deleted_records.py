@@ -1,17 +1,14 @@
-"""Read the former records of an exact undelete, and compare them with those that etcd has now."""
+"""Open the former records of an exact undelete, and compare them with those that etcd has now."""
 
-from collections.abc import Collection, Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import filterfalse
 
-from activities.undelete.former_records import SYSTEM_NAMESPACE_SUFFIX, FormerRecords, Records, RecordState
+from activities.undelete.former_records import SYSTEM_NAMESPACE_SUFFIX, Records, SelectedRecords
 from activities.undelete.live_objects import LiveObjects
-from quorate.continuous.object_keys import DEFINITIONS, ObjectKey, format_object_key, parse_object_key
+from quorate.continuous.object_keys import ObjectKey, format_object_key, parse_object_key
 from quorate.engine.undeletion import FormerState, ObjectName, Omission, UndeleteChoice, Undeletion, Untouched
-from quorate.errors import BadInput
-from quorate.etcd.heartbeats import is_heartbeat_key
 from quorate.etcd.transactions import BATCH_KEYS
 from quorate.kubernetes.encryption import KMS, parse_envelope
 from quorate.kubernetes.finished_objects import is_finished
@@ -37,8 +34,6 @@ from quorate.undelete.record_keys import SEALED_FIELD, RecordKeys
 from quorate.undelete.selection import (
     ACCOUNT_UID,
     build_recreation,
-    is_uninstalling,
-    list_deleted_objects,
     list_token_accounts,
     merge_recreations,
     select_objects,
@@ -50,6 +45,8 @@ SYSTEM_NAMESPACE_KEY = REGISTRY.rstrip(b"/") + SYSTEM_NAMESPACE_SUFFIX
 CREATED_RESOURCES = frozenset(
     {"ipaddresses", "nodes", "persistentvolumes", "pods", "resourceclaims", "services", "volumeattachments"}
 )
+RESOURCES_WITH_MANAGERS = CREATED_RESOURCES | {"persistentvolumeclaims", "serviceaccounts"}
+SEALED_REASON = "no key on the nodes opens its record, so it cannot be created through the API"
 
 
 @dataclass(frozen=True)
@@ -59,10 +56,15 @@ class DeletedRecords:
     recreation: Recreation = field(repr=False)
     records: Records = field(repr=False)
     keys: RecordKeys
+    states: tuple[SelectedRecords, ...] = field(repr=False)  # all that was read
 
     @cached_property
     def objects(self) -> dict[ObjectName, RecreatedObject]:
         return index_objects(self.recreation)
+
+    def select_for_creation(self, choice: UndeleteChoice) -> "DeletedRecords":
+        """Select the objects as on the way through the API, which leaves out what controllers create again."""
+        return open_deleted_records(self.states, self.keys, replace(choice, is_exact=False))
 
     def get_key(self, name: ObjectName) -> bytes:
         """Return the key of one of the objects, or of a namespace, a claim, a volume or a Node."""
@@ -130,7 +132,10 @@ class DeletedRecords:
         for name in undeletion.creates:
             key, stored_key = self.parse_key(name), self.get_key(name)
             former, value = self.objects[name].former, self.records[stored_key].value
-            problem = self.keys.explain_unreadable(key, stored_key, value, former)
+            if name in through_api:  # no API server reads its former record
+                problem = SEALED_REASON if SEALED_FIELD in former else ""
+            else:
+                problem = self.keys.explain_unreadable(key, stored_key, value, former)
             envelope = parse_envelope(value)
             if envelope.provider == KMS and not problem:
                 if (kms_key := (envelope.name, envelope.kms_key_id)) not in known_kms_keys:
@@ -172,84 +177,38 @@ def has_record_with_kms_key(etcd: EtcdClient, resource: str, plugin: str, key_id
     return any((each.name, each.kms_key_id) == (plugin, key_id) for each in envelopes)
 
 
-def read_deleted_records(past: FormerRecords, keys: RecordKeys, choice: UndeleteChoice) -> DeletedRecords:
-    """Read what the undelete is about. BadInput if the former state lacks what is named."""
+def open_deleted_records(
+    states: tuple[SelectedRecords, ...], keys: RecordKeys, choice: UndeleteChoice
+) -> DeletedRecords:
+    """Decide what the undelete is about. BadInput if the former state lacks what is named."""
     parts = [
-        StateReading(past, keys, choice.namespace, each, choice.is_exact).read() for each in choice.list_states()
+        build_state_recreation(selected, keys, choice, state)
+        for selected, state in zip(states, choice.list_states(), strict=True)
     ]
-    records = {key: record for part in reversed(parts) for key, record in part.records.items()}
-    return DeletedRecords(merge_recreations([part.recreation for part in parts]), records, keys)
+    records = {
+        (key := each.key.encode()): selected.records[key]
+        for part, selected in reversed(list(zip(parts, states, strict=True)))
+        for each in part.objects
+    }
+    return DeletedRecords(merge_recreations(parts), records, keys, states)
 
 
-@dataclass(frozen=True, slots=True)
-class StateReading:
-    """The reading of one former state."""
-
-    past: FormerRecords
-    keys: RecordKeys
-    namespace: str
-    state: FormerState
-    is_exact: bool
-
-    def read(self) -> DeletedRecords:
-        return self.past.read_state(self.state.snapshot, self.state.moment, self._read_objects)
-
-    def _read_objects(self, source: RecordState) -> DeletedRecords:
-        names = {
-            key: name
-            for key in source.list_keys(REGISTRY)
-            if not is_heartbeat_key(key) and (name := parse_object_key(key))
-        }
-        records = source.read_records(self._select_keys(names))
-        for key in records.keys() & map(str.encode, self.state.deleted):
-            self._go_back_before_deletion(key, names[key], records)
-        objects = {names[key]: self._open_record(key, names[key], record.value) for key, record in records.items()}
-        sealed = [name for name, each in objects.items() if SEALED_FIELD in each]
-        selection = select_objects(objects, self.namespace, self.state, sealed)
-        claims = (
-            objects[name].get("spec", {}) for name in selection.keys if name.resource == "persistentvolumeclaims"
-        )
-        bound = source.read_records(
-            format_object_key("persistentvolumes", "", each.get("volumeName", "")) for each in claims
-        )
-        volumes = {
-            names[key].name: found
-            for key, each in bound.items()
-            if (found := self.keys.decode_record(key, each.value))
-        }
-        recreation = build_recreation(objects, selection, volumes, is_exact=self.is_exact)
-        # Any object may have been the owner of one that cannot be opened.
-        owners = {each.old_uid for each in recreation.objects} if set(sealed) - selection.named else set()
-        recreation = replace(recreation, owner_uids=tuple(owners.union(*map(list_owner_uids, objects.values()))))
-        return DeletedRecords(
-            recreation, {each.key.encode(): records[each.key.encode()] for each in recreation.objects}, self.keys
-        )
-
-    def _select_keys(self, names: Mapping[bytes, ObjectKey]) -> Collection[bytes]:
-        """Select all that the undelete may reach. An owner without a namespace may have owned any missing object."""
-        causes = list_deleted_objects(self.state)
-        for selector in () if self.namespace else self.state.selectors:
-            causes |= {name for name in names.values() if name.may_be_selected("", selector)}
-        defined = {name.name for name in causes if name.resource == DEFINITIONS}
-        causes |= {name for name in names.values() if name.resource in defined}
-        scopes = {self.namespace, *(name.scope for name in causes)}
-        keys = {key for key, name in names.items() if name in causes or (name.scope and name.scope in scopes)}
-        if "" in scopes:
-            keys |= names.keys() - set(self.past.etcd.list_keys(REGISTRY))
-        return keys | {container for key in keys for container in names[key].container_keys}
-
-    def _open_record(self, key: bytes, name: ObjectKey, value: bytes) -> KubeObject:
-        """Open a record. Field managers are most of its memory, and only a creation through the API needs them."""
-        each = self.keys.open_record(key, value)
-        if self.is_exact and name.resource not in {*CREATED_RESOURCES, "persistentvolumeclaims", "serviceaccounts"}:
-            each["metadata"].pop("managedFields", None)
-        return each
-
-    def _go_back_before_deletion(self, key: bytes, name: ObjectKey, records: Records) -> None:
-        """Take a record from before its mark, or before Helm's first write. The log cannot tell an encrypted one."""
-        with suppress(BadInput, KeyError):
-            while not name.is_namespace:
-                each = self.keys.open_record(key, records[key].value)
-                if not (is_terminating(each) or is_uninstalling(name, each)):
-                    return
-                records[key] = self.past.read_versions({key: records[key].revision - 1})[key]
+def build_state_recreation(
+    selected: SelectedRecords, keys: RecordKeys, choice: UndeleteChoice, state: FormerState
+) -> Recreation:
+    objects = dict[ObjectKey, KubeObject]()
+    for key, record in selected.records.items():
+        name = parse_object_key(key)
+        assert name, "only objects are selected"
+        objects[name] = keys.open_record(key, record.value)
+        # Field managers are most of an object's memory, and only a creation through the API needs them.
+        if choice.is_exact and name.resource not in RESOURCES_WITH_MANAGERS:
+            objects[name]["metadata"].pop("managedFields", None)
+    sealed = [name for name, each in objects.items() if SEALED_FIELD in each]
+    selection = select_objects(objects, choice.namespace, state, sealed)
+    decoded = (keys.decode_record(key, each.value) for key, each in selected.volumes.items())
+    volumes = {each["metadata"]["name"]: each for each in decoded if each}
+    recreation = build_recreation(objects, selection, volumes, is_exact=choice.is_exact)
+    # Any object may have been the owner of one that cannot be opened.
+    owners = {each.old_uid for each in recreation.objects} if set(sealed) - selection.named else set()
+    return replace(recreation, owner_uids=tuple(owners.union(*map(list_owner_uids, objects.values()))))

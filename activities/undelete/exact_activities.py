@@ -18,16 +18,17 @@ from activities.undelete.control_plane import (
 )
 from activities.undelete.creation import ObjectCreation
 from activities.undelete.deleted_objects import KeptReadings
-from activities.undelete.deleted_records import DeletedRecords, read_deleted_records
+from activities.undelete.deleted_records import DeletedRecords, open_deleted_records
+from activities.undelete.deletion_wait import find_blockers, wait_for_removal
 from activities.undelete.former_records import FormerRecords, RecordSources
+from activities.undelete.handover import ObjectHandover
 from activities.undelete.live_objects import LiveClusters, LiveObjects
 from activities.undelete.object_check import ObjectCheck
+from activities.undelete.record_selection import read_selected_records
 from activities.undelete.record_write import RecordWrite
-from activities.undelete.stuck_deletion import StuckDeletion
 from activities.undelete.undelete_activities import open_audit, run_step
 from quorate.converge import Heartbeat, Receipt
 from quorate.engine.operation import OperationRequest
-from quorate.engine.options import UndeleteOptions
 from quorate.engine.undeletion import ObjectName, Omission, UndeletedObjects
 from quorate.errors import Failed, NoAnswer, Unreachable
 from quorate.node.controllers.controller_pause import PAUSE_S
@@ -55,6 +56,7 @@ class ExactActivities:
     sources: RecordSources
     planes: ControlPlanes
     clusters: LiveClusters
+    handover: ObjectHandover
     kept_records: KeptReadings[DeletedRecords] = field(default_factory=KeptReadings)
     kept_nodes: KeptReadings[ControlNodes] = field(default_factory=KeptReadings)
     paused_at: dict[str, float] = field(default_factory=dict)  # by operation
@@ -104,7 +106,12 @@ class ExactActivities:
     def read_records(self, request: OperationRequest, past: FormerRecords) -> DeletedRecords:
         choice = get_choice(request)
         keys = self.planes.collect_keys(self.read_nodes(request, keeps_silence=choice.may_fence))
-        deleted = self.kept_records.read(request, lambda: read_deleted_records(past, keys, choice))
+
+        def open_records() -> DeletedRecords:
+            states = self.handover.take_objects(request).states or read_selected_records(past, keys, choice)
+            return open_deleted_records(states, keys, choice)
+
+        deleted = self.kept_records.read(request, open_records)
         return deleted if deleted.keys == keys else replace(deleted, keys=keys)
 
     def read_approved_records(self, task: UndeleteStepInput, past: FormerRecords) -> DeletedRecords:
@@ -155,11 +162,15 @@ class ExactActivities:
                 )
                 if (name := next((name for name in task.undeletion.creates if name in going), None)) is None:
                     return
-                stuck = StuckDeletion(name, task.undeletion, deleted.recreation)
-                with self.clusters.open_cluster(task.cluster, task.request.settings) as live:
-                    # Only this object is polled, since there may be thousands.
-                    is_going = partial(is_record_terminating, deleted, past.etcd, name)
-                    stuck.wait(is_going, live, task.patience_s - waited_s, clock, tick)
+                # Only this object is polled, since there may be thousands.
+                is_going = partial(is_record_terminating, deleted, past.etcd, name)
+                find_causes = partial(self._find_blockers, task, deleted)
+                wait_for_removal(name, is_going, find_causes, task.patience_s - waited_s, clock, tick)
+
+    def _find_blockers(self, task: UndeleteStepInput, deleted: DeletedRecords) -> tuple[Omission, ...]:
+        with suppress(Unreachable), self.clusters.open_cluster(task.cluster, task.request.settings) as live:
+            return find_blockers(live, task.undeletion, deleted.recreation, self.services.clock.time())
+        return ()
 
     def _pause_controllers(self, request: OperationRequest, ticket: Ticket, tick: Heartbeat) -> None:
         self.planes.pause_controllers(request, self.read_nodes(request), ticket, tick)
@@ -199,7 +210,7 @@ class ExactActivities:
             self.sources.open_records(task.request, tick) as past,
             self.clusters.open_cluster(task.cluster, task.request.settings) as live,
         ):
-            deleted = self.read_records(ask_for_creation(task.request), past)
+            deleted = self.read_records(task.request, past).select_for_creation(get_choice(task.request))
             audit, is_repeated = open_audit(self.services, ticket, live.url), task.is_repeated or ticket.attempt > 1
             done = ObjectCreation(task.undeletion, deleted.recreation, live, audit, tick, is_repeated).run()
             lost = self._compare_when_settled(task, deleted, past, live, tick)
@@ -239,8 +250,3 @@ class ExactActivities:
 
 def is_record_terminating(deleted: DeletedRecords, etcd: EtcdClient, name: ObjectName) -> bool:
     return any(map(is_terminating, deleted.read_present(etcd, [name]).values()))
-
-
-def ask_for_creation(request: OperationRequest) -> OperationRequest:
-    """Select the objects as on the way through the API, which leaves out what controllers create again."""
-    return replace(request, options=UndeleteOptions(replace(get_choice(request), is_exact=False)))

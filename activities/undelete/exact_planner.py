@@ -9,22 +9,21 @@ from activities.undelete.admission_fence import takes_fence, try_probe
 from activities.undelete.control_plane import LEASE_RIGHTS, ControlNodes
 from activities.undelete.controller_restart import find_leading_nodes
 from activities.undelete.deleted_records import SYSTEM_NAMESPACE_KEY, DeletedRecords
-from activities.undelete.exact_activities import ExactActivities, ask_for_creation
+from activities.undelete.exact_activities import ExactActivities
 from activities.undelete.former_records import FormerRecords
 from activities.undelete.live_objects import LiveObjects
 from activities.undelete.object_check import ObjectCheck
+from activities.undelete.state_folds import StateFolds
 from quorate.converge import Heartbeat
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Gate, Plan
 from quorate.engine.undeletion import Undeletion, Untouched
 from quorate.errors import NoAnswer
-from quorate.kubernetes.api_health import is_webhook_message
-from quorate.kubernetes.recreation import Recreation
+from quorate.kubernetes.api_health import find_dead_webhook
 from quorate.node.controllers.controller_pause import find_controller_manager
 from quorate.runbooks.undelete import WRITES_RULE, get_choice, list_undelete_gates, plan_undelete
 from quorate.undelete.exact_gates import CONTROLLERS_RULE, RECORDS_RULE
-from quorate.undelete.exact_way import ExactWay, WayFacts, choose_way
-from quorate.undelete.locked_out import ADMIN_BINDING_KEY, offer_admin_binding
+from quorate.undelete.exact_way import ExactWay, WayFacts, choose_way, list_addon_parts
 from quorate.undelete.rights import Right
 
 NO_CONTROLLER_MANAGER = (
@@ -37,42 +36,41 @@ OTHER_PREFIX = "the API server does not keep its objects under /registry/ in thi
 class ExactPlanner:
     exact: ExactActivities
 
-    def plan(self, request: OperationRequest, tick: Heartbeat) -> tuple[Plan, Recreation]:
+    def plan(
+        self, request: OperationRequest, tick: Heartbeat, folds: StateFolds | None = None
+    ) -> tuple[Plan, DeletedRecords | None]:
+        """Return the plan with its records. There are none if a gate refuses before they are read."""
         exact, choice = self.exact, get_choice(request)
         exact.kept_nodes.forget_operation(request)
-        with exact.sources.open_records(request, tick) as past:
+        with exact.sources.open_records(request, tick, folds=folds) as past:
             nodes, servers = run_both(lambda: exact.planes.survey_nodes(request), lambda: self._ask_servers(request))
             gates = list(list_cluster_gates(request, past, nodes, servers))
             if not all(gate.overridable for gate in gates):
                 nothing = Undeletion(choice.namespace, choice.selectors, choice.moment, (), (), ())
                 manifest = past.find_manifest(choice.snapshot)
                 usual_way = ExactWay.FENCE_AND_RESTART
-                return plan_undelete(request, manifest, nothing, Untouched(), gates, usual_way), Recreation()
+                return plan_undelete(request, manifest, nothing, Untouched(), gates, usual_way), None
             exact.kept_nodes.read(request, lambda: nodes)
             silent = [name for name, each in {**nodes, **servers}.items() if isinstance(each, NoAnswer)]
             url = next(name for name in servers if name not in silent)
             with exact.clusters.open_cluster(request.cluster, request.settings, url) as live:
-                plan, recreation = self._plan_objects(request, past, live, silent, gates)
-            if any(gate.id == "missing-rights" for gate in plan.refusals):
-                is_locked_out = not past.etcd.read_records([ADMIN_BINDING_KEY])
-                plan = replace(plan, ways=offer_admin_binding(request.settings, nodes) if is_locked_out else ())
-        return plan, recreation
+                return self._plan_objects(request, past, live, silent, gates)
 
     def _plan_objects(
         self, request: OperationRequest, past: FormerRecords, live: LiveObjects, silent: list[str], gates: list[Gate]
-    ) -> tuple[Plan, Recreation]:
+    ) -> tuple[Plan, DeletedRecords]:
         exact, choice = self.exact, get_choice(request)
         manifest, deleted = past.find_manifest(choice.snapshot), exact.read_records(request, past)
         undeletion, untouched, present = deleted.compare_with_etcd(choice, past.etcd)
-        gates += RECORDS_RULE.judge_case(deleted.list_problems(undeletion, present, past.etcd, live))
         settings = request.settings
         serving = exact.planes.list_serving_members(request) if settings.distribution else settings.members
         facts = WayFacts(
             choice.may_fence and takes_fence(live), deleted.has_written_owners(undeletion), silent, len(serving)
         )
         if (way := choose_way(settings, facts)) is ExactWay.CREATION:
-            deleted = exact.read_records(creating := ask_for_creation(request), past)
-            undeletion, untouched, present = deleted.compare_with_etcd(get_choice(creating), past.etcd)
+            deleted = deleted.select_for_creation(choice)
+            undeletion, untouched, present = deleted.compare_with_etcd(replace(choice, is_exact=False), past.etcd)
+        gates += RECORDS_RULE.judge_case(deleted.list_problems(undeletion, present, past.etcd, live))
         gates += list_undelete_gates(missing := find_missing_rights(undeletion, deleted, live), ())
         if not missing and way is ExactWay.FENCE_AND_RESTART:
             _, problem = find_leading_nodes(live.client, exact.read_nodes(request, keeps_silence=True))
@@ -82,7 +80,11 @@ class ExactPlanner:
         )
         is_going = bool(past.etcd.read_records(map(deleted.get_key, undeletion.creates)))
         untouched = check.complete_plan(untouched, present, is_going=is_going)
-        return plan_undelete(request, manifest, undeletion, untouched, gates, way), deleted.recreation
+        if settings.distribution and way in {ExactWay.FENCE_AND_RESTART, ExactWay.PAUSE}:
+            untouched = replace(
+                untouched, effects=(*untouched.effects, *list_addon_parts(undeletion, deleted.objects))
+            )
+        return plan_undelete(request, manifest, undeletion, untouched, gates, way), deleted
 
     def _ask_servers(self, request: OperationRequest) -> dict[str, str | NoAnswer]:
         """Return why each server rejects the probe. A webhook that blocks writes may block access reviews too."""
@@ -107,7 +109,7 @@ def list_cluster_gates(
     for answers in (servers, nodes):
         answering = {name: each for name, each in answers.items() if not isinstance(each, NoAnswer)}
         yield from CONTROLLERS_RULE.judge_case(answering if answering and choice.may_fence else answers)
-    rejections = (each for each in servers.values() if isinstance(each, str) and is_webhook_message(each))
+    rejections = (each for each in servers.values() if isinstance(each, str) and find_dead_webhook(each))
     yield from WRITES_RULE.judge_case(next(rejections, ""))
     yield from past.list_source_gates(each.snapshot for each in choice.list_states())
 

@@ -32,21 +32,21 @@ class FencedWork:
     restart: ControllerRestart | None  # None if nothing was an owner
     past: FormerRecords
     servers: list[LiveObjects]  # those that answer
-    report: Heartbeat
+    tick: Heartbeat
     renewed_at: float = field(init=False)
 
     def __post_init__(self) -> None:
         self.renewed_at = self.fence.audit.clock.monotonic()
 
-    def tick(self, text: str) -> None:
-        self.report(text)
+    def report_progress(self, text: str) -> None:
+        self.tick(text)
         if self.fence.audit.clock.monotonic() - self.renewed_at > RENEWAL_S:
-            self.renew()
+            self.renew_lease_and_timer()
 
-    def renew(self) -> None:
+    def renew_lease_and_timer(self) -> None:
         """Renew the lease before the timer, so that the timer is always due first. The leader may be another one."""
         self.renewed_at = self.fence.audit.clock.monotonic()
-        self.fence.renew()
+        self.fence.renew_lease()
         if self.restart:
             self.restart.arm_timers(self.servers[0].client)
 
@@ -83,11 +83,11 @@ class FencedActivities:
         """Put the fence up again, because it may have ended while the daemon was down."""
         with self._open_work(task, ticket, tick) as work:
             self._require_fence(task, work)
-            work.renew()
-            write = self.exact.prepare_write(task, work.past, work.servers[0], work.fence.audit, work.tick)
+            work.renew_lease_and_timer()
+            write = self.exact.prepare_write(task, work.past, work.servers[0], work.fence.audit, work.report_progress)
             done = write.write_objects(work.servers, is_repeated=ticket.attempt > 1, is_fenced=True)
             self.exact.services.clock.sleep(WATCH_S)
-            work.renew()
+            work.renew_lease_and_timer()
         return encode_undeleted_objects(done)
 
     def _remove_records(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> None:
@@ -120,7 +120,7 @@ class FencedActivities:
         objects = self.exact.read_approved_records(task, work.past).objects
         work.fence.put_up(build_fence_scope(task.undeletion, objects))
         for server in work.servers:
-            work.fence.prove(server, work.report)
+            work.fence.require_enforcement(server, work.tick)
 
     def _build_restart(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> ControllerRestart | None:
         if not task.undeletion.restarts_controllers:

@@ -1,16 +1,14 @@
 """Read the records that a cluster had at a revision: from etcd's own history, or else from a backup and the log."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import dataclass, field
 from functools import cached_property
-from pathlib import Path
 from typing import TypeVar
 
 from activities.continuous.change_log import ChangeLog
-from activities.continuous.fold import Fold, check_fold_room, open_fold
 from activities.engine.services import Services
-from activities.streams.snapshot_reader import read_snapshot
+from activities.undelete.state_folds import StateFolds
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, find_backup
 from quorate.continuous.changes import Moment
@@ -41,13 +39,21 @@ class RecordState:
     read_records: Callable[[Iterable[bytes]], Records]
 
 
+@dataclass(frozen=True, slots=True)
+class SelectedRecords:
+    """The records of one state that an undelete may reach."""
+
+    records: Records = field(repr=False)
+    volumes: Records = field(default_factory=dict, repr=False)  # of the claims among them
+
+
 @dataclass(frozen=True)
 class FormerRecords:
     """The past of one cluster. `etcd` is one of its members that has a quorum."""
 
     etcd: EtcdClient
     log: ChangeLog
-    fold_directory: Path
+    folds: StateFolds
     tick: Heartbeat
 
     @cached_property
@@ -86,7 +92,7 @@ class FormerRecords:
                         lambda keys: etcd.read_records(keys, revision),
                     )
                 )
-        with open_state_fold(self.log, self.find_manifest(snapshot), moment, self.fold_directory, self.tick) as fold:
+        with self.folds.open_fold(self.log, self.find_manifest(snapshot), moment, self.tick) as fold:
             return read(
                 RecordState(
                     lambda prefix: (key for key in fold.list_keys() if key.startswith(prefix)), fold.read_records
@@ -130,18 +136,6 @@ class FormerRecords:
         return list_ancestor_ids(self.cluster_id, load_lineages(self.log.store, self.log.cluster))
 
 
-@contextmanager
-def open_state_fold(
-    log: ChangeLog, manifest: Manifest, moment: Moment | None, directory: Path, tick: Heartbeat
-) -> Iterator[Fold]:
-    check_fold_room(directory, manifest.size_bytes)
-    chunks = read_snapshot(log.store, log.cipher, manifest, log.identities)
-    reader = log.build_reader(moment, manifest.revision) if moment else lambda: iter(())
-    revision = (moment or manifest).revision
-    with open_fold(chunks, reader, revision, directory=directory, tick=tick) as fold:
-        yield fold
-
-
 @dataclass(frozen=True, slots=True)
 class RecordSources:
     """Connects to the first member of a cluster that has a quorum, and to its change log."""
@@ -152,8 +146,14 @@ class RecordSources:
 
     @contextmanager
     def open_records(
-        self, request: OperationRequest, tick: Heartbeat, ticket: Ticket | None = None
+        self,
+        request: OperationRequest,
+        tick: Heartbeat,
+        ticket: Ticket | None = None,
+        *,
+        folds: StateFolds | None = None,
     ) -> Iterator[FormerRecords]:
+        """`folds` are those of a command, which may have read the backup already."""
         reasons = list[str]()
         for target in (build_etcd_target(request.settings, each) for each in request.settings.members):
             with ExitStack() as stack:
@@ -165,7 +165,8 @@ class RecordSources:
                 except (Unreachable, Failed) as error:
                     reasons.append(str(error))
                     continue
-                yield FormerRecords(etcd, self.open_log(request), self.services.fold_directory, tick)
+                folds = folds or stack.enter_context(closing(StateFolds(self.services.fold_directory)))
+                yield FormerRecords(etcd, self.open_log(request), folds, tick)
                 return
         message = f"no member of {request.cluster} answers with a quorum: {'; '.join(reasons)}"
         raise Unreachable(message, next=advise("inspect", request.cluster))

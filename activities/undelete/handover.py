@@ -1,4 +1,4 @@
-"""Pass the objects that a command has read to the daemon of the same state directory, in an encrypted file.
+"""Pass what the command of an undelete has read to the daemon of the same state directory, in an encrypted file.
 
 The daemon has the key only in its memory, so a file that a killed process leaves behind is of no use to anybody.
 Both ends trust these files, so they use them only if no other account can write the state directory. If any part of a
@@ -14,6 +14,9 @@ from dataclasses import asdict, dataclass, field
 from functools import partial
 from pathlib import Path
 
+from pydantic import ConfigDict, with_config
+
+from activities.undelete.former_records import SelectedRecords
 from quorate.engine.operation import OperationRequest
 from quorate.engine.operation_records import get_type_adapter
 from quorate.errors import QuorateError
@@ -24,6 +27,15 @@ from quorate.runbooks.undelete import get_choice
 RECIPIENT_FILE = "daemon.recipient"  # the public key of the running daemon
 OBJECTS_FILE = "daemon.{operation}.age"
 FAILURES = (OSError, ValueError, LookupError, QuorateError)
+
+
+@with_config(ConfigDict(ser_json_bytes="base64", val_json_bytes="base64"))
+@dataclass(frozen=True, slots=True)
+class FormerContent:
+    """What a command has read: the objects for the way through the API, and else the records of each state."""
+
+    recreation: Recreation | None = field(default=None, repr=False)
+    states: tuple[SelectedRecords, ...] = ()
 
 
 @dataclass
@@ -47,27 +59,27 @@ class ObjectHandover:
             yield
 
     @contextmanager
-    def offer_objects(self, request: OperationRequest, recreation: Recreation) -> Iterator[None]:
+    def offer_objects(self, request: OperationRequest, content: FormerContent) -> Iterator[None]:
         """Leave the objects for the daemon until it takes them, or until the block ends."""
 
         def encrypt_objects() -> bytes:
             recipient = read_own_file(self.state / RECIPIENT_FILE).decode()
-            return b"".join(self.cipher.encrypted((encode_objects(request, recreation),), (recipient,)))
+            return b"".join(self.cipher.encrypted((encode_content(request, content),), (recipient,)))
 
         with keep_file(self._build_path(request), encrypt_objects):
             yield
 
-    def take_objects(self, request: OperationRequest) -> Recreation | None:
-        """Return the objects that were read for exactly this request; None if there are none."""
+    def take_objects(self, request: OperationRequest) -> FormerContent:
+        """Return what was read for exactly this request. It is empty if nothing was."""
         path = self._build_path(request)
         with suppress(*FAILURES):
             encrypted = read_own_file(path)
             path.unlink()
-            offered = json.loads(self._decrypt(encrypted))
-            recreation: Recreation = get_type_adapter(Recreation).validate_python(offered["objects"])
-            if json.loads(encode_objects(request, recreation)) == offered:  # another version may have other fields
-                return recreation
-        return None
+            offered = self._decrypt(encrypted)
+            content: FormerContent = get_type_adapter(FormerContent).validate_json(offered.partition(b"\n")[2])
+            if encode_content(request, content) == offered:  # another version may have other fields
+                return content
+        return FormerContent()
 
     def _decrypt(self, data: bytes) -> bytes:
         cipher = self.build_cipher({"IDENTITY": self.identity})
@@ -77,10 +89,10 @@ class ObjectHandover:
         return self.state / OBJECTS_FILE.format(operation=request.operation)
 
 
-def encode_objects(request: OperationRequest, recreation: Recreation) -> bytes:
-    """Encode the objects with all that decides what the daemon would read itself."""
+def encode_content(request: OperationRequest, content: FormerContent) -> bytes:
+    """Encode the content, after a line with all that decides what the daemon would read itself."""
     source = (request.cluster, request.store.place, request.settings.trust, asdict(get_choice(request)))
-    return json.dumps({"source": source, "objects": asdict(recreation)}).encode()
+    return b"\n".join((json.dumps(source).encode(), get_type_adapter(FormerContent).dump_json(content)))
 
 
 def read_own_file(path: Path) -> bytes:

@@ -7,9 +7,10 @@ from urllib.parse import quote
 
 from activities.cluster.tunnels import Tunnels, tunnel_to_api_server
 from quorate.advice import advise
-from quorate.engine.undeletion import ObjectName, UndeleteChoice, Undeletion, Untouched
+from quorate.engine.undeletion import ObjectName, Omission, UndeleteChoice, Undeletion, Untouched
 from quorate.errors import Denied, Refusal, Unreachable
 from quorate.inventory.models import Cluster
+from quorate.kubernetes.api_health import advise_webhook_removal, find_dead_webhook
 from quorate.kubernetes.kinds import KubeObject
 from quorate.kubernetes.object_content import FieldDifference, build_replacement, compare_content
 from quorate.kubernetes.recreation import RecreatedObject, Recreation
@@ -44,6 +45,7 @@ class LiveObjects:
 
     url: str
     client: KubeObjectClient
+    kubeconfig: str = ""  # its reference, for the commands that Quorate advises
     resources: dict[tuple[str, str], Resource] = field(default_factory=dict)  # by API version and kind
     discovered: set[str] = field(default_factory=set)  # API versions
     answers: dict[Right, bool] = field(default_factory=dict)
@@ -124,6 +126,14 @@ class LiveObjects:
             present,
         )
 
+    def explain_rejection(self, subject: str, reason: str) -> Omission:
+        """If a webhook cannot be called, add the command that removes it."""
+        if not (webhook := find_dead_webhook(reason)):
+            return Omission(subject, reason)
+        owners = tuple(self.client.list_webhook_owners(webhook))
+        advice = advise_webhook_removal(webhook, owners, kubeconfig=self.kubeconfig, url=self.url)
+        return Omission(subject, reason, next=str(advice))
+
     def build_right(self, verb: str, name: ObjectName) -> Right | None:
         """Return the right to do this with objects of the kind; None if the cluster does not serve it."""
         if (resource := self.find_resource(name)) is None:
@@ -194,7 +204,7 @@ class LiveClusters:
                 except Unreachable as error:
                     reasons.append(str(error))
                     continue
-                yield LiveObjects(url, client)
+                yield LiveObjects(url, client, settings.kubernetes.kubeconfig)
                 return
         subject = f"an API server of {cluster} is not ready" if only_url else f"no API server of {cluster} is ready"
         message = f"{subject}: {'; '.join(reasons)}"

@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
 
+from activities.undelete.deletion_wait import find_blockers
 from activities.undelete.live_objects import LiveObjects
-from activities.undelete.stuck_deletion import find_blockers
 from quorate.converge import Clock, Heartbeat
 from quorate.engine.undeletion import ObjectName, Omission, Undeletion, Untouched
 from quorate.errors import Forbidden, Refusal

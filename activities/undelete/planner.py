@@ -15,7 +15,7 @@ def plan_chosen_undelete(
 ) -> Plan:
     choice = get_choice(request)
     if choice.prefix:
-        return keys.plan(request, ignore_message)
+        return keys.plan(request, ignore_message)[0]
     if choice.is_exact:
         return ExactPlanner(records).plan(request, ignore_message)[0]
     return objects.plan(request)

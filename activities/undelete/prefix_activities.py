@@ -9,8 +9,10 @@ from temporalio import activity
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.undelete.deleted_objects import KeptReadings
-from activities.undelete.former_records import FormerRecords, Records, RecordSources, RecordState
+from activities.undelete.former_records import FormerRecords, Records, RecordSources, RecordState, SelectedRecords
+from activities.undelete.handover import ObjectHandover
 from activities.undelete.record_write import remove_written_records, write_absent_records
+from activities.undelete.state_folds import StateFolds
 from activities.undelete.undelete_activities import run_step
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.continuous.bursts import PLAIN_NAME
@@ -33,11 +35,14 @@ KEYS_LISTED = 1000  # for each reason
 class PrefixActivities:
     services: Services
     sources: RecordSources
+    handover: ObjectHandover
     kept: KeptReadings[Records] = field(default_factory=KeptReadings)
 
-    def plan(self, request: OperationRequest, tick: Heartbeat) -> Plan:
+    def plan(
+        self, request: OperationRequest, tick: Heartbeat, folds: StateFolds | None = None
+    ) -> tuple[Plan, SelectedRecords]:
         choice = get_choice(request)
-        with self.sources.open_records(request, tick) as past:
+        with self.sources.open_records(request, tick, folds=folds) as past:
             former, manifest = self._read_former(request, past), past.find_manifest(choice.snapshot)
             present, gates = past.etcd.read_records(former), list(past.list_source_gates([manifest.id]))
         revision, missing = (choice.moment or manifest).revision, sorted(former.keys() - present.keys())
@@ -51,7 +56,7 @@ class PrefixActivities:
             again = advise("undelete", request.cluster, "--prefix", choice.prefix, "--revision", str(revision))
             lost = (Omission(f"{rest} further keys", "they do not fit into one operation", next=str(again)), *lost)
         undeletion = Undeletion("", (), choice.moment, (), (), (), prefix=choice.prefix, keys=keys)
-        return plan_undelete(request, manifest, undeletion, Untouched(lost=lost), gates)
+        return plan_undelete(request, manifest, undeletion, Untouched(lost=lost), gates), SelectedRecords(former)
 
     @activity.defn(name="prefix.write", no_thread_cancel_exception=True)
     def write_keys(self, task: UndeleteStepInput) -> Receipt:
@@ -78,7 +83,11 @@ class PrefixActivities:
                 )
             return state.read_records(key for key in keys if not deleted or decode_key(key) in deleted)
 
-        return self.kept.read(request, lambda: past.read_state(choice.snapshot, choice.moment, read_prefix))
+        def read_records() -> Records:
+            offered = self.handover.take_objects(request).states
+            return offered[0].records if offered else past.read_state(choice.snapshot, choice.moment, read_prefix)
+
+        return self.kept.read(request, read_records)
 
     def _read_approved(self, task: UndeleteStepInput, past: FormerRecords) -> Records:
         approved = set(task.undeletion.keys)

@@ -17,6 +17,7 @@ from activities.undelete.undelete_activities import open_audit, run_step
 from quorate.continuous.object_keys import decode_key, name_key
 from quorate.converge import Heartbeat, Receipt
 from quorate.engine.operation import OperationRequest
+from quorate.engine.recovery_option import RecoveryOption
 from quorate.engine.reversion import RevertedItems, RevertItem
 from quorate.engine.undeletion import Omission
 from quorate.errors import BadInput, Failed, Forbidden, Refusal
@@ -59,6 +60,9 @@ class KeyVersions:
     def list_kept_fields(self, _key: bytes, _former: StoredRecord, _present: StoredRecord, /) -> list[str]:
         return []
 
+    def explain_failure(self, name: str, error: Refusal | Forbidden) -> Omission:
+        return Omission(name, str(error))
+
     def write(self, key: bytes, former: StoredRecord, present: StoredRecord, _audit: AuditWriter, /) -> None:
         if not self.etcd.commit_write(GuardedWrite({key: present.revision}, {key: former})):
             raise Refusal(CHANGED_REASON)
@@ -75,6 +79,16 @@ class ObjectVersions:
     @cached_property
     def keys(self) -> RecordKeys:
         return self.planes.collect_keys(self.planes.survey_nodes(self.request))
+
+    @cached_property
+    def ways_to_rights(self) -> tuple[RecoveryOption, ...]:
+        return self.planes.offer_admin_binding(self.request)
+
+    def explain_failure(self, name: str, error: Refusal | Forbidden) -> Omission:
+        """Add the command that leads out of a deleted role binding or a dead webhook."""
+        for way in self.ways_to_rights if isinstance(error, Forbidden) else ():
+            return Omission(name, f"{error}; {way.what}", next=way.command)
+        return self.live.explain_rejection(name, str(error))
 
     def decode_record(self, key: bytes, value: bytes) -> KubeObject | None:
         return self.keys.decode_record(key, value) if is_encrypted(value) else decode_stored_object(value)
@@ -168,7 +182,7 @@ class RevertActivities:
                     ItemWrite(past.etcd, versions, audit, key, item).run(former.get(key), seen.get(key))
                     done.append(item)
                 except (Refusal, Forbidden) as error:
-                    left_alone.append(Omission(name, str(error)))
+                    left_alone.append(versions.explain_failure(name, error))
         return encode_reverted_items(RevertedItems(tuple(done), tuple(left_alone), reversion.kept))
 
 

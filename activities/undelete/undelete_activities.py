@@ -11,14 +11,14 @@ from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.undelete.creation import ObjectCreation
 from activities.undelete.deleted_objects import DeletedObjects
+from activities.undelete.deletion_wait import find_blockers, wait_for_removal
 from activities.undelete.live_objects import LiveClusters, LiveObjects
 from activities.undelete.object_check import ObjectCheck
-from activities.undelete.stuck_deletion import StuckDeletion
 from quorate.backup.catalogue import Manifest, find_backup
 from quorate.converge import Clock, Heartbeat, Receipt
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
-from quorate.engine.undeletion import ObjectName, Undeletion
+from quorate.engine.undeletion import ObjectName, Omission, Undeletion
 from quorate.kubernetes.recreation import Recreation
 from quorate.ports import ObjectStores
 from quorate.remote.command import Ticket
@@ -99,10 +99,12 @@ def wait_until_gone(
     def is_going(name: ObjectName) -> bool:
         return bool((found := live.read_object(name)) and is_terminating(found))
 
+    def find_causes() -> tuple[Omission, ...]:
+        return find_blockers(live, undeletion, Recreation(), clock.time())
+
     deadline = clock.monotonic() + patience_s
     for name in filter(is_going, undeletion.creates):
-        stuck = StuckDeletion(name, undeletion, Recreation())
-        stuck.wait(partial(is_going, name), live, deadline - clock.monotonic(), clock, tick)
+        wait_for_removal(name, partial(is_going, name), find_causes, deadline - clock.monotonic(), clock, tick)
 
 
 def open_audit(services: Services, ticket: Ticket, place: str) -> AuditWriter:

@@ -18,19 +18,19 @@ class Action:
     writes: tuple[Version, ...] = ()
 
     @property
-    def changed(self) -> list[Version]:
+    def edits(self) -> list[Version]:
         """The first changes of what existed before the action."""
-        created = {each.key for each in self.created}
+        created = {each.key for each in self.creations}
         return [each for each in self.writes if each.action is VersionAction.CHANGED and each.key not in created]
 
     @property
-    def created(self) -> list[Version]:
+    def creations(self) -> list[Version]:
         return [each for each in self.writes if each.action is VersionAction.CREATED]
 
     @property
     def id(self) -> int:
         """The revision of the first change that an undelete or a revert takes back."""
-        return next((each.revision for each in self.changed or self.writes), self.burst.first_revision)
+        return next((each.revision for each in self.edits or self.writes), self.burst.first_revision)
 
     @property
     def at(self) -> float:
@@ -43,7 +43,7 @@ class Action:
     def advise_undoing(self, cluster: str) -> Advice:
         if self.burst.is_deletion:
             return self.burst.advise_undoing(cluster)
-        can_revert = self.changed and self.burst.advise_undoing(cluster)
+        can_revert = self.edits and self.burst.advise_undoing(cluster)
         return advise("revert", cluster, "--change", str(self.id)) if can_revert else NO_ADVICE
 
 

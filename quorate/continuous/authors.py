@@ -23,10 +23,10 @@ from quorate.kubernetes.scaled_fields import (
     replace_field,
 )
 from quorate.kubernetes.storage_names import RESOURCE_NAMES
-from quorate.kubernetes.written_fields import USER_MANAGERS, list_field_managers
+from quorate.kubernetes.stored_objects import list_images
+from quorate.kubernetes.written_fields import QUORATE_MANAGERS, USER_MANAGERS, list_field_managers
 
 MANAGER_LATE_S = 5.0  # a field manager whose time is so much older than a put has not made that put
-QUORATE_MANAGERS = frozenset({"quorate", "quorate-undelete"})
 AUTOMATIC_LABEL = "kube-aggregator.kubernetes.io/automanaged"
 AUTOMATIC_OBJECTS = frozenset({"configmaps/kube-root-ca.crt", "serviceaccounts/default"})
 ALLOCATIONS = RESOURCE_NAMES["ranges"]
@@ -58,12 +58,21 @@ class RecordTrace:
 
     content_hash: int  # without the replicas
     replicas_hash: int
+    images_hash: int
     manager_hashes: tuple[int, ...]
     has_owner: bool
     is_passing: bool  # it belongs to Pods or Jobs, or Kubernetes keeps it for itself
 
     def has_same_content(self, other: "RecordTrace") -> bool:
         return (self.content_hash, self.replicas_hash) == (other.content_hash, other.replicas_hash)
+
+    def list_changed_fields(self, other: "RecordTrace") -> tuple[str, ...]:
+        """Name the two fields that people change most often. Others may differ too."""
+        is_changed = {
+            "image": self.images_hash != other.images_hash,
+            "replicas": self.replicas_hash != other.replicas_hash,
+        }
+        return tuple(filter(is_changed.get, is_changed))
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +101,7 @@ def trace_record(stored: KubeObject) -> RecordTrace:
     return RecordTrace(
         content_hash=hash(repr(content)),
         replicas_hash=hash(repr(replicas)),
+        images_hash=hash(list_images(stored)),
         manager_hashes=tuple(hash(repr(each)) for each in list_field_managers(stored)),
         has_owner=bool(owner_kinds),
         is_passing=bool(owner_kinds and owner_kinds <= PASSING_OWNER_KINDS)
@@ -112,20 +122,26 @@ def find_author(record: RecordChange) -> Author:
     if key.resource == ALLOCATIONS or (change.version == 1 and str(key) in AUTOMATIC_OBJECTS):
         return UNNAMED_CONTROLLER
     if stored and (authors := [judge_manager(each, stored) for each in list_writers(record, stored)]):
-        # Without the record before, a controller that answers within a second cannot be told from the person.
+        # Several managers may have written in the same second. If the record before is known, each has changed
+        # something, so a person among them counts. If not, a controller may only have answered the person.
         choose = min if record.before or change.version == 1 else max
         return choose(authors, key=lambda each: list(AuthorKind).index(each.kind))
     is_orphan = stored and stored["kind"] == "ReplicaSet" and "pod-template-hash" in get_labels(stored)
-    return UNNAMED_CONTROLLER if is_orphan or is_derived(key, record.after) else UNKNOWN_AUTHOR
+    return (
+        UNNAMED_CONTROLLER
+        if is_orphan or is_derived(key, has_owner=not record.after or record.after.has_owner)
+        else UNKNOWN_AUTHOR
+    )
 
 
 def is_routine_deletion(key: ObjectKey, trace: RecordTrace | None) -> bool:
-    return key.resource in PASSING_RESOURCES or is_derived(key, trace) or bool(trace and trace.is_passing)
+    is_passing = key.resource in PASSING_RESOURCES or bool(trace and trace.is_passing)
+    return is_passing or is_derived(key, has_owner=not trace or trace.has_owner)
 
 
-def is_derived(key: ObjectKey, trace: RecordTrace | None) -> bool:
+def is_derived(key: ObjectKey, *, has_owner: bool) -> bool:
     """Tell whether a controller makes the object. People make Pods and ReplicaSets too, which then have no owner."""
-    return key.is_derived and not (key.resource in {"pods", "replicasets"} and trace and not trace.has_owner)
+    return key.is_derived and (has_owner or key.resource not in {"pods", "replicasets"})
 
 
 def is_written_back(record: RecordChange) -> bool:
@@ -157,7 +173,7 @@ def judge_manager(entry: ManagerEntry, stored: KubeObject) -> Author:
         return Author(AuthorKind.QUORATE, name)
     if name in USER_MANAGERS or name.startswith("kubectl"):
         return Author(AuthorKind.PERSON, name)
-    # An operator is known by the owner that it has set.
+    # The name of an operator is unknown, but only an operator sets the owner that controls an object.
     is_owner = get_controller(stored) and get_field(entry, ("fieldsV1", "f:metadata", "f:ownerReferences"))
     is_controller = is_owner or name in SYSTEM_MANAGERS or is_autoscaler(entry)
     return Author(AuthorKind.CONTROLLER if is_controller else AuthorKind.PERSON, name)

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from quorate.continuous.authors import AUTOMATIC_OBJECTS, AuthorKind, RecordChange, find_author
+from quorate.continuous.authors import AUTOMATIC_OBJECTS, AuthorKind, RecordChange, find_author, is_derived
 from quorate.continuous.bursts import BURST_GAP_S, Burst, BurstAction, BurstPlace
 from quorate.continuous.changes import Change, Transaction
 from quorate.continuous.object_keys import ObjectKey, decode_key, parse_object_key
@@ -269,8 +269,7 @@ class BurstCollector:
         return burst in self.with_cluster_owner and self.has_owner.get(raw_key, bool(key.namespace))
 
     def _is_routine(self, raw_key: bytes, key: ObjectKey) -> bool:
-        is_bare = key.resource in {"pods", "replicasets"} and self.has_owner.get(raw_key) is False
-        return key.is_derived and not is_bare
+        return is_derived(key, has_owner=self.has_owner.get(raw_key, True))
 
     def _is_newer_than(self, key: bytes, burst: Burst) -> bool:
         return self.written_at.get(key, 0) > burst.first_revision

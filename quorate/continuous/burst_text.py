@@ -7,6 +7,7 @@ from os.path import commonprefix
 from quorate.continuous.actions import Action
 from quorate.continuous.bursts import Burst, BurstAction
 from quorate.continuous.object_keys import decode_key, name_key
+from quorate.continuous.versions import Version
 from quorate.text.quantities import format_seconds
 
 GROUPS_SHOWN = 6
@@ -58,7 +59,7 @@ def describe_deletion(burst: Burst) -> str:
     if burst.place.is_bulk:
         return describe_burst(burst)
     first = [key for key in burst.targets if key not in burst.routine] or list(burst.targets or burst.keys)
-    return f"deleted {list_first_names(first, burst.total, burst.place.namespace)}"
+    return f"deleted {list_first_names((name_key(key, burst.place.namespace) for key in first), burst.total)}"
 
 
 def describe_action(action: Action) -> list[str]:
@@ -67,15 +68,19 @@ def describe_action(action: Action) -> list[str]:
     if burst.is_deletion:
         return [describe_deletion(burst)]
     if not action.writes:
-        return [f"wrote {list_first_names(burst.keys, burst.total, namespace)}"]
-    parts = {"changed": action.changed, "created": action.created}
+        return [f"wrote {list_first_names((name_key(key, namespace) for key in burst.keys), burst.total)}"]
+    parts = {"changed": action.edits, "created": action.creations}
     return [
-        f"{verb} {list_first_names((each.key for each in writes), len(writes), namespace)}"
+        f"{verb} {list_first_names((name_version(each, namespace) for each in writes), len(writes))}"
         for verb, writes in parts.items()
         if writes
     ]
 
 
-def list_first_names(keys: Iterable[bytes], count: int, namespace: str) -> str:
-    names = [name_key(key, namespace) for key in islice(keys, ACTION_NAMES_SHOWN)]
-    return ", ".join(names) + (f" and {count - len(names)} more" if count > len(names) else "")
+def name_version(version: Version, namespace: str) -> str:
+    return name_key(version.key, namespace) + (f" ({', '.join(version.fields)})" if version.fields else "")
+
+
+def list_first_names(names: Iterable[str], count: int) -> str:
+    shown = list(islice(names, ACTION_NAMES_SHOWN))
+    return ", ".join(shown) + (f" and {count - len(shown)} more" if count > len(shown) else "")

@@ -34,6 +34,7 @@ class Version:
     revision: int
     at: float
     author: Author = UNKNOWN_AUTHOR
+    fields: tuple[str, ...] = ()  # that are known to have changed
 
 
 @dataclass(slots=True)
@@ -65,7 +66,8 @@ def find_version(record: RecordChange) -> Version | None:
         action = VersionAction.CHANGED
     else:
         return None
-    return Version(change.key, action, transaction.revision, transaction.not_after, find_author(record))
+    fields = record.before.list_changed_fields(record.after) if record.before and record.after else ()
+    return Version(change.key, action, transaction.revision, transaction.not_after, find_author(record), fields)
 
 
 def has_new_content(record: RecordChange) -> bool:

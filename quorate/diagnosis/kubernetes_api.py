@@ -15,7 +15,7 @@ from quorate.diagnosis.startup import (
     list_stale_leases,
 )
 from quorate.errors import CredentialUnreadable, Forbidden, NoAnswer
-from quorate.kubernetes.api_health import WEBHOOK_KINDS, ApiHealth, WebhookRejection
+from quorate.kubernetes.api_health import ApiHealth, WebhookRejection, advise_webhook_removal
 from quorate.node.supervision.supervised_processes import get_process
 from quorate.text.quantities import format_seconds
 
@@ -51,19 +51,12 @@ def diagnose_fence(case: DiagnosisContext) -> Iterator[Finding]:
 
 
 def report_webhook(case: DiagnosisContext, url: str, rejection: WebhookRejection) -> Finding:
-    """The command names the cluster, because the current context of kubectl may be that of another one."""
     assert case.settings.kubernetes
     message = f"the admission webhook {rejection.webhook} blocks writes"
     verb = "denies" if rejection.is_denial else "cannot be called, so the API server rejects"
     fact = f"it {verb} a write of {rejection.resource}; etcd serves, so do NOT restore"
-    kind, _, path = case.settings.kubernetes.kubeconfig.partition(":")
-    cluster = (*(("--kubeconfig", path) if kind == "file" else ()), "--server", url)
-    if owners := rejection.configurations:
-        comment = "only if you cannot repair the webhook; save it first with `get -o yaml`"
-        advice = Advice("kubectl delete", (*owners, *cluster), comment)
-    else:
-        comment = f"delete the configuration that has {rejection.webhook}"
-        advice = Advice("kubectl get", (",".join(WEBHOOK_KINDS), "-o", "yaml", *cluster), comment)
+    kubeconfig = case.settings.kubernetes.kubeconfig
+    advice = advise_webhook_removal(rejection.webhook, rejection.configurations, kubeconfig=kubeconfig, url=url)
     return Finding("webhook-blocks", "FAIL", message, rejection.reason, advice, facts=(("", fact),))
 
 

@@ -2,11 +2,13 @@
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
+
+from quorate.advice import Advice
 
 WEBHOOK_KINDS = ("validatingwebhookconfiguration", "mutatingwebhookconfiguration")
 # The API server names a webhook only in the message of its answer.
@@ -49,9 +51,20 @@ def parse_webhook_rejection(resource: str, answer: str) -> WebhookRejection | No
     return None
 
 
-def is_webhook_message(message: str) -> bool:
-    """Tell whether the message of an API server says that a webhook cannot be called."""
-    return bool(_FAILED_CALL.search(message))
+def find_dead_webhook(message: str) -> str:
+    """Return the webhook that cannot be called, by the message of an API server; "" if there is none."""
+    return match[1] if (match := _FAILED_CALL.search(message)) else ""
+
+
+def advise_webhook_removal(webhook: str, configurations: Sequence[str], *, kubeconfig: str, url: str) -> Advice:
+    """The command names the cluster, because the current context of kubectl may be that of another one."""
+    kind, _, path = kubeconfig.partition(":")
+    cluster = (*(("--kubeconfig", path) if kind == "file" else ()), "--server", url)
+    if configurations:
+        comment = "only if you cannot repair the webhook; save it first with `get -o yaml`"
+        return Advice("kubectl delete", (*configurations, *cluster), comment)
+    comment = f"delete the configuration that has {webhook}"
+    return Advice("kubectl get", (",".join(WEBHOOK_KINDS), "-o", "yaml", *cluster), comment)
 
 
 def parse_leader_lease(lease: Mapping[str, Any]) -> LeaderLease | None:

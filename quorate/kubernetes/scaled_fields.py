@@ -17,9 +17,9 @@ def is_autoscaler(entry: Mapping[str, Any]) -> bool:
     return entry.get("subresource") == "scale" and entry.get("manager") in SCALING_MANAGERS
 
 
-def list_autoscaled_paths(each: KubeObject) -> list[FieldPath]:
+def list_autoscaled_paths(stored: KubeObject) -> list[FieldPath]:
     """List the fields that an autoscaler manages. A custom resource may have its replicas anywhere."""
-    entries = filter(is_autoscaler, each["metadata"].get("managedFields") or ())
+    entries = filter(is_autoscaler, stored["metadata"].get("managedFields") or ())
     return [path for entry in entries for path in list_leaf_paths(entry.get("fieldsV1") or {})]
 
 
@@ -29,18 +29,18 @@ def list_leaf_paths(fields: Mapping[str, Any]) -> Iterator[FieldPath]:
             yield from ((name[2:], *rest) for rest in (list_leaf_paths(inner) if inner else [()]))
 
 
-def get_field(each: Any, path: FieldPath) -> Any:
+def get_field(fields: Any, path: FieldPath) -> Any:
     for name in path:
-        each = each.get(name) if isinstance(each, dict) else None
-    return each
+        fields = fields.get(name) if isinstance(fields, dict) else None
+    return fields
 
 
-def replace_field(each: dict[str, Any], path: FieldPath, value: Any) -> dict[str, Any]:
+def replace_field(fields: dict[str, Any], path: FieldPath, value: Any) -> dict[str, Any]:
     """Return a copy with another value in a field. None removes the field."""
-    name, inner = path[0], each.get(path[0])
+    name, inner = path[0], fields.get(path[0])
     if path[1:]:
-        return each | {name: replace_field(inner, path[1:], value)} if isinstance(inner, dict) else each
-    return {key: own for key, own in each.items() if key != name} if value is None else each | {name: value}
+        return fields | {name: replace_field(inner, path[1:], value)} if isinstance(inner, dict) else fields
+    return {key: own for key, own in fields.items() if key != name} if value is None else fields | {name: value}
 
 
 def keep_autoscaled_fields(former: KubeObject, present: KubeObject) -> KubeObject:

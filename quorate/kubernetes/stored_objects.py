@@ -8,6 +8,7 @@ The numbers are those of the files `generated.proto` in k8s.io/api and k8s.io/ap
 import json
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
@@ -179,6 +180,9 @@ SCHEMA_BY_KIND: dict[str, Schema] = {
     ),
 }
 
+TEMPLATE_FIELD_BY_KIND = {"DaemonSet": f"{UNNAMED}2", "Deployment": f"{UNNAMED}3", "StatefulSet": f"{UNNAMED}3"}
+POD_TEMPLATE = {2: ("spec", define_message({2: ("containers", define_list(define_message(define_texts(image=2))))}))}
+
 
 def decode_stored_object(value: bytes) -> KubeObject | None:
     """Decode the value of a record; None if it is encrypted, or is no object."""
@@ -199,6 +203,14 @@ def encode_stored_object(each: KubeObject) -> bytes:
     kind = encode_message({"apiVersion": each["apiVersion"], "kind": each["kind"]}, OBJECT_TYPE)
     fields = encode_message(each, get_schema(each["kind"]))
     return PROTOBUF_PREFIX + encode_protobuf_field(1, kind) + encode_protobuf_field(2, fields)
+
+
+def list_images(each: KubeObject) -> tuple[str, ...]:
+    """List the images of a workload. Its template keeps its number, so that only the API server names its fields."""
+    with suppress(ValueError, LookupError, TypeError, AttributeError):
+        template = decode_message(each["spec"][TEMPLATE_FIELD_BY_KIND[each["kind"]]][-1], POD_TEMPLATE)
+        return tuple(container["image"] for container in template["spec"]["containers"])
+    return ()
 
 
 def get_schema(kind: str) -> Schema:

@@ -10,6 +10,9 @@ from typing import Any
 from quorate.kubernetes.kinds import KubeObject, get_annotations
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+# The field manager of a new object until it has its owners and its former managers. It marks unfinished work.
+CREATING_MANAGER = "quorate-undelete"
+QUORATE_MANAGERS = frozenset({"quorate", CREATING_MANAGER})
 USER_MANAGERS = frozenset(
     {"argocd-controller", "helm", "helm-controller", "kubectl", "kubectl-create", "kustomize-controller"}
 )

@@ -13,6 +13,7 @@ from quorate.engine.plan import Plan
 from quorate.engine.reversion import Reversion, RevertedItems
 from quorate.engine.runbook import Ending, Judgement, Outcome, Runbook
 from quorate.engine.step_input import ClusterStepInput
+from quorate.engine.undeletion import Omission
 from quorate.errors import BadInput
 from quorate.kubernetes.storage_names import REGISTRY_PREFIX
 from quorate.runbooks.undelete import INCOMPLETE, READING_S, build_approved_plan, check_prefix
@@ -49,13 +50,17 @@ def encode_reverted_items(done: RevertedItems) -> dict[str, str]:
     return {"items": get_type_adapter(RevertedItems).dump_json(done).decode()}
 
 
+def advise_after_revert(left_alone: Sequence[Omission]) -> str:
+    return next((each.next for each in left_alone if each.next), str(REVERT_PAGE))
+
+
 def add_reverted_items(result: OperationResult, receipts: Sequence[Receipt]) -> OperationResult:
     done = get_type_adapter(RevertedItems).validate_json(receipts[0].facts["items"]) if receipts else RevertedItems()
     return replace(
         result,
         outcome=INCOMPLETE if done.left_alone else result.outcome,
         findings=tuple(f"not reverted: {each}" for each in done.left_alone),
-        next=str(REVERT_PAGE) if done.left_alone else "",
+        next=advise_after_revert(done.left_alone) if done.left_alone else "",
         reverted=done,
     )
 

@@ -304,6 +304,7 @@ def add_undeleted_objects(result: OperationResult, plan: Plan, receipts: Sequenc
         left_out=untouched.left_out,
     )
     is_incomplete = has_ended and bool(done.failed or done.lost)
+    way_out = next((each.next for each in done.failed if each.next), "")
     return replace(
         result,
         outcome=INCOMPLETE if is_incomplete else result.outcome,
@@ -315,7 +316,7 @@ def add_undeleted_objects(result: OperationResult, plan: Plan, receipts: Sequenc
             *describe_losses(done),
             *(each for each in plan.seen if each.startswith("warning: ")),
         ),
-        next=str(advise_mending(done.lost)) if is_incomplete else "",
+        next=(way_out or str(advise_mending(done.lost))) if is_incomplete else "",
         undeleted=done,
     )
 

@@ -18,9 +18,8 @@ from quorate.kubernetes.kinds import KubeObject, get_group_kind
 from quorate.kubernetes.namespace_contents import ObjectRemark
 from quorate.kubernetes.recreation import KIND_RANKS, RecreatedObject, Recreation
 from quorate.kubernetes.skipped_objects import HISTORY_KINDS
+from quorate.kubernetes.written_fields import CREATING_MANAGER
 
-# The field manager of a new object until it has its owners and its former managers. It marks unfinished work.
-CREATING_MANAGER = "quorate-undelete"
 DEFINITION_KIND = "CustomResourceDefinition"
 CONTAINER_KINDS = frozenset({"Namespace", DEFINITION_KIND})  # other objects cannot be created before them
 CLAIM_KIND = "PersistentVolumeClaim"

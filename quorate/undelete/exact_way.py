@@ -1,15 +1,18 @@
 """Decide how an exact undelete keeps the controllers from its objects, and what its fence covers."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 
 from quorate.continuous.object_keys import parse_object_key
-from quorate.engine.undeletion import ObjectName, Undeletion
+from quorate.engine.undeletion import ObjectName, Omission, Undeletion
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.admission_fence import FenceScope
-from quorate.kubernetes.kinds import KubeObject
+from quorate.kubernetes.kinds import KubeObject, get_annotations
 from quorate.kubernetes.recreation import RecreatedObject
+
+OWNER_ANNOTATION = "objectset.rio.cattle.io/owner-gvk"
+ADDON_EFFECT = "K3s applies its manifest again at the restart, which resets edits; --through-api restarts nothing"
 
 
 class ExactWay(Enum):
@@ -32,10 +35,20 @@ def choose_way(settings: Cluster, facts: WayFacts) -> ExactWay:
         return ExactWay.CREATION if facts.silent else ExactWay.PAUSE
     if not facts.has_owners:
         return ExactWay.FENCE
-    # etcd runs in the process that restarts. A single server has no quorum to keep.
-    is_damaged = facts.serving_count < len(settings.members)
-    costs_quorum = settings.distribution and is_damaged and facts.serving_count - 1 <= len(settings.members) // 2
-    return ExactWay.CREATION if costs_quorum else ExactWay.FENCE_AND_RESTART
+    is_too_risky = settings.distribution and restart_costs_quorum(len(settings.members), facts.serving_count - 1)
+    return ExactWay.CREATION if is_too_risky else ExactWay.FENCE_AND_RESTART
+
+
+def restart_costs_quorum(member_count: int, other_serving_count: int) -> bool:
+    """Judge the restart of a server that runs etcd. A cluster that never has a spare member has no quorum to keep."""
+    return other_serving_count < member_count - 1 and other_serving_count <= member_count // 2
+
+
+def list_addon_parts(undeletion: Undeletion, objects: Mapping[ObjectName, RecreatedObject]) -> Iterator[Omission]:
+    """List the objects that come from a file in the directory `manifests` of K3s."""
+    for name in undeletion.creates:
+        if get_annotations(objects[name].former).get(OWNER_ANNOTATION, "").endswith("Kind=Addon"):
+            yield Omission(name.format_outside(undeletion.namespace), ADDON_EFFECT)
 
 
 def build_fence_scope(undeletion: Undeletion, objects: Mapping[ObjectName, RecreatedObject]) -> FenceScope:

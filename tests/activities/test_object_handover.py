@@ -6,10 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from activities.undelete.handover import ObjectHandover
+from activities.undelete.former_records import SelectedRecords
+from activities.undelete.handover import FormerContent, ObjectHandover
 from quorate.engine.operation import OperationRequest, build_operation_request
 from quorate.engine.options import UndeleteOptions
 from quorate.engine.undeletion import UndeleteChoice
+from quorate.etcd.transactions import StoredRecord
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.namespace_contents import NamespaceContents
 from quorate.kubernetes.recreation import plan_recreation
@@ -25,7 +27,10 @@ CLAIM = {
     "metadata": {**METADATA, "uid": "2"},
     "spec": {"volumeName": "disk"},
 }
-OBJECTS = plan_recreation(NamespaceContents(None, (SECRET, CLAIM)))
+RECORDS = {b"/app/\xff\n": StoredRecord(b"\x00xyzzy\xfe", 7, 5, 2**63)}
+OBJECTS = FormerContent(
+    plan_recreation(NamespaceContents(None, (SECRET, CLAIM))), (SelectedRecords(RECORDS, RECORDS),)
+)
 CHOICE = UndeleteChoice("shop", snapshot="demo/1")
 
 
@@ -71,14 +76,14 @@ def test_daemon_takes_the_objects_and_no_file_has_a_value_or_the_key(
 
 def test_objects_of_another_state_are_not_used(machine: Machine, daemon: ObjectHandover) -> None:
     with machine.start_process().offer_objects(machine.build_request(), OBJECTS):
-        assert daemon.take_objects(machine.build_request(replace(CHOICE, snapshot="demo/2"))) is None
+        assert daemon.take_objects(machine.build_request(replace(CHOICE, snapshot="demo/2"))) == FormerContent()
 
 
 def test_damaged_file_is_not_used(machine: Machine, daemon: ObjectHandover) -> None:
     with machine.start_process().offer_objects(machine.build_request(), OBJECTS):
         (path,) = machine.list_offers()
         path.write_bytes(path.read_bytes()[:-1])
-        assert daemon.take_objects(machine.build_request()) is None
+        assert daemon.take_objects(machine.build_request()) == FormerContent()
 
 
 @pytest.mark.usefixtures("daemon")
@@ -86,7 +91,7 @@ def test_restarted_daemon_removes_what_it_cannot_decrypt(machine: Machine) -> No
     restarted = machine.start_process()
     with machine.start_process().offer_objects(machine.build_request(), OBJECTS), restarted.accept_objects():
         assert machine.list_offers() == []
-        assert restarted.take_objects(machine.build_request()) is None
+        assert restarted.take_objects(machine.build_request()) == FormerContent()
 
 
 @pytest.mark.usefixtures("daemon")
@@ -110,6 +115,6 @@ def test_no_other_account_can_read_the_files(machine: Machine) -> None:
 def test_state_directory_that_others_can_write_is_not_used(machine: Machine, daemon: ObjectHandover) -> None:
     with machine.start_process().offer_objects(machine.build_request(), OBJECTS):
         machine.settings.state.chmod(0o1777)
-        assert daemon.take_objects(machine.build_request()) is None
+        assert daemon.take_objects(machine.build_request()) == FormerContent()
     with machine.start_process().offer_objects(machine.build_request(), OBJECTS):
         assert machine.list_offers() == []

@@ -12,6 +12,7 @@ from quorate.continuous.changes import Change
 from quorate.continuous.versions import list_versions
 from quorate.engine.undeletion import UndeleteChoice
 from quorate.kubernetes.object_content import build_replacement, compare_content
+from quorate.kubernetes.stored_objects import POD_TEMPLATE, encode_message, encode_stored_object
 from quorate.undelete.targets import choose_deletion
 from tests.support.kubernetes_changes import WrittenLog, expand_key
 
@@ -138,3 +139,17 @@ def test_claim_that_was_deleted_twice_names_the_first_deletion(manager, is_named
     log.now += 60
     log.delete(key)
     assert list_bursts(log.transactions)[-1].replaced_claims == ({expand_key(key): first} if is_named else {})
+
+
+def test_action_names_a_new_image():
+    def store_deployment(image):
+        template = encode_message({"spec": {"containers": [{"image": image}]}}, POD_TEMPLATE)
+        fields = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}}
+        return encode_stored_object(fields | {"spec": {"replicas": 2, "#3": [template]}})
+
+    log = WrittenLog()
+    log.put(WEB, store_deployment("good"), 1)
+    log.now += 60
+    log.put(WEB, store_deployment("bad"), 2)
+    (action,) = list_actions(list_bursts(log.transactions)[-1])
+    assert describe_action(action) == ["changed deployments/web (image)"]

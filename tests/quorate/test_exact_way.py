@@ -5,10 +5,20 @@ from types import SimpleNamespace
 import pytest
 
 from quorate.distributions.server_settings import ServerSettings, add_config_files
-from quorate.engine.undeletion import ObjectName
+from quorate.engine.undeletion import ObjectName, Undeletion
 from quorate.errors import NoAnswer
+from quorate.kubernetes.namespace_contents import NamespaceContents
+from quorate.kubernetes.recreation import plan_recreation
+from quorate.undelete.comparison import index_objects
 from quorate.undelete.exact_gates import ControlNode
-from quorate.undelete.exact_way import ExactWay, WayFacts, choose_way, select_leading_nodes
+from quorate.undelete.exact_way import (
+    OWNER_ANNOTATION,
+    ExactWay,
+    WayFacts,
+    choose_way,
+    list_addon_parts,
+    select_leading_nodes,
+)
 from quorate.undelete.locked_out import offer_admin_binding
 from quorate.undelete.stuck_deletions import list_blockers
 from tests.support.demo_cluster import inventory
@@ -64,3 +74,17 @@ def test_encryption_file_of_k3s_is_found_among_the_arguments_of_its_api_server()
     }
     settings = add_config_files(ServerSettings("k3s", "/c.yaml"), files)
     assert settings.get_api_server_flag("encryption-provider-config") == "/own.yaml"
+
+
+def test_only_objects_from_a_manifest_of_k3s_are_named_for_the_restart():
+    def build_config_map(name, owner):
+        metadata = {"name": name, "namespace": "a", "uid": name, "annotations": {OWNER_ANNOTATION: owner}}
+        return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}
+
+    stored = (
+        build_config_map("coredns", "k3s.cattle.io/v1, Kind=Addon"),
+        build_config_map("own", "/v1, Kind=Service"),
+    )
+    objects = index_objects(plan_recreation(NamespaceContents(None, stored)))
+    parts = list_addon_parts(Undeletion("a", (), None, tuple(objects), (), ()), objects)
+    assert [each.subject for each in parts] == ["configmap/coredns"]

@@ -11,8 +11,9 @@ from quorate.engine.undeletion import Omission, UndeleteChoice, UndeletedObjects
 from quorate.kubernetes.kinds import KubeObject, ObjectKind, ObjectSelector
 from quorate.kubernetes.namespace_contents import NamespaceContents
 from quorate.kubernetes.recreation import Recreation, plan_recreation
+from quorate.kubernetes.written_fields import CREATING_MANAGER
 from quorate.runbooks.undelete import describe_losses, plan_undelete
-from quorate.undelete.comparison import CREATING_MANAGER, compare_objects, index_objects, name_object
+from quorate.undelete.comparison import compare_objects, index_objects, name_object
 from quorate.undelete.rejections import ADDRESS_TAKEN, describe_rejection
 from quorate.undelete.rights import list_granted_rights
 from quorate.undelete.targets import has_targets, was_terminating

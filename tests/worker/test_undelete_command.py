@@ -1,6 +1,7 @@
 """`quorate undelete` rejects bad input, and finds the state before a deletion without a sandbox."""
 
 import hashlib
+from contextlib import closing
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -199,3 +200,14 @@ def test_older_deletion_counts_only_while_the_cluster_has_the_namespace(tmp_path
     search = SourceSearch(Wiring(load_settings(cli.config), "cli"), "demo", "", LocalProgress("", {}, ""))
     older, newest, _ = search.iterate_sources(UndeleteChoice("shop"), None)
     assert (older.existing, newest.moment.revision, newest.states) == ({home}, deleted, ())
+
+
+def test_plan_reads_the_backup_from_the_copy_of_the_search(tmp_path: Path, capsys: Capture) -> None:
+    cli = InProcessCli(tmp_path, capsys)
+    backup = keep_backup(cli, WrittenLog(), SECRET)
+    search = SourceSearch(Wiring(load_settings(cli.config), "cli"), "demo", "", LocalProgress("", {}, ""))
+    with closing(search):
+        source = next(search.iterate_sources(UndeleteChoice("shop", ("secret/db",)), None))
+        (cli.root / "store" / backup.key).unlink()
+        with search.folds.open_fold(search.log, source.manifest, None, lambda _text: None) as fold:
+            assert list(fold.list_keys()) == [SECRET]

@@ -61,7 +61,7 @@ def revert(
     """
     import asyncio
 
-    from quorate.runbooks.revert import REVERT_PAGE, RUNBOOK, get_reversion
+    from quorate.runbooks.revert import RUNBOOK, advise_after_revert, get_reversion
     from worker.cli.common.confirmation import ask_for_name, check_confirmation
     from worker.cli.common.dry_run import end_dry_run
     from worker.cli.common.follow import print_result
@@ -95,7 +95,8 @@ def revert(
             if output is OutputForm.JSON:
                 print_json(fields | reversion_json(reversion) | {"outcome": "unchanged", "error": None})
             elif reversion.left_alone:
-                print_text(f"\nNothing can be reverted, so nothing was changed.\n{format_next(str(REVERT_PAGE))}")
+                advice = advise_after_revert(reversion.left_alone)
+                print_text(f"\nNothing can be reverted, so nothing was changed.\n{format_next(advice)}")
             else:
                 print_text("\nNothing differs from that version, so nothing was changed.")
             return FINDINGS if reversion.left_alone else 0

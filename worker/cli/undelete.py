@@ -105,7 +105,6 @@ def undelete(
         build_undelete_request,
         find_deletion_scope,
         list_source_options,
-        offer_objects,
         plan_undelete,
     )
     from worker.service.operations.plan_and_run import PlannedRequest, check_daemon_runs, has_free_daemon
@@ -161,7 +160,7 @@ def undelete(
             return end_dry_run(cli, output, fields, undelete_plan_json(plan, cli.format_advice), advice=advice)
         if not shared.confirm:
             ask_for_name(RUNBOOK.question, cluster, fields)
-        with offer_objects(wiring, planned):
+        with wiring.object_handover.offer_objects(planned.request, planned.content):
             confirmed = PlannedRequest(planned.request, plan, has_daemon=True)
             result = follow_planned_operation(cli, wiring.settings, confirmed, shared, fields)
     return print_result(result, cli, output)

@@ -432,6 +432,7 @@ class Wiring(StoreWiring):
             sources=sources,
             planes=ControlPlanes(self.services, decrypt_record, self.etcds),
             clusters=self.undelete_activities.clusters,
+            handover=self.object_handover,
         )
 
     @cached_property
@@ -444,7 +445,7 @@ class Wiring(StoreWiring):
     def prefix_activities(self) -> "PrefixActivities":
         from activities.undelete.prefix_activities import PrefixActivities
 
-        return PrefixActivities(self.services, self.exact_activities.sources)
+        return PrefixActivities(self.services, self.exact_activities.sources, self.object_handover)
 
     @cached_property
     def revert_activities(self) -> "RevertActivities":

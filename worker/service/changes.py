@@ -197,7 +197,7 @@ def read_deletion(
 def read_change(log: ChangeLog, index: LogIndex, revision: int) -> Action:
     """Read the action whose first change has a revision."""
     for each in iterate_actions_at(log, index, revision):
-        if each.id == revision and each.changed:
+        if each.id == revision and each.edits:
             return each
         if each.burst.is_deletion:
             advice = advise("undelete", log.cluster, "--deletion", str(revision))

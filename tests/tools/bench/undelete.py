@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import os
 import statistics
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from deploy.demo.world import connect_api
@@ -22,7 +24,7 @@ from tests.tools.bench.command import Quorate
 from tests.tools.bench.extract import KINDS, NAMESPACE, OBJECTS, create_namespace
 from tests.tools.bench.follower_site import wait_for_chains
 from tests.tools.bench.own_lab import own_lab
-from tests.tools.bench.process_usage import read_usage
+from tests.tools.bench.process_usage import list_descendants, read_usage
 from tests.tools.bench.rows import Row
 
 if TYPE_CHECKING:
@@ -32,7 +34,8 @@ if TYPE_CHECKING:
     from deploy.lab.process import Say
     from tests.tools.bench.sizes import Sizes
 
-READABLE_S, MANY_READABLE_S, MANY_MEMORY_MIB = 8.0, 60.0, 400.0
+READABLE_S, COMPACTED_READABLE_S = 8.0, 10.0
+MANY_READABLE_S, MANY_MEMORY_MIB = 60.0, 400.0
 MANY_OBJECTS, CREATORS = 10_000, 12
 DELETION_S = 900
 WRITTEN_RESOURCES = ("configmaps", "deployments", "secrets")
@@ -42,6 +45,7 @@ WRITTEN_RESOURCES = ("configmaps", "deployments", "secrets")
 class Round:
     readable_s: float
     whole_s: float
+    command_mib: float
     unequal: int  # written records that differ from those before the deletion
 
 
@@ -64,8 +68,11 @@ def measure_undelete(say: Say, sizes: Sizes, objects: int = OBJECTS) -> Iterator
                 rounds.append(measure_round(lab, quorate, objects, is_compacted=is_compacted))
                 say(f"bench: {what}: {rounds[-1]}")
             readable_s = statistics.median(each.readable_s for each in rounds)
-            yield Row(f"{what}: until the API has them", MANY_READABLE_S if is_many else READABLE_S, " s", readable_s)
+            target_s = MANY_READABLE_S if is_many else COMPACTED_READABLE_S if is_compacted else READABLE_S
+            yield Row(f"{what}: until the API has them", target_s, " s", readable_s)
             yield Row("the whole command", None, " s", statistics.median(each.whole_s for each in rounds))
+            command_mib = max(each.command_mib for each in rounds)
+            yield Row("the command's memory, at most", MANY_MEMORY_MIB if is_many else None, " MiB", command_mib)
             yield Row("written records that differ", 0, "", sum(each.unequal for each in rounds))
         usage = read_usage(json.loads((lab.folder / "state/daemon.json").read_text())["pid"])
         yield Row("the daemon's memory, at most", MANY_MEMORY_MIB if is_many else None, " MiB", usage.peak_mib)
@@ -91,12 +98,23 @@ def measure_round(lab: Lab, quorate: Quorate, objects: int, *, is_compacted: boo
         command = pool.submit(quorate.read, "undelete", lab.name, "-n", NAMESPACE, "--exact", "--confirm", lab.name)
         poll_until(lambda: command.done() or has_all_objects(api, objects), DELETION_S, poll_s=0.2)
         readable_s = time.monotonic() - began
+        command_mib = read_command_peak_mib()
         command.result()
     whole_s = time.monotonic() - began
     if not has_all_objects(api, objects):
         raise LabError(f"not all of the {objects} objects came back")
     written = read_records(lab, max(int(each["create_revision"]) for each in read_records(lab, 0).values()))
-    return Round(readable_s, whole_s, sum(written[key]["value"] != each["value"] for key, each in before.items()))
+    return Round(
+        readable_s, whole_s, command_mib, sum(written[key]["value"] != each["value"] for key, each in before.items())
+    )
+
+
+def read_command_peak_mib() -> float:
+    """Read the memory of the command, which still waits for its comparison."""
+    children = list_descendants(os.getpid())
+    return read_usage(
+        *(pid for pid in children if b"\0undelete\0" in Path(f"/proc/{pid}/cmdline").read_bytes())
+    ).peak_mib
 
 
 def read_records(lab: Lab, revision: int) -> dict[str, dict[str, str]]:

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass, field, replace
 
 from quorate.continuous.object_keys import name_key
@@ -115,8 +115,8 @@ def preview_exact_undelete(wiring: Wiring, command: PlanCommand, request: Operat
 def outline_undelete(wiring: Wiring, command: PlanCommand, request: OperationRequest) -> PlanPreview:
     """Plan an undelete through the API as far as that is possible without reading its objects in the sandbox."""
     choice = undelete.get_choice(request)
-    search = SourceSearch(wiring, command.cluster, command.get_value("--store"), SilentProgress())
-    source = next(search.iterate_sources(choice, None))
+    with closing(SourceSearch(wiring, command.cluster, command.get_value("--store"), SilentProgress())) as search:
+        source = next(search.iterate_sources(choice, None))
     nothing = Undeletion(choice.namespace, (), source.moment, (), (), ())
     plan = undelete.plan_undelete(use_source(request, source), source.manifest, nothing, Untouched(), ())
     plan = add_untried_gate(plan, request, wiring.list_tried_distributions)

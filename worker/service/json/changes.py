@@ -63,8 +63,8 @@ def action_json(action: Action) -> dict[str, Any]:
         "id": action.id,
         "author": action.author.value,
         "managers": action.managers,
-        "changed": [name_key(each.key, namespace) for each in action.changed],
-        "created": [name_key(each.key, namespace) for each in action.created],
+        "changed": [name_key(each.key, namespace) for each in action.edits],
+        "created": [name_key(each.key, namespace) for each in action.creations],
     }
 
 

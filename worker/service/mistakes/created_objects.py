@@ -50,10 +50,10 @@ def iterate_creations(past: FormerRecords, items: Mapping[bytes, RevertItem], na
     # Decoding all other objects would take most of the time.
     transactions = (each for _, each in logged if any(namespace.encode() in change.key for change in each.changes))
     for action in (each for burst in list_bursts(transactions, namespace) for each in list_actions(burst)):
-        reverted = [each for each in action.changed if each.key in items and each.revision > items[each.key].revision]
+        reverted = [each for each in action.edits if each.key in items and each.revision > items[each.key].revision]
         if reverted and action.author is AuthorKind.PERSON:
-            tools = {name_tool(each) for each in action.changed}
-            yield from (each for each in action.created if "" in tools or name_tool(each) in {"", *tools})
+            tools = {name_tool(each) for each in action.edits}
+            yield from (each for each in action.creations if "" in tools or name_tool(each) in {"", *tools})
 
 
 def name_tool(version: Version) -> str:

@@ -68,7 +68,7 @@ def read_change_query(wiring: Wiring, cluster: str, store: str, revision: int) -
     """Ask for the revert of one entry of `quorate changes`."""
     log = wiring.open_change_log(cluster, store)
     action = read_change(log, log.read_index(), revision)
-    place, keys = action.burst.place, tuple(each.key for each in action.changed)
+    place, keys = action.burst.place, tuple(each.key for each in action.edits)
     prefix = "" if place.prefix is None else find_common_prefix(keys)
     if place.prefix is not None and not prefix:
         raise BadInput(f"the keys of the entry {revision} have no common prefix: name each with --prefix")
@@ -122,7 +122,7 @@ def prepare_revert(wiring: Wiring, request: OperationRequest, query: RevertQuery
                     if fields := versions.list_kept_fields(key, former[key], present[key]):
                         kept.append(Omission(name, f"an autoscaler manages {', '.join(fields)}", tuple(fields)))
             except (Refusal, Forbidden) as error:
-                left_alone.append(Omission(name, str(error)))
+                left_alone.append(versions.explain_failure(name, error))
         kept += list_created_beside(past, items, query.namespace)
     names = [*items, *(each.subject.encode() for each in left_alone)]
     if len(select_fitting_keys(names)) < len(names):

@@ -1,12 +1,13 @@
 """Plan an undelete from the best state that the search finds."""
 
 import time
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import closing
 from dataclasses import dataclass, field, replace
 from itertools import chain
 
 from activities.drill.sandbox_session import SESSION_TITLES
 from activities.undelete.exact_planner import ExactPlanner
+from activities.undelete.handover import FormerContent
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.object_keys import decode_key
 from quorate.engine.operation import OperationRequest
@@ -17,7 +18,7 @@ from quorate.errors import BadInput
 from quorate.kubernetes.recreation import Recreation
 from quorate.restore.untried_distributions import add_untried_gate
 from quorate.runbooks.prove import build_reading_request
-from quorate.runbooks.undelete import RUNBOOK, check_choice, get_choice
+from quorate.runbooks.undelete import RIGHTS_RULE, RUNBOOK, check_choice, get_choice
 from quorate.undelete.comparison import index_objects
 from quorate.undelete.targets import was_terminating
 from worker.inventory_file import Settings
@@ -45,6 +46,7 @@ class PlannedUndelete:
     request: OperationRequest
     plan: Plan
     recreation: Recreation = field(repr=False)
+    content: FormerContent  # a daemon on this machine takes it, and so it need not read the backup again
 
 
 def build_undelete_request(
@@ -71,41 +73,53 @@ def plan_undelete(
     wiring: Wiring, request: OperationRequest, wanted: MomentChoice | None, progress: Progress, *, store: str = ""
 ) -> PlannedUndelete:
     """Find the source, read its objects, and compare them with the cluster."""
-    began, choice = time.monotonic(), get_choice(request)
-    with progress.track_step("find"):
+    began = time.monotonic()
+    with closing(SourceSearch(wiring, request.cluster, store, progress)) as search:
+        planned = plan_from_best_source(search, request, wanted)
+    request = planned.request
+    plan = add_untried_gate(planned.plan, request, wiring.list_tried_distributions)
+    if any(gate.id == RIGHTS_RULE.id for gate in plan.refusals):
+        plan = replace(plan, ways=wiring.exact_activities.planes.offer_admin_binding(request))
+    choice = replace(get_choice(request), planning_s=round(time.monotonic() - began, 3))
+    return replace(planned, request=replace(request, options=UndeleteOptions(choice)), plan=plan)
+
+
+def plan_from_best_source(
+    search: SourceSearch, request: OperationRequest, wanted: MomentChoice | None
+) -> PlannedUndelete:
+    choice = get_choice(request)
+    with search.progress.track_step("find"):
         if not choice.prefix:
-            wiring.undelete_activities.require_api_server(request)
-        search = SourceSearch(wiring, request.cluster, store, progress)
+            search.wiring.undelete_activities.require_api_server(request)
         sources = search.iterate_sources(choice, wanted)
         first = next(sources)
     for source in chain((first,), sources):
-        request = use_source(request, source)
-        plan, recreation = plan_from_source(wiring, request, source, progress)
-        if not (was_terminating(recreation) or is_outdated(source, plan, recreation)):
+        planned = plan_from_source(search, request, source)
+        if not (was_terminating(planned.recreation) or is_outdated(source, planned.plan, planned.recreation)):
             break
     # The log may lack the owners of a deleted object. Only its former record shows that it went with a Pod.
     for revision in source.other_deletions:
-        if not has_nothing_to_report(plan):
+        if not has_nothing_to_report(planned.plan):
             break
         other = next(search.iterate_sources(replace(choice, deletion=revision), None))
-        request = use_source(request, other)
-        plan, recreation = plan_from_source(wiring, request, other, progress)
-    plan = add_untried_gate(plan, request, wiring.list_tried_distributions)
-    choice = replace(get_choice(request), planning_s=round(time.monotonic() - began, 3))
-    return PlannedUndelete(replace(request, options=UndeleteOptions(choice)), plan, recreation)
+        planned = plan_from_source(search, request, other)
+    return planned
 
 
-def plan_from_source(
-    wiring: Wiring, request: OperationRequest, source: Source, progress: Progress
-) -> tuple[Plan, Recreation]:
+def plan_from_source(search: SourceSearch, request: OperationRequest, source: Source) -> PlannedUndelete:
+    wiring, request, progress = search.wiring, use_source(request, source), search.progress
     choice, tick = get_choice(request), progress.report_activity
     recreation = Recreation() if choice.is_exact else read_objects(wiring, request, progress)
     with progress.track_step("compare"):
         if choice.prefix:
-            return wiring.prefix_activities.plan(request, tick), recreation
+            plan, records = wiring.prefix_activities.plan(request, tick, search.folds)
+            return PlannedUndelete(request, plan, recreation, FormerContent(states=(records,)))
         if choice.is_exact:
-            return ExactPlanner(wiring.exact_activities).plan(request, tick)
-        return wiring.undelete_activities.plan_from_objects(request, source.manifest, recreation), recreation
+            plan, deleted = ExactPlanner(wiring.exact_activities).plan(request, tick, search.folds)
+            recreation, states = (deleted.recreation, deleted.states) if deleted else (recreation, ())
+            return PlannedUndelete(request, plan, recreation, FormerContent(states=states))
+        plan = wiring.undelete_activities.plan_from_objects(request, source.manifest, recreation)
+        return PlannedUndelete(request, plan, recreation, FormerContent(recreation))
 
 
 def has_nothing_to_report(plan: Plan) -> bool:
@@ -129,13 +143,6 @@ def list_source_options(planned: PlannedUndelete) -> tuple[str, ...]:
     if choice.states:
         return ("--deletion", str(choice.moment.revision + 1)) if len(choice.states) == 1 else ()
     return "--revision", str(choice.moment.revision)
-
-
-def offer_objects(wiring: Wiring, planned: PlannedUndelete) -> AbstractContextManager[None]:
-    """Offer the objects to a daemon on this machine, so that it need not start the sandbox again."""
-    if get_choice(planned.request).is_exact:
-        return nullcontext()
-    return wiring.object_handover.offer_objects(planned.request, planned.recreation)
 
 
 def use_source(request: OperationRequest, source: Source) -> OperationRequest:

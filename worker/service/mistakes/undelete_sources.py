@@ -7,7 +7,7 @@ from functools import cached_property, partial
 from itertools import islice
 
 from activities.continuous.change_log import ChangeLog
-from activities.undelete.former_records import open_state_fold
+from activities.undelete.state_folds import StateFolds
 from quorate.backup.catalogue import LATEST, Manifest
 from quorate.continuous.burst_text import describe_deletion
 from quorate.continuous.bursts import Burst
@@ -60,6 +60,10 @@ class SourceSearch:
     progress: Progress
 
     @cached_property
+    def folds(self) -> StateFolds:
+        return StateFolds(self.wiring.fold_directory)
+
+    @cached_property
     def log(self) -> ChangeLog:
         return self.wiring.open_change_log(self.cluster, self.store)
 
@@ -70,6 +74,10 @@ class SourceSearch:
     @cached_property
     def backups(self) -> tuple[Manifest, ...]:
         return self.log.read_backups()
+
+    def close(self) -> None:
+        """Remove the copy of the backup that was read last."""
+        self.folds.close()
 
     def iterate_sources(self, choice: UndeleteChoice, wanted: MomentChoice | None) -> Iterator[Source]:
         """Yield the state that a person names; else the states that have the targets, the best one first."""
@@ -250,7 +258,7 @@ class SourceSearch:
         state, tick = f"revision {moment.revision}" if moment else manifest.id, self.progress.report_activity
         tick(f"reading the names in {state}")
         try:
-            with open_state_fold(self.log, manifest, moment, self.wiring.fold_directory, tick) as fold:
+            with self.folds.open_fold(self.log, manifest, moment, tick) as fold:
                 return fits(fold.list_keys())
         except Corrupt as error:
             self.progress.show_note(f"{state} is damaged, and is skipped: {error}")
