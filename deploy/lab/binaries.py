@@ -50,6 +50,7 @@ class Recipe:
     installed: bool = False  # by `make setup`, from a Python package of the part's name
     conda_packages: tuple[str, ...] = ()  # packages of conda-forge that have the programs in this version
     cargo_options: tuple[str, ...] = ()  # if the part is a crate of Rust
+    source: Path | None = None  # a main package of the lab's own, which imports the modules
 
     @property
     def folder(self) -> Path:
@@ -198,7 +199,9 @@ def build_programs(recipe: Recipe, say: Say) -> None:
     shutil.rmtree(work, ignore_errors=True)
     (work / "out").mkdir(parents=True)
     program = find_go(say)
-    (work / "go.mod").write_text(go_mod(recipe, list_staging_modules(program, recipe)))
+    (work / "go.mod").write_text(go_mod(recipe, list_staging_modules(recipe, say)))
+    if recipe.source:
+        shutil.copy(recipe.source, work)
     packages = [package for _, package in recipe.programs]
     # Listing the packages downloads their modules, while another part may have the processors.
     run_program([program, "list", "-mod=mod", "-deps", *packages], log, say, cwd=work, env=BUILD_ENVIRONMENT)
@@ -232,13 +235,18 @@ def go_mod(recipe: Recipe, staged: tuple[str, ...]) -> str:
     return "\n".join([f"module lab.quorate/{recipe.part}", "", "go 1.25", "", *requires, *lines, ""])
 
 
-def list_staging_modules(program: str, recipe: Recipe) -> tuple[str, ...]:
+def list_staging_modules(recipe: Recipe, say: Say) -> tuple[str, ...]:
     """The modules Kubernetes keeps in its own tree; each is published as v0.<minor>.<patch>."""
     if not recipe.staged:
         return ()
-    wanted = f"{KUBERNETES_MODULE}@v{recipe.staged}"
+    text = (download_module(KUBERNETES_MODULE, recipe.staged, say) / "go.mod").read_text()
+    return tuple(re.findall(r"^\s*(?:replace )?(\S+) => \./staging/", text, re.MULTILINE))
+
+
+def download_module(module: str, version: str, say: Say) -> Path:
+    """Return the folder with the source of a Go module."""
     asked = subprocess.run(
-        [program, "mod", "download", "-json", wanted],
+        [find_go(say), "mod", "download", "-json", f"{module}@v{version}"],
         capture_output=True,
         text=True,
         check=False,
@@ -246,6 +254,6 @@ def list_staging_modules(program: str, recipe: Recipe) -> tuple[str, ...]:
         env={**os.environ, **ENVIRONMENT},
     )
     if asked.returncode:
-        raise LabError(f"cannot download {wanted}: {asked.stdout or asked.stderr}; is a Go module proxy reachable?")
-    text = Path(json.loads(asked.stdout)["GoMod"]).read_text()
-    return tuple(re.findall(r"^\s*(?:replace )?(\S+) => \./staging/", text, re.MULTILINE))
+        reason = asked.stdout or asked.stderr
+        raise LabError(f"cannot download {module}@v{version}: {reason}; is a Go module proxy reachable?")
+    return Path(json.loads(asked.stdout)["Dir"])

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
+from deploy.lab.add_ons import KMS_SOCKET, run_kms_plugin
 from deploy.lab.cgroups import enable_cgroups
 from deploy.lab.lab import Node
-from deploy.lab.wreck import get_container
 from tests.support.e2e.api_servers import ENCRYPTION_FILE, UNIT_FILE, restart_api_servers, run_on_all_nodes
 from tests.support.e2e.labs import run_daemon, run_lab
 from tests.support.e2e.member_sandbox import list_sandbox_leftovers
@@ -22,13 +22,11 @@ from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.e2e.rolling_work import edit_cluster, on_node
 from tests.support.e2e.shop_namespace import KUBECTL, kubectl
 from tests.support.fast_command import QUORATE, run_quorate
-from tests.support.kms_plugin import run_kms_plugin
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 READ_MEMORY_LIMIT = "cd /sys/fs/cgroup; cat quorate_*/memory.max memory/quorate_*/memory.limit_in_bytes 2>&- || true"
 READ_WRITE_LIMIT = "cd /sys/fs/cgroup; cat quorate_*/io.max blkio/quorate_*/*.write_bps_device 2>&- || true"
-KMS_SOCKET = "/tmp/kms.sock"  # the sandbox has a /tmp of its own, which must not hide it
 KMS_CONFIGURATION = f"""
 apiVersion: apiserver.config.k8s.io/v1
 kind: EncryptionConfiguration
@@ -172,10 +170,9 @@ def test_moment_of_the_change_log_is_browsed_and_proved(quorate: QuorateCli) -> 
 def test_secret_of_a_kms_is_read_with_the_plugin_and_named_as_unread_without_it(
     quorate: QuorateCli, tmp_path: Path
 ) -> None:
-    roots = (f"/proc/{get_container(quorate.lab, each).attrs['State']['Pid']}/root" for each in quorate.lab.nodes)
     words = ("snapshots", "extract", f"{quorate.cluster}/latest", "--namespace", "shop", "--on-member", "--to")
-    with run_kms_plugin(*(f"{root}{KMS_SOCKET}" for root in roots)):
-        run_on_all_nodes(quorate, f"echo '{KMS_CONFIGURATION}' >{ENCRYPTION_FILE}; chmod a+rw {KMS_SOCKET}")
+    with run_kms_plugin(quorate.lab, print):
+        run_on_all_nodes(quorate, f"echo '{KMS_CONFIGURATION}' >{ENCRYPTION_FILE}")
         flags = f"--encryption-provider-config={ENCRYPTION_FILE}"
         run_on_all_nodes(quorate, f"sed -i 's|--allow-privileged=true|& {flags}|' {UNIT_FILE}")
         restart_api_servers(quorate)

@@ -1,11 +1,13 @@
 """`undelete` and `revert` among Kubernetes' own controllers: an autoscaler, rollouts, Jobs, devices, finalizers."""
 
+import json
 import shlex
 import time
 import zlib
 
 import pytest
 
+from quorate.kubernetes.admission_fence import ENTRIES_MAX
 from tests.support.e2e.journey import begin_journey
 from tests.support.e2e.labs import run_lab
 from tests.support.mistakes.application import Shop
@@ -96,6 +98,7 @@ def test_revert_takes_back_the_image_and_keeps_the_replicas_of_the_autoscaler(cl
     wait_until(lambda: read_spec() == ("bad", 4), deadline_s=120, poll_s=0.5)
     cluster.wait_for_log()
     screen = cluster.journey.type(f"quorate changes prod --namespace {shop.namespace}")
+    assert "changed deployments/web (image)" in screen.said
     assert "created networkpolicies/deny-all" in screen.said
     assert "pods/" not in screen.said
 
@@ -178,3 +181,17 @@ def test_claim_that_was_deleted_twice_comes_back_incomplete(cluster):
         cluster.shop.kubectl("delete pvc/data")
     (lost,) = undelete(cluster, exit_code=3)["lost"]
     assert (lost["subject"], "--deletion" in lost["reason"]) == ("the data of persistentvolumeclaim/data", True)
+
+
+def test_more_objects_than_a_fence_can_name_come_back_by_the_id_of_their_deletion(cluster):
+    shop, names = cluster.shop, [f"part-{number}" for number in range(ENTRIES_MAX + 1)]
+    items = [
+        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": each, "labels": {"a": "b"}}} for each in names
+    ]
+    shop.kubectl("create -f -", text=json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
+    shop.kubectl("delete --raw", f"/api/v1/namespaces/{shop.namespace}/configmaps?labelSelector=a")
+    cluster.wait_for_log()
+    advice = cluster.journey.type(f"quorate changes prod --namespace {shop.namespace}").next
+    assert "--deletion" in advice
+    assert {each["name"] for each in cluster.run(advice)["created"]} == set(names)
+    assert len(cluster.read_object("configmaps -l a")["items"]) == len(names)

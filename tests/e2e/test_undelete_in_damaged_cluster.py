@@ -25,7 +25,7 @@ webhooks:
     admissionReviewVersions: [v1]
     sideEffects: None
     clientConfig: {service: {namespace: default, name: none}}
-    rules: [{apiGroups: ["*"], apiVersions: ["*"], operations: [CREATE], resources: ["*"]}]
+    rules: [{apiGroups: ["*"], apiVersions: ["*"], operations: [CREATE, UPDATE], resources: ["*"]}]
 """
 
 
@@ -63,10 +63,10 @@ def test_deployment_is_undeleted_and_reverted_with_a_node_down(cluster):
     assert cluster.read_object("deployment/web")["spec"] == before["spec"]
 
 
-@pytest.fixture
-def single_node(tmp_path):
+@pytest.fixture(scope="module")
+def single_node(tmp_path_factory):
     for lab in run_lab("dl", control_plane="static-pods", members=1):
-        with begin_journey(lab, tmp_path) as journey:
+        with begin_journey(lab, tmp_path_factory.mktemp("single")) as journey:
             journey.protect()
             yield SmallCluster(journey, Shop(lab, "default", []))
 
@@ -89,3 +89,19 @@ def test_next_leads_out_of_a_deleted_right_and_a_dead_webhook(single_node):
     journey.type(advice)
     journey.type(undelete)
     assert single_node.read_object("configmap/web")
+
+
+def test_next_of_a_revert_leads_out_too(single_node):
+    shop, journey = single_node.shop, single_node.journey
+    shop.kubectl("create configmap web --from-literal=colour=red")
+    shop.patch("configmap/web", data={"colour": "blue"})
+    shop.kubectl("create -f -", text=DEAD_WEBHOOK.replace('resources: ["*"]', "resources: [configmaps]"))
+    shop.kubectl("delete clusterrolebinding/kubeadm:cluster-admins")
+    single_node.wait_for_log()
+    revert = "quorate revert prod --namespace default configmap/web --confirm prod"
+    for way_out in ("super-admin.conf", "kubectl delete validatingwebhookconfiguration/dead"):
+        advice = journey.type(revert, exit_code=3).next
+        assert way_out in advice
+        journey.type(advice)
+    journey.type(revert)
+    assert single_node.read_object("configmap/web")["data"] == {"colour": "red"}
