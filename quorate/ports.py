@@ -600,7 +600,7 @@ class KubeObjectClient(Protocol):
     ) -> dict[str, Any]:
         """Create the object in the name of a field manager, and return it. AlreadyThere if its name is taken."""
 
-    def patch_object(self, path: str, patch: Mapping[str, Any]) -> dict[str, Any]:
+    def patch_object(self, path: str, patch: Mapping[str, Any], *, dry_run: bool = False) -> dict[str, Any]:
         """Apply a merge patch. A uid or a resource version in it must be that of the object."""
 
     def replace_object(self, path: str, manifest: Mapping[str, Any], *, dry_run: bool = False) -> dict[str, Any]:
@@ -615,8 +615,8 @@ class KubeObjectClient(Protocol):
     def is_allowed(self, attributes: Mapping[str, str]) -> bool:
         """Tell whether this user may do what the resource attributes of an access review say."""
 
-    def list_webhook_owners(self, webhook: str) -> Iterator[str]:
-        """List the configurations that have this webhook, as KIND/NAME; none if they cannot be listed."""
+    def list_webhook_owners(self, webhook: str, message: str) -> Iterator[str]:
+        """List the configurations with the webhook of a rejection, as KIND/NAME; none if they cannot be listed."""
 
 
 class KubeObjectClients(Protocol):

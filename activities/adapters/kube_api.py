@@ -247,13 +247,13 @@ class KubeApi:
                     found = rejection
                 if (found and not found.is_denial) or time.monotonic() - began > SLOW_TRIAL_S:
                     break
-        return found and replace(found, configurations=tuple(self.list_webhook_owners(found.webhook)))
+        return found and replace(found, configurations=tuple(self.list_webhook_owners(found.webhook, found.reason)))
 
-    def list_webhook_owners(self, webhook: str) -> Iterator[str]:
+    def list_webhook_owners(self, webhook: str, message: str) -> Iterator[str]:
         for kind in WEBHOOK_KINDS:
             with suppress(Unreachable):
                 listing = self._call("GET", f"{ADMISSION}/{kind}s") or {}
-                yield from (f"{kind}/{name}" for name in list_webhook_owners(listing, webhook))
+                yield from (f"{kind}/{name}" for name in list_webhook_owners(listing, webhook, message))
 
     def read_secret(self) -> None:
         """Request only the metadata: the server decrypts all the same, but sends no value."""
@@ -281,8 +281,8 @@ class KubeApi:
     ) -> dict[str, Any]:
         return self._write_object("POST", f"{collection}?fieldManager={manager}{'&dryRun=All' * dry_run}", manifest)
 
-    def patch_object(self, path: str, patch: Mapping[str, Any]) -> dict[str, Any]:
-        return self._write_object("PATCH", f"{path}?fieldManager=quorate", patch)
+    def patch_object(self, path: str, patch: Mapping[str, Any], *, dry_run: bool = False) -> dict[str, Any]:
+        return self._write_object("PATCH", f"{path}?fieldManager=quorate{'&dryRun=All' * dry_run}", patch)
 
     def replace_object(self, path: str, manifest: Mapping[str, Any], *, dry_run: bool = False) -> dict[str, Any]:
         return self._write_object("PUT", f"{path}?fieldManager=quorate{'&dryRun=All' * dry_run}", manifest)

@@ -9,6 +9,7 @@ from activities.undelete.live_objects import LiveObjects
 from quorate.converge import Heartbeat
 from quorate.engine.undeletion import ObjectName, Omission, UndeletedObjects, Undeletion
 from quorate.errors import AlreadyThere, Refusal
+from quorate.kubernetes.api_health import find_called_service
 from quorate.kubernetes.claim_volumes import give_up_volume, is_claim_of
 from quorate.kubernetes.kinds import KubeObject
 from quorate.kubernetes.manifest_cleanup import drop_fields, list_address_fallbacks
@@ -215,7 +216,10 @@ class ObjectCreation:
         return answer.removeprefix("uid ")
 
     def _list_omissions(self, reasons: dict[ObjectName, str]) -> tuple[Omission, ...]:
-        namespace = self.undeletion.namespace
-        return tuple(
-            self.live.explain_rejection(name.format_outside(namespace), reason) for name, reason in reasons.items()
-        )
+        return tuple(self._explain_reason(name, reason) for name, reason in reasons.items())
+
+    def _explain_reason(self, name: ObjectName, reason: str) -> Omission:
+        subject, called = name.format_outside(self.undeletion.namespace), find_called_service(reason)
+        if called and ObjectName("v1", "Service", called[1], called[0]) in self.undeletion.creates:
+            return Omission(subject, f"{reason}. This webhook has just come back: repeat the command when it runs")
+        return self.live.explain_rejection(subject, reason)

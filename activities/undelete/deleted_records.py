@@ -7,7 +7,7 @@ from itertools import filterfalse
 
 from activities.undelete.former_records import SYSTEM_NAMESPACE_SUFFIX, Records, SelectedRecords
 from activities.undelete.live_objects import LiveObjects
-from quorate.continuous.object_keys import ObjectKey, format_object_key, parse_object_key
+from quorate.continuous.object_keys import ObjectKey, decode_key, format_object_key, parse_object_key
 from quorate.engine.undeletion import FormerState, ObjectName, Omission, UndeleteChoice, Undeletion, Untouched
 from quorate.etcd.transactions import BATCH_KEYS
 from quorate.kubernetes.encryption import KMS, parse_envelope
@@ -118,10 +118,16 @@ class DeletedRecords:
         )
         return replace(undeletion, is_exact=True, through_api=through_api), untouched, present
 
-    def has_written_owners(self, undeletion: Undeletion) -> bool:
+    def has_written_owners(self, undeletion: Undeletion, etcd: EtcdClient) -> bool:
         """Tell whether an object gets its former uid again that the garbage collector remembers as deleted."""
         written = set(undeletion.creates) - set(undeletion.through_api)
-        return not {self.objects[name].old_uid for name in written}.isdisjoint(self.recreation.owner_uids)
+        if not {self.objects[name].old_uid for name in written}.isdisjoint(self.recreation.owner_uids):
+            return True
+        # Any other object may have owned one that cannot be opened, unless that one has outlasted the deletion.
+        keys, sealed = set(map(self.get_key, written)), set(map(str.encode, self.recreation.sealed_keys))
+        if sealed and not etcd.read_records(keys):
+            sealed -= etcd.read_records(sealed).keys()
+        return any(keys - {key} for key in sealed)
 
     def list_problems(
         self, undeletion: Undeletion, present: LiveState, etcd: EtcdClient, live: LiveObjects
@@ -209,6 +215,8 @@ def build_state_recreation(
     decoded = (keys.decode_record(key, each.value) for key, each in selected.volumes.items())
     volumes = {each["metadata"]["name"]: each for each in decoded if each}
     recreation = build_recreation(objects, selection, volumes, is_exact=choice.is_exact)
-    # Any object may have been the owner of one that cannot be opened.
-    owners = {each.old_uid for each in recreation.objects} if set(sealed) - selection.named else set()
-    return replace(recreation, owner_uids=tuple(owners.union(*map(list_owner_uids, objects.values()))))
+    return replace(
+        recreation,
+        owner_uids=tuple(set[str]().union(*map(list_owner_uids, objects.values()))),
+        sealed_keys=tuple(decode_key(format_object_key(each.resource, each.namespace, each.name)) for each in sealed),
+    )

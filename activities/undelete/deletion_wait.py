@@ -1,17 +1,25 @@
 """Wait for the end of a deletion, and say what it waits for."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 
 from activities.undelete.live_objects import LiveObjects
 from quorate.advice import Advice, decode_advice
 from quorate.converge import Clock, Heartbeat
 from quorate.engine.undeletion import ObjectName, Omission, Undeletion
-from quorate.errors import DidNotConverge, Forbidden
-from quorate.kubernetes.recreation import Recreation
-from quorate.undelete.comparison import name_object
-from quorate.undelete.stuck_deletions import STUCK_S, list_blockers
+from quorate.errors import DidNotConverge, Forbidden, Refusal
+from quorate.kubernetes.recreation import Recreation, list_foreign_finalizers
+from quorate.undelete.comparison import LiveState, name_object
+from quorate.undelete.stuck_deletions import (
+    STUCK_S,
+    is_overdue,
+    list_blockers,
+    list_dead_api_services,
+    list_true_conditions,
+)
 
 POLL_S = 0.5
+API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 
 
 def wait_for_removal(
@@ -56,4 +64,21 @@ def find_blockers(
     except Forbidden:
         return ()
     own = {name: each for name, each in sorted(listed.items()) if name in names or name.namespace in namespaces}
-    return tuple(list_blockers(own, undeletion.namespace, now))
+    overdue = {name: each for name, each in own.items() if is_overdue(each, now)}
+    causes = {each.next: each for each in list_outer_causes(live, overdue) if each.next}
+    return (*causes.values(), *list_blockers(own, undeletion.namespace, now))
+
+
+def list_outer_causes(live: LiveObjects, overdue: LiveState) -> Iterator[Omission]:
+    """List the webhooks and the APIs that keep a deletion from ending. Their pods may have gone with it."""
+    with suppress(Forbidden):
+        for name in {each.kind: each for each in overdue if list_foreign_finalizers(overdue[each])}.values():
+            try:
+                live.client.patch_object(live.format_path(name), {"metadata": {"finalizers": None}}, dry_run=True)
+            except Refusal as error:
+                yield live.explain_rejection(str(name), f"{error}; run")
+        for name in (each for each in overdue if each.kind == "Namespace"):
+            conditions = list_true_conditions(live.read_object(name) or {})
+            yield live.explain_rejection(str(name), f"{conditions.get('NamespaceDeletionContentFailure')}; run")
+            if "NamespaceDeletionDiscoveryFailure" in conditions:
+                yield from list_dead_api_services((live.client.read_object(API_SERVICES) or {}).get("items", ()))

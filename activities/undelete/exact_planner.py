@@ -65,7 +65,10 @@ class ExactPlanner:
         settings = request.settings
         serving = exact.planes.list_serving_members(request) if settings.distribution else settings.members
         facts = WayFacts(
-            choice.may_fence and takes_fence(live), deleted.has_written_owners(undeletion), silent, len(serving)
+            choice.may_fence and takes_fence(live),
+            deleted.has_written_owners(undeletion, past.etcd),
+            silent,
+            len(serving),
         )
         if (way := choose_way(settings, facts)) is ExactWay.CREATION:
             deleted = deleted.select_for_creation(choice)

@@ -130,7 +130,7 @@ class LiveObjects:
         """If a webhook cannot be called, add the command that removes it."""
         if not (webhook := find_dead_webhook(reason)):
             return Omission(subject, reason)
-        owners = tuple(self.client.list_webhook_owners(webhook))
+        owners = tuple(self.client.list_webhook_owners(webhook, reason))
         advice = advise_webhook_removal(webhook, owners, kubeconfig=self.kubeconfig, url=self.url)
         return Omission(subject, reason, next=str(advice))
 

@@ -34,6 +34,7 @@ from quorate.undelete.comparison import (
     name_volume,
 )
 from quorate.undelete.exact_way import list_owners_first
+from quorate.undelete.record_keys import SEALED_FIELD
 
 ATTEMPTS = 5
 READABLE_S, READ_POLL_S = 30.0, 0.1  # an API server needs a moment to serve a definition
@@ -222,6 +223,10 @@ class RecordWrite:
                     raise Failed(f"{server.url} does not serve {min(unread)} after its record was written")
                 self.tick(f"reading the objects through {server.url}")
                 clock.sleep(READ_POLL_S)
+        for name in (name for name in names if name in listed and is_terminating(listed[name])):
+            if SEALED_FIELD in self.deleted.objects[name].former:  # only the API server can see its mark
+                revision = self.deleted.records[self.deleted.get_key(name)].revision - 1
+                raise Failed(f"{name} was already being deleted in this state; repeat with --revision {revision}")
         return {name: listed[name] for name in names if name in listed}
 
     def _link_owners(self, written: LiveState, live: LiveObjects) -> None:

@@ -9,21 +9,27 @@ from temporalio import activity
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
+from activities.undelete.admission_fence import try_probe
 from activities.undelete.creation import ObjectCreation
 from activities.undelete.deleted_objects import DeletedObjects
 from activities.undelete.deletion_wait import find_blockers, wait_for_removal
 from activities.undelete.live_objects import LiveClusters, LiveObjects
 from activities.undelete.object_check import ObjectCheck
+from quorate.advice import decode_advice
 from quorate.backup.catalogue import Manifest, find_backup
 from quorate.converge import Clock, Heartbeat, Receipt
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from quorate.engine.undeletion import ObjectName, Omission, Undeletion
+from quorate.errors import Refusal
+from quorate.kubernetes.api_health import find_dead_webhook
 from quorate.kubernetes.recreation import Recreation
 from quorate.ports import ObjectStores
 from quorate.remote.command import Ticket
 from quorate.runbooks.undelete import (
+    WRITES_RULE,
     UndeleteStepInput,
+    check_writes,
     encode_undeleted_objects,
     get_choice,
     list_undelete_gates,
@@ -52,8 +58,11 @@ class UndeleteActivities:
         return self.plan_from_objects(request, manifest, self.deleted.read(request, lambda _text: None))
 
     def require_api_server(self, request: OperationRequest) -> None:
-        with self.clusters.open_cluster(request.cluster, request.settings):
-            return
+        """Refuse a sandbox if a webhook blocks writes. The exact way has a gate for that."""
+        with self.clusters.open_cluster(request.cluster, request.settings) as live:
+            if not get_choice(request).is_exact and find_dead_webhook(rejection := try_probe(live.client)):
+                way_out = live.explain_rejection(request.cluster, rejection).next
+                raise Refusal(f"{WRITES_RULE.id}: {check_writes(rejection)}", next=decode_advice(way_out))
 
     def plan_from_objects(self, request: OperationRequest, manifest: Manifest, recreation: Recreation) -> Plan:
         with self.clusters.open_cluster(request.cluster, request.settings) as live:

@@ -13,6 +13,7 @@ from quorate.advice import Advice
 WEBHOOK_KINDS = ("validatingwebhookconfiguration", "mutatingwebhookconfiguration")
 # The API server names a webhook only in the message of its answer.
 _FAILED_CALL = re.compile(r'failed calling webhook "([^"]+)"')
+_CALLED_SERVICE = re.compile(r'Post "https://([a-z0-9-]+)\.([a-z0-9-]+)\.svc:')
 _DENIAL = re.compile(r'admission webhook "([^"]+)" denied the request')
 
 
@@ -75,10 +76,21 @@ def parse_leader_lease(lease: Mapping[str, Any]) -> LeaderLease | None:
     return None
 
 
-def list_webhook_owners(listing: Mapping[str, Any], webhook: str) -> list[str]:
-    """List the names of the configurations that have this webhook."""
+def list_webhook_owners(listing: Mapping[str, Any], webhook: str, message: str) -> list[str]:
+    """List the configurations that have this webhook. Two releases of a chart differ only in its Service."""
+    called = find_called_service(message)
+
+    def is_called(hook: Mapping[str, Any]) -> bool:
+        service = hook.get("clientConfig", {}).get("service") or {}
+        return not called or called == (service.get("name"), service.get("namespace"))
+
     return [
         each["metadata"]["name"]
         for each in listing.get("items") or ()
-        if any(hook.get("name") == webhook for hook in each.get("webhooks") or ())
+        if any(hook.get("name") == webhook and is_called(hook) for hook in each.get("webhooks") or ())
     ]
+
+
+def find_called_service(message: str) -> tuple[str, str] | None:
+    """Return the name and the namespace of the Service of a webhook that cannot be called."""
+    return (match[1], match[2]) if (match := _CALLED_SERVICE.search(message)) else None

@@ -136,6 +136,7 @@ class Recreation:
     awaited: tuple[SkippedObject, ...] = ()  # controllers should create these again
     withheld: tuple[SkippedObject, ...] = ()  # nobody creates these again, unless a person names them
     owner_uids: tuple[str, ...] = ()  # of the objects that had dependents; only the exact way knows them
+    sealed_keys: tuple[str, ...] = ()  # of the records that the exact way has read, and cannot open
 
     @property
     def kinds(self) -> dict[str, int]:

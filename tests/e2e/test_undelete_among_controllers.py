@@ -53,6 +53,37 @@ kind: ResourceClaim
 metadata: {name: gpu}
 spec: {devices: {requests: [{name: gpu, exactly: {deviceClassName: gpu}}]}}
 """
+OPERATOR_PARTS = """
+apiVersion: apiregistration.k8s.io/v1
+kind: APIService
+metadata: {name: v1.metrics.example.com}
+spec:
+  group: metrics.example.com
+  version: v1
+  groupPriorityMinimum: 100
+  versionPriority: 100
+  service: {namespace: NAMESPACE, name: operator}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata: {name: operator}
+webhooks:
+  - name: guard.example.com
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    clientConfig: {service: {namespace: NAMESPACE, name: operator}}
+    objectSelector: {matchLabels: {guarded: "yes"}}
+    rules: [{apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [configmaps]}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata: {name: other-release}
+webhooks:
+  - name: guard.example.com
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    clientConfig: {service: {namespace: default, name: operator}}
+"""
 
 
 @pytest.fixture(scope="module")
@@ -157,22 +188,60 @@ def test_claims_of_devices_come_back_without_a_restart_although_their_stored_ver
     ]
 
 
+def wait_for_blockers(cluster, count):
+    plans = []
+
+    def has_blockers():
+        plans.append(cluster.cli.json("undelete", "prod", "--namespace", cluster.shop.namespace, "--dry-run")["plan"])
+        return len(plans[-1]["blockers"]) >= count
+
+    cluster.wait_for_log()
+    wait_until(has_blockers, deadline_s=90, poll_s=3)
+    return plans[-1]["blockers"]
+
+
 def test_plan_names_the_finalizer_of_a_stuck_namespace_and_its_command_leads_out(cluster):
-    shop, plans = cluster.shop, []
+    shop = cluster.shop
     shop.kubectl("create configmap stuck")
     shop.patch("configmap/stuck", metadata={"finalizers": ["example.com/gone"]})
     shop.kubectl(f"delete namespace {shop.namespace} --wait=false")
-    cluster.wait_for_log()
-
-    def has_blocker():
-        plans.append(cluster.cli.json("undelete", "prod", "--namespace", shop.namespace, "--dry-run")["plan"])
-        return plans[-1]["blockers"]
-
-    wait_until(has_blocker, deadline_s=90, poll_s=3)
-    (blocker,) = plans[-1]["blockers"]
+    (blocker,) = wait_for_blockers(cluster, 1)
     assert (blocker["subject"], "example.com/gone" in blocker["reason"]) == ("configmap/stuck", True)
     shop.kubectl("", *shlex.split(blocker["next"])[1:])
     assert "stuck" in {each["name"] for each in undelete(cluster)["created"]}
+
+
+def test_commands_lead_out_of_a_namespace_whose_api_and_webhook_have_gone_with_it(cluster):
+    shop = cluster.shop
+    shop.kubectl("create configmap stuck")
+    shop.patch("configmap/stuck", metadata={"finalizers": ["example.com/gone"], "labels": {"guarded": "yes"}})
+    shop.kubectl("create -f -", text=OPERATOR_PARTS.replace("NAMESPACE", shop.namespace))
+    shop.kubectl(f"delete namespace {shop.namespace} --wait=false")
+    for blocker in wait_for_blockers(cluster, 3):
+        shop.kubectl("", *shlex.split(blocker["next"], comments=True)[1:])
+    assert "stuck" in {each["name"] for each in undelete(cluster)["created"]}
+    assert shop.kubectl("get validatingwebhookconfigurations -o name").split("/")[1:] == ["other-release\n"]
+
+
+def test_owner_without_a_namespace_that_is_still_terminating_comes_back_with_its_secret(cluster):
+    shop = cluster.shop
+    shop.kubectl("create clusterrole tenant --verb get --resource pods")
+    shop.patch("clusterrole/tenant", metadata={"finalizers": ["example.com/slow"]})
+    role = cluster.read_object("clusterrole/tenant")
+    owner = {
+        "apiVersion": role["apiVersion"],
+        "kind": "ClusterRole",
+        "name": "tenant",
+        "uid": role["metadata"]["uid"],
+    }
+    shop.kubectl("create secret generic owned --from-literal=a=b")
+    shop.patch("secret/owned", metadata={"ownerReferences": [owner]})
+    before = cluster.read_object("secret/owned")["metadata"]["uid"]
+    shop.kubectl("delete clusterrole/tenant --wait=false")
+    with cluster.start_operation("undelete", "--cluster-scoped", "clusterrole/tenant") as operation:
+        shop.patch("clusterrole/tenant", metadata={"finalizers": None})
+    assert cluster.cli.json("watch", operation)["outcome"] == "undeleted"
+    assert cluster.read_object("secret/owned")["metadata"]["uid"] == before
 
 
 def test_claim_that_was_deleted_twice_comes_back_incomplete(cluster):

@@ -86,6 +86,7 @@ def test_next_leads_out_of_a_deleted_right_and_a_dead_webhook(single_node):
     wait_until(lambda: single_node.cli.run("undelete", "prod", "-n", "default", "--dry-run").returncode == 4, 30)
     advice = journey.type(undelete, exit_code=4).next
     assert advice.startswith("kubectl delete validatingwebhookconfiguration/dead")
+    assert journey.type(f"{undelete} --through-api --on-member", exit_code=4).next == advice
     journey.type(advice)
     journey.type(undelete)
     assert single_node.read_object("configmap/web")
@@ -93,15 +94,15 @@ def test_next_leads_out_of_a_deleted_right_and_a_dead_webhook(single_node):
 
 def test_next_of_a_revert_leads_out_too(single_node):
     shop, journey = single_node.shop, single_node.journey
-    shop.kubectl("create configmap web --from-literal=colour=red")
-    shop.patch("configmap/web", data={"colour": "blue"})
+    shop.kubectl("create configmap theme --from-literal=colour=red")
+    shop.patch("configmap/theme", data={"colour": "blue"})
     shop.kubectl("create -f -", text=DEAD_WEBHOOK.replace('resources: ["*"]', "resources: [configmaps]"))
     shop.kubectl("delete clusterrolebinding/kubeadm:cluster-admins")
     single_node.wait_for_log()
-    revert = "quorate revert prod --namespace default configmap/web --confirm prod"
+    revert = "quorate revert prod --namespace default configmap/theme --confirm prod"
     for way_out in ("super-admin.conf", "kubectl delete validatingwebhookconfiguration/dead"):
         advice = journey.type(revert, exit_code=3).next
         assert way_out in advice
         journey.type(advice)
     journey.type(revert)
-    assert single_node.read_object("configmap/web")["data"] == {"colour": "red"}
+    assert single_node.read_object("configmap/theme")["data"] == {"colour": "red"}

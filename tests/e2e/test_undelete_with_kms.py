@@ -1,5 +1,8 @@
 """K3s has an encryption file of its own with a KMS plugin. An undelete restarts it once, or not at all."""
 
+import json
+import re
+
 import pytest
 
 from deploy.lab.add_ons import KMS_SOCKET, run_kms_plugin
@@ -32,6 +35,7 @@ def cluster(tmp_path_factory):
                 shop = Shop(lab, "shop", [])
                 shop.kubectl("-n default create secret generic kept --from-literal=a=b")
                 shop.kubectl("create namespace shop")
+                shop.kubectl("create secret generic other --from-literal=a=b")
                 shop.kubectl("create secret generic db --from-literal=password=plugh")
                 yield SmallCluster(journey, shop)
 
@@ -60,3 +64,13 @@ def test_namespace_with_an_owner_comes_back_with_one_restart(cluster):
     after = cluster.read_object("secret/db")
     assert (after["metadata"]["uid"], after["data"]) == (before["metadata"]["uid"], before["data"])
     assert count_starts(cluster) == starts + 1
+
+
+def test_secret_with_a_mark_that_only_the_api_server_can_see_is_removed_again(cluster):
+    shop = cluster.shop
+    shop.patch("secret/other", metadata={"finalizers": ["example.com/slow"]})
+    shop.kubectl("delete secret/other --wait=false")
+    shop.patch("secret/other", metadata={"finalizers": None})
+    message = json.dumps(cluster.undelete("secret/other", exit_code=9))
+    cluster.undelete(f"secret/other {re.search(r'--revision [0-9]+', message)[0]}")
+    assert "deletionTimestamp" not in cluster.read_object("secret/other")["metadata"]
