@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from deploy.lab.binaries import Recipe, download_module, make_recipe
 from deploy.lab.errors import LabError
+from deploy.lab.parts import replace_link
 from deploy.lab.pki import create_authority
 from deploy.lab.process import poll_until
 from deploy.lab.wreck import get_container
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 ECK_MODULE, CLOUDNATIVE_PG_MODULE = "github.com/elastic/cloud-on-k8s/v3", "github.com/cloudnative-pg/cloudnative-pg"
 ECK = Recipe("eck", "3.5.0", (("elastic-operator", f"{ECK_MODULE}/cmd"),), (ECK_MODULE,), 400)
 CLOUDNATIVE_PG = Recipe(
-    "cloudnative-pg", "1.31.0", (("manager", f"{CLOUDNATIVE_PG_MODULE}/cmd/manager"),), (CLOUDNATIVE_PG_MODULE,), 300
+    "cloudnative-pg", "1.31.0", (("manager", f"{CLOUDNATIVE_PG_MODULE}/cmd/manager"),), (CLOUDNATIVE_PG_MODULE,), 400
 )
 KMS_PLUGIN = Recipe(
     "kms", "0.34.3", (("kms-plugin", "."),), ("k8s.io/kms",), 40, source=Path(__file__).parent / "kms_plugin/main.go"
@@ -50,6 +51,8 @@ def run_eck(lab: Lab, say: Say) -> Iterator[None]:
 def run_cloudnative_pg(lab: Lab, say: Say) -> Iterator[None]:
     """Run the operator. Nobody calls its webhooks, but it needs a port and a certificate for them."""
     create_authority("cloudnative-pg").pair.write(lab.folder, "apiserver")
+    for architecture in ("amd64", "arm64"):  # it looks for the program of its pods in its working directory
+        replace_link(lab.folder / f"operator/manager_{architecture}", CLOUDNATIVE_PG.path("manager"))
     with socket.create_server(("127.0.0.1", 0)) as free:
         words = ("controller", "--metrics-bind-address=0", f"--webhook-port={free.getsockname()[1]}")
     variables = {"OPERATOR_NAMESPACE": OPERATOR_NAMESPACE, "WEBHOOK_CERT_DIR": str(lab.folder)}
@@ -77,7 +80,10 @@ def run_add_on(
     make_recipe(recipe, say)
     argv, log = (str(recipe.path(recipe.programs[0][0])), *words), lab.folder / f"{recipe.part}.log"
     environment = {"KUBECONFIG": str(lab.kubeconfig), "HOME": str(lab.folder), **variables}
-    with log.open("w") as output, subprocess.Popen(argv, env=environment, stdout=output, stderr=output) as process:
+    with (
+        log.open("w") as output,
+        subprocess.Popen(argv, cwd=lab.folder, env=environment, stdout=output, stderr=output) as process,
+    ):
         try:
             yield
             if process.poll() is not None:

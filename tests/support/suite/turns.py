@@ -37,7 +37,7 @@ BUILDS = (
         ("test_lab_shapes.py", "test_sandbox_with_stored_tool.py", "during_a_soak", "published_image_fails"),
     ),
     Build("uutils and sudo-rs", 430, ("uutils",)),
-    Build("ECK and CloudNativePG", 700, ("test_undelete_among_operators.py",)),
+    Build("ECK and CloudNativePG", 830, ("test_undelete_among_operators.py",)),
     Build("the KMS plugin", 40, ("kms",)),
     Build("the image of Ceph", 90, ("radosgw",)),
     Build("the Temporal server", 200, ("test_company_temporal.py", "test_compose.py")),
