@@ -22,7 +22,6 @@ class Database:
     namespace: str
     definition: str
     manifest: dict
-    last_kind: str  # of the objects that its operator makes without a running pod
     password_secret: str
 
 
@@ -34,14 +33,12 @@ ELASTICSEARCH = Database(
         "kind": "Elasticsearch",
         "spec": {"version": "9.1.0", "nodeSets": [{"name": "all", "count": 1}]},
     },
-    "pods",
     "main-es-elastic-user",
 )
 POSTGRESQL = Database(
     "orders",
     "clusters.postgresql.cnpg.io",
     {"apiVersion": "postgresql.cnpg.io/v1", "kind": "Cluster", "spec": {"instances": 1, "storage": {"size": "1Gi"}}},
-    "jobs",
     "main-app",
 )
 DATABASES = (ELASTICSEARCH, POSTGRESQL)
@@ -67,7 +64,7 @@ def journey(tmp_path_factory):
 def create_database(shop, database):
     shop.kubectl(f"create namespace {shop.namespace}")
     shop.kubectl("create -f -", text=json.dumps(database.manifest | {"metadata": {"name": "main"}}))
-    wait_until(lambda: shop.kubectl(f"get {database.last_kind} -o name"), deadline_s=300, poll_s=1)
+    wait_until(lambda: shop.kubectl("get pods -o name"), deadline_s=300, poll_s=1)  # they come after the Secrets
 
 
 def read_secrets(shop):
