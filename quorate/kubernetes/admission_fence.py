@@ -81,12 +81,13 @@ def list_variables(scope: FenceScope, user: str) -> dict[str, str]:
             "each, each.uid in variables.owners || each.kind + '/' + variables.scope in variables.owners"
             " || each.kind + '/' in variables.owners)) || variables.isProbe"
         ),
-        # Another client may have the same credential, so Quorate is also known by its field manager.
+        # Another client may have the same credential, so Quorate is also known by its field manager. A deletion has
+        # none, and an undo deletes only these two kinds.
         "isExempt": (
             "request.resource.resource in ['events', 'leases'] || request.userInfo.username == 'system:apiserver'"
             " || request.userInfo.username.startsWith('system:node:')"
             f" || (request.userInfo.username == {json.dumps(user, ensure_ascii=False)}"
-            " && (request.operation == 'DELETE'"
+            " && ((request.operation == 'DELETE' && request.resource.resource in ['pods', 'services'])"
             " || (has(request.options.fieldManager) && request.options.fieldManager.startsWith('quorate'))))"
         ),
     }
