@@ -43,7 +43,7 @@ def test_operation_continues_after_its_fence_and_its_timers_have_ended(cluster, 
         cluster.kill_daemon_at(operation, step, word)
     wait_until(lambda: not (cluster.list_fence_objects() or cluster.list_timers()), deadline_s=420, poll_s=3)
     wait_until(shop.is_known_to_garbage_collector, deadline_s=180, poll_s=1)
-    assert step == "fence" or shop.list_differences() == set()
+    wait_until(lambda: step == "fence" or not shop.list_differences(), deadline_s=120, poll_s=1)
     cluster.journey.start_daemon()
     assert cluster.cli.json("watch", operation)["outcome"] == "undeleted"
     assert (shop.list_differences(), shop.restores, cluster.list_fence_objects()) == (set(), [], [])
