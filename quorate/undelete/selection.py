@@ -103,8 +103,18 @@ def select_objects(
         (named if "/" in selector else of_kinds).update(find_selected(objects, namespace, selector))
     keys = add_cascade(objects, named | (of_kinds & deleted))
     if any(key.is_custom for key in keys):
-        keys |= deleted.intersection(sealed)
+        keys |= deleted.intersection(sealed) | add_cascade(objects, list_labelled_parts(objects, keys, deleted))
     return Selection(state, frozenset(keys), frozenset(named))
+
+
+def list_labelled_parts(
+    objects: FormerObjects, selected: Iterable[ObjectKey], deleted: Iterable[ObjectKey]
+) -> Iterator[ObjectKey]:
+    """List the deleted objects with a label that names a custom resource. ECK gives its password no owner."""
+    resources = {(key.namespace, key.name) for key in selected if key.is_custom}
+    for key in (each for each in deleted if each.namespace and not each.is_helm_release):
+        if any((key.namespace, value) in resources for value in get_labels(objects[key]).values()):
+            yield key
 
 
 def find_selected(objects: FormerObjects, namespace: str, selector: str) -> list[ObjectKey]:
