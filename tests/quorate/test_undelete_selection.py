@@ -250,3 +250,11 @@ def test_labels_that_a_job_takes_from_its_template_are_no_change():
         for each in ({}, metadata)
     )
     assert compare_content(created, started) == []
+
+
+def test_named_custom_resource_brings_the_secret_that_only_a_label_ties_to_it():
+    password, other = (
+        make_object("Secret", name, metadata={"labels": {"example.com/cluster": cluster}})
+        for name, cluster in (("password", "db"), ("other", "cache"))
+    )
+    assert list_names(recreate(DATABASE, password, other, selectors=("databases/db",))) == {"db", "password"}
