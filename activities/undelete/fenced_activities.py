@@ -18,10 +18,9 @@ from quorate.converge import Heartbeat, Receipt
 from quorate.errors import Failed, Unreachable
 from quorate.remote.command import Ticket
 from quorate.runbooks.undelete import UndeleteStepInput, encode_undeleted_objects
-from quorate.undelete.exact_way import build_fence_scope
+from quorate.undelete.exact_way import build_fence_scope, choose_watch_s
 
 RENEWAL_S = 30.0
-WATCH_S = 2.0  # for the watches of operators, which then have all that was written
 
 
 @dataclass
@@ -86,7 +85,9 @@ class FencedActivities:
             work.renew_lease_and_timer()
             write = self.exact.prepare_write(task, work.past, work.servers[0], work.fence.audit, work.report_progress)
             done = write.write_objects(work.servers, is_repeated=ticket.attempt > 1, is_fenced=True)
-            self.exact.services.clock.sleep(WATCH_S)
+            for left_s in range(choose_watch_s(task.undeletion), 0, -1):
+                work.report_progress(f"the objects are written; {left_s} s are left for operators to see them")
+                self.exact.services.clock.sleep(1)
             work.renew_lease_and_timer()
         return encode_undeleted_objects(done)
 

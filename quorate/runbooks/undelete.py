@@ -26,7 +26,7 @@ from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.runbooks.restore import build_snapshot_ref
 from quorate.undelete.differences import MISSING_REASON, advise_mending
 from quorate.undelete.exact_gates import CONTROLLERS_RULE, RECORDS_RULE, SOURCE_RULE
-from quorate.undelete.exact_way import ExactWay
+from quorate.undelete.exact_way import WATCH_S, ExactWay, choose_watch_s
 from quorate.undelete.rights import Right
 
 INCOMPLETE, UNCHANGED = "incomplete", "unchanged"
@@ -235,6 +235,8 @@ def describe_interruption(settings: Cluster, way: ExactWay, undeletion: Undeleti
             yield "Stop the operators of the custom resources first: Quorate cannot keep them from these objects."
     else:
         yield "For that time, the API refuses the writes of others to these objects."
+        if (watch_s := choose_watch_s(undeletion)) > WATCH_S:
+            yield f"That lasts {watch_s} s longer, because operators need this time to see a definition again."
     if way is ExactWay.FENCE_AND_RESTART and not settings.distribution:
         yield "The controller manager that leads restarts once."
     elif settings.distribution and way is not ExactWay.FENCE:

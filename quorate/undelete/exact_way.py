@@ -10,9 +10,14 @@ from quorate.inventory.models import Cluster
 from quorate.kubernetes.admission_fence import FenceScope
 from quorate.kubernetes.kinds import KubeObject, get_annotations
 from quorate.kubernetes.recreation import RecreatedObject
+from quorate.undelete.comparison import DEFINITION_KIND
 
 OWNER_ANNOTATION = "objectset.rio.cattle.io/owner-gvk"
 ADDON_EFFECT = "K3s applies its manifest again at the restart, which resets edits; --through-api restarts nothing"
+
+WATCH_S = 2  # for the watches of operators, which then have all that was written
+# The watch of a deleted definition fails, and client-go tries it again after at most 60 s.
+FAILED_WATCH_S = 65
 
 
 class ExactWay(Enum):
@@ -63,6 +68,12 @@ def build_fence_scope(undeletion: Undeletion, objects: Mapping[ObjectName, Recre
     names |= {("persistentvolumes", "", each.volume) for each in undeletion.binds}
     owners = {(each.kind, each.former["metadata"].get("namespace", ""), each.old_uid) for each in others}
     return FenceScope(namespaces, names, owners)
+
+
+def choose_watch_s(undeletion: Undeletion) -> int:
+    """Choose how long the fence stands after the write. An operator that lacks a resource may delete its Secrets."""
+    groups = {name.name.partition(".")[2] for name in undeletion.creates if name.kind == DEFINITION_KIND}
+    return FAILED_WATCH_S if any(name.group in groups for name in undeletion.creates) else WATCH_S
 
 
 def list_owners_first(

@@ -88,3 +88,10 @@ def test_only_objects_from_a_manifest_of_k3s_are_named_for_the_restart():
     objects = index_objects(plan_recreation(NamespaceContents(None, stored)))
     parts = list_addon_parts(Undeletion("a", (), None, tuple(objects), (), ()), objects)
     assert [each.subject for each in parts] == ["configmap/coredns"]
+
+
+def test_fence_waits_for_failed_watches_only_if_a_definition_comes_back_with_its_objects():
+    definition = ObjectName("apiextensions.k8s.io/v1", "CustomResourceDefinition", "", "databases.example.com")
+    database = ObjectName("example.com/v1", "Database", "shop", "orders")
+    selections = ((definition,), (database,), (definition, database))
+    assert [choose_watch_s(Undeletion("", (), None, each, (), ())) for each in selections] == [2, 2, 65]
