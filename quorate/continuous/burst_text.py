@@ -1,12 +1,12 @@
 """A burst of changes in words. It has names of keys, and never a value."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from itertools import islice
 from os.path import commonprefix
 
 from quorate.continuous.actions import Action
 from quorate.continuous.bursts import Burst, BurstAction
-from quorate.continuous.object_keys import decode_key, name_key
+from quorate.continuous.object_keys import NAMESPACES, decode_key, format_object_key, name_key
 from quorate.continuous.versions import Version
 from quorate.text.quantities import format_seconds
 
@@ -60,6 +60,17 @@ def describe_deletion(burst: Burst) -> str:
         return describe_burst(burst)
     first = [key for key in burst.targets if key not in burst.routine] or list(burst.targets or burst.keys)
     return f"deleted {list_first_names((name_key(key, burst.place.namespace) for key in first), burst.total)}"
+
+
+def describe_earlier_targets(burst: Burst) -> Iterator[str]:
+    """Name what was deleted shortly before its namespace. That may have been another action, and on purpose."""
+    namespace = burst.place.namespace
+    marked = burst.targets.get(format_object_key(NAMESPACES, "", namespace), 0) if burst.is_exact else 0
+    if names := [name_key(key, namespace) for key, revision in burst.targets.items() if revision < marked]:
+        yield (
+            f"What was deleted shortly before the namespace comes back too: {list_first_names(names, len(names))}. "
+            f"To leave that out, choose the state with --revision {marked - 1}."
+        )
 
 
 def describe_action(action: Action) -> list[str]:

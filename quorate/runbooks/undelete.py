@@ -86,12 +86,13 @@ FENCE_STEP = Step(
     expected_s=3,
 )
 RESTART_STEP = Step(
-    "restart", "Restart the leading controller manager", "fence.restart", "cluster", patience_s=900, expected_s=3
+    "restart", "Restart the leading controller manager", "fence.restart", "cluster", patience_s=900, expected_s=10
 )
+FENCED_WRITE_STEP = replace(WRITE_STEP, verb="fence.write", undo="fence.remove")
 FENCED_STEPS = (
     EXACT_STEPS[0],
     FENCE_STEP,
-    replace(WRITE_STEP, verb="fence.write", undo="fence.remove", expected_s=4),
+    FENCED_WRITE_STEP,
     RESTART_STEP,
     Step("lift", "Lift the admission fence", "fence.lift", "cluster", commits=True),
     COMPARE_STEP,
@@ -181,12 +182,11 @@ def plan_undelete(
 ) -> Plan:
     settings, choice = request.settings, get_choice(request)
     steps: tuple[Step, ...] = KEY_STEPS if choice.prefix else STEPS_BY_WAY[way] if choice.is_exact else API_STEPS
+    expected_s = {FENCED_WRITE_STEP: WRITE_STEP.expected_s + choose_watch_s(undeletion)}
     if settings.distribution:
         restarts = {PAUSE_STEP: len(settings.members), RESUME_STEP: len(settings.members), RESTART_STEP: 1}
-        steps = tuple(
-            replace(each, expected_s=SERVER_RESTART_S * restarts[each]) if each in restarts else each
-            for each in steps
-        )
+        expected_s |= {step: SERVER_RESTART_S * count for step, count in restarts.items()}
+    steps = tuple(replace(each, expected_s=expected_s.get(each, each.expected_s)) for each in steps)
     later_revisions = tuple(each.moment.revision for each in choice.states[:-1] if each.moment)
     chosen = replace(
         build_approved_plan(request, RUNBOOK.name, steps),

@@ -15,6 +15,7 @@ from quorate.undelete.exact_way import (
     OWNER_ANNOTATION,
     ExactWay,
     WayFacts,
+    choose_watch_s,
     choose_way,
     list_addon_parts,
     select_leading_nodes,

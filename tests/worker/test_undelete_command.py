@@ -211,3 +211,16 @@ def test_plan_reads_the_backup_from_the_copy_of_the_search(tmp_path: Path, capsy
         (cli.root / "store" / backup.key).unlink()
         with search.folds.open_fold(search.log, source.manifest, None, lambda _text: None) as fold:
             assert list(fold.list_keys()) == [SECRET]
+
+
+def test_plan_names_what_was_deleted_shortly_before_its_namespace(tmp_path: Path, capsys: Capture) -> None:
+    cli, backup = InProcessCli(tmp_path, capsys), manifest()
+    cli.keep_snapshot(backup)
+    log = WrittenLog(backup.revision, backup.created_at.timestamp())
+    log.delete("configmaps/shop/extra")
+    log.now += 5
+    marked = log.delete_namespace("shop")
+    write_log(build_change_log(DirectoryStore(str(cli.root / "store"))), backup, log.transactions)
+    search = SourceSearch(Wiring(load_settings(cli.config), "cli"), "demo", "", LocalProgress("", {}, ""))
+    origin = next(search.iterate_sources(UndeleteChoice("shop"), None)).origin
+    assert f"too: configmaps/extra. To leave that out, choose the state with --revision {marked - 1}." in origin

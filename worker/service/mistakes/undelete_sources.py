@@ -9,7 +9,7 @@ from itertools import islice
 from activities.continuous.change_log import ChangeLog
 from activities.undelete.state_folds import StateFolds
 from quorate.backup.catalogue import LATEST, Manifest
-from quorate.continuous.burst_text import describe_deletion
+from quorate.continuous.burst_text import describe_deletion, describe_earlier_targets
 from quorate.continuous.bursts import Burst
 from quorate.continuous.changes import Moment
 from quorate.continuous.log_index import LogIndex
@@ -211,6 +211,7 @@ class SourceSearch:
                 f"{subject} is the last revision before the deletion began, at {format_utc_time(burst.began_at)}."
             )
             origin += (f"warning: {each}" for each in found.notes)
+            origin += () if selectors else describe_earlier_targets(burst)
             if not burst.is_exact:
                 origin.append("The deletion may have begun earlier. If objects are missing, add --at TIME.")
         return Source(found.manifest, found.moment, "\n".join((*origin, *notes)), tuple(states))
