@@ -18,7 +18,7 @@ from activities.continuous.segment_codec import (
     decrypt_body,
     encode_segment,
 )
-from activities.continuous.segment_prefetch import READERS, OpenedSegment, open_segments_ahead
+from activities.continuous.segment_prefetch import READERS, KeptSegments, OpenedSegment, open_segments_ahead
 from activities.engine.services import Services
 from quorate.advice import advise
 from quorate.backup.catalogue import BackupIndex, Manifest, load_backup_index, read_small_object
@@ -86,6 +86,7 @@ class ChangeLog:
     known_records: KnownRecords = field(default_factory=dict, repr=False)
     # What this object has written, and no listing has shown yet. Some stores list an object only after a while.
     recent_keys: deque[str] = field(default_factory=lambda: deque(maxlen=RECENT_KEYS_MAX), repr=False)
+    kept_segments: KeptSegments = field(default_factory=KeptSegments)  # none by default
 
     def begin_chain(
         self, *, cluster_id: str, revision: int, now: float, reason: str = "", backup: str = ""
@@ -359,7 +360,7 @@ class ChangeLog:
             names = select_path([each for each in chain.segments if each not in unusable], after, until)
             if not names:
                 raise self._explain_gap(chain, after, until, unusable)
-            with closing(open_segments_ahead(names, self.fetch_object, self._open_fetched)) as segments:
+            with closing(open_segments_ahead(names, self._fetch_unless_kept, self._open_fetched)) as segments:
                 for name, opening in segments:
                     try:
                         for record in continue_chain(*opening.result(), after, known_hash):
@@ -391,11 +392,18 @@ class ChangeLog:
         return b"".join(chunks)
 
     def _open_segment(self, name: SegmentName) -> OpenedSegment:
-        return self._open_fetched(name, self.fetch_object(name.key))
+        return self._open_fetched(name, self._fetch_unless_kept(name.key))
+
+    def _fetch_unless_kept(self, key: str) -> bytes:
+        return b"" if key in self.kept_segments.by_key else self.fetch_object(key)
 
     def _open_fetched(self, name: SegmentName, data: bytes) -> OpenedSegment:
+        if kept := self.kept_segments.by_key.get(name.key):
+            return kept
         segment = check_segment(data, name.key, self.signers, strict=self.strict)
-        return segment.header, decrypt_body(segment, self.cipher, self.identities)
+        return self.kept_segments.keep_segment(
+            name, (segment.header, decrypt_body(segment, self.cipher, self.identities))
+        )
 
     def _read_record(self, stored: StoredObject) -> LogRecord:
         """Read a record, unless it was already checked with the same keys."""

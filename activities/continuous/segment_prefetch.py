@@ -7,6 +7,7 @@ interpreter, so it takes longer if threads do it side by side.
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import Future
+from dataclasses import dataclass, field
 
 from activities.attempt import AttemptThreads
 from quorate.continuous.segment import SegmentHeader, SegmentName
@@ -20,6 +21,20 @@ OpenedSegment = tuple[SegmentHeader, bytes]  # with the compressed records
 SegmentOpener = Callable[[SegmentName, bytes], OpenedSegment]
 Fetches = deque[tuple[SegmentName, Future[bytes]]]
 Opening = tuple[SegmentName, Future[OpenedSegment]]  # an error counts only if the reader gets that far
+
+
+@dataclass
+class KeptSegments:
+    """The segments that a command has opened, as far as there is room. It fetches and checks each only once."""
+
+    room_bytes: int = 0
+    by_key: dict[str, OpenedSegment] = field(default_factory=dict, repr=False)
+
+    def keep_segment(self, name: SegmentName, opened: OpenedSegment) -> OpenedSegment:
+        if name.size_bytes < self.room_bytes:
+            self.room_bytes -= name.size_bytes
+            self.by_key[name.key] = opened
+        return opened
 
 
 def open_segments_ahead(

@@ -52,9 +52,12 @@ class FormerRecords:
     """The past of one cluster. `etcd` is one of its members that has a quorum."""
 
     etcd: EtcdClient
-    log: ChangeLog
     folds: StateFolds
     tick: Heartbeat
+
+    @property
+    def log(self) -> ChangeLog:
+        return self.folds.log
 
     @cached_property
     def index(self) -> LogIndex:
@@ -92,7 +95,7 @@ class FormerRecords:
                         lambda keys: etcd.read_records(keys, revision),
                     )
                 )
-        with self.folds.open_fold(self.log, self.find_manifest(snapshot), moment, self.tick) as fold:
+        with self.folds.open_fold(self.find_manifest(snapshot), moment, self.tick) as fold:
             return read(
                 RecordState(
                     lambda prefix: (key for key in fold.list_keys() if key.startswith(prefix)), fold.read_records
@@ -153,7 +156,7 @@ class RecordSources:
         *,
         folds: StateFolds | None = None,
     ) -> Iterator[FormerRecords]:
-        """`folds` are those of a command, which may have read the backup already."""
+        """`folds` are those of a command, which may have read the backup and the log already."""
         reasons = list[str]()
         for target in (build_etcd_target(request.settings, each) for each in request.settings.members):
             with ExitStack() as stack:
@@ -165,8 +168,10 @@ class RecordSources:
                 except (Unreachable, Failed) as error:
                     reasons.append(str(error))
                     continue
-                folds = folds or stack.enter_context(closing(StateFolds(self.services.fold_directory)))
-                yield FormerRecords(etcd, self.open_log(request), folds, tick)
+                folds = folds or stack.enter_context(
+                    closing(StateFolds(self.open_log(request), self.services.fold_directory))
+                )
+                yield FormerRecords(etcd, folds, tick)
                 return
         message = f"no member of {request.cluster} answers with a quorum: {'; '.join(reasons)}"
         raise Unreachable(message, next=advise("inspect", request.cluster))

@@ -18,13 +18,15 @@ from quorate.converge import Heartbeat
 class StateFolds:
     """Keeps its copy of the last backup until it is closed, so that further states need no second download."""
 
+    log: ChangeLog
     directory: Path
     copies: dict[str, EncryptedFile] = field(default_factory=dict)  # at most one, by the id of its backup
     files: ExitStack = field(default_factory=ExitStack)
 
     @contextmanager
-    def open_fold(self, log: ChangeLog, manifest: Manifest, moment: Moment | None, tick: Heartbeat) -> Iterator[Fold]:
+    def open_fold(self, manifest: Manifest, moment: Moment | None, tick: Heartbeat) -> Iterator[Fold]:
         """Fold a backup, up to a moment if there is one. Only one fold may be open at a time."""
+        log = self.log
         if manifest.id not in self.copies:
             self.close()
             check_fold_room(self.directory, manifest.size_bytes)

@@ -1,6 +1,7 @@
 """`quorate undelete` rejects bad input, and finds the state before a deletion without a sandbox."""
 
 import hashlib
+import shutil
 from contextlib import closing
 from datetime import UTC, datetime
 from pathlib import Path
@@ -209,7 +210,7 @@ def test_plan_reads_the_backup_from_the_copy_of_the_search(tmp_path: Path, capsy
     with closing(search):
         source = next(search.iterate_sources(UndeleteChoice("shop", ("secret/db",)), None))
         (cli.root / "store" / backup.key).unlink()
-        with search.folds.open_fold(search.log, source.manifest, None, lambda _text: None) as fold:
+        with search.folds.open_fold(source.manifest, None, lambda _text: None) as fold:
             assert list(fold.list_keys()) == [SECRET]
 
 
@@ -224,3 +225,17 @@ def test_plan_names_what_was_deleted_shortly_before_its_namespace(tmp_path: Path
     search = SourceSearch(Wiring(load_settings(cli.config), "cli"), "demo", "", LocalProgress("", {}, ""))
     origin = next(search.iterate_sources(UndeleteChoice("shop"), None)).origin
     assert f"too: configmaps/extra. To leave that out, choose the state with --revision {marked - 1}." in origin
+
+
+def test_plan_reads_the_log_from_the_segments_of_the_search(tmp_path: Path, capsys: Capture) -> None:
+    cli, backup = InProcessCli(tmp_path, capsys), manifest()
+    cli.keep_snapshot(backup)
+    log = WrittenLog(backup.revision, backup.created_at.timestamp())
+    log.put("secrets/shop/token")
+    log.delete_namespace("shop")
+    write_log(build_change_log(DirectoryStore(str(cli.root / "store"))), backup, log.transactions)
+    search = SourceSearch(Wiring(load_settings(cli.config), "cli"), "demo", "", LocalProgress("", {}, ""))
+    moment = next(search.iterate_sources(UndeleteChoice("shop"), None)).moment
+    shutil.rmtree(cli.root / "store")
+    read_transactions = search.folds.log.build_reader(moment, backup.revision, search.index)
+    assert [each.revision for each in read_transactions()] == [backup.revision + 1]

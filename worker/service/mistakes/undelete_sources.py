@@ -7,6 +7,7 @@ from functools import cached_property, partial
 from itertools import islice
 
 from activities.continuous.change_log import ChangeLog
+from activities.continuous.segment_prefetch import KeptSegments
 from activities.undelete.state_folds import StateFolds
 from quorate.backup.catalogue import LATEST, Manifest
 from quorate.continuous.burst_text import describe_deletion, describe_earlier_targets
@@ -36,6 +37,7 @@ from worker.service.changes import LEAD_S, iterate_search_spans, read_deletion, 
 from worker.service.records.record_lookup import read_last_outcome
 
 OTHER_DELETIONS_SHOWN = 3
+KEPT_LOG_BYTES = 64 << 20  # compressed; the fold needs most of what the search has read
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,11 +63,12 @@ class SourceSearch:
 
     @cached_property
     def folds(self) -> StateFolds:
-        return StateFolds(self.wiring.fold_directory)
+        return StateFolds(self.log, self.wiring.fold_directory)
 
     @cached_property
     def log(self) -> ChangeLog:
-        return self.wiring.open_change_log(self.cluster, self.store)
+        log = self.wiring.open_change_log(self.cluster, self.store)
+        return replace(log, kept_segments=KeptSegments(KEPT_LOG_BYTES))
 
     @cached_property
     def index(self) -> LogIndex:
@@ -259,7 +262,7 @@ class SourceSearch:
         state, tick = f"revision {moment.revision}" if moment else manifest.id, self.progress.report_activity
         tick(f"reading the names in {state}")
         try:
-            with self.folds.open_fold(self.log, manifest, moment, tick) as fold:
+            with self.folds.open_fold(manifest, moment, tick) as fold:
                 return fits(fold.list_keys())
         except Corrupt as error:
             self.progress.show_note(f"{state} is damaged, and is skipped: {error}")
