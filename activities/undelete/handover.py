@@ -32,7 +32,7 @@ FAILURES = (OSError, ValueError, LookupError, QuorateError)
 @with_config(ConfigDict(ser_json_bytes="base64", val_json_bytes="base64"))
 @dataclass(frozen=True, slots=True)
 class FormerContent:
-    """What a command has read: the objects for the way through the API, and else the records of each state."""
+    """The content of a handover: objects for the way through the API, or else the records of each state."""
 
     recreation: Recreation | None = field(default=None, repr=False)
     states: tuple[SelectedRecords, ...] = ()

@@ -68,7 +68,7 @@ class StateReading:
         if "" in scopes:
             present = set(self.past.etcd.list_keys(REGISTRY))
             keys |= names.keys() - present
-            # What such an owner has owned may exist too: the deletion has not ended, or Quorate has written both.
+            # If the owner exists, its dependents may too: the deletion has not ended, or Quorate has written both.
             owners = {key for key in keys & present if names[key] in causes and may_own_anywhere(names[key])}
             keys |= self._find_dependents(source, list(names), owners) if owners else set()
         return keys | {container for key in keys for container in names[key].container_keys}
