@@ -240,6 +240,7 @@ class TestProxyCommand:
         monkeypatch.setattr("activities.adapters.ssh.proxy.STALLED_S", 1.0)
 
         def stop_and_send() -> Iterator[bytes]:
+            yield b"x"  # sshd opens its window only when the command runs; until then, nothing goes into the pipe
             os.kill(proxy.list_pids()[0], signal.SIGSTOP)
             yield b"x" * 1_000_000
 

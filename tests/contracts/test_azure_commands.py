@@ -196,8 +196,9 @@ def test_daemon_backs_up_copies_logs_and_prunes_and_the_kit_reads_the_store(azur
             wait_until(lambda: bool(run("snapshots", "verify", "demo", "--at", "latest").get("moment")), 240)
             revision = etcd.put("/key", b"only in the log")
             wait_until(lambda: run("snapshots", "verify", "demo", "--at", "latest").get("revision") == revision, 240)
-            checks = str([each["said"] for each in run("doctor")["checks"] if each["id"] == "store"])
-            assert re.search("stored, read, listed and removed.*the SAS ends at", checks), output[-1]
+            checks = [each for each in run("doctor")["checks"] if each["id"] == "store"]
+            assert [each["ok"] for each in checks] == [True] * 3, output[-1]  # both stores, and the SAS
+            assert "the SAS ends at" in checks[-1]["said"]
         finally:
             run("down")
 
