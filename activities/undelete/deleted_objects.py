@@ -66,7 +66,7 @@ class DeletedObjects:
         return self.kept.read(
             request,
             lambda: (
-                self.handover.take_objects(request).recreation
+                self.handover.take_content(request).recreation
                 or self.read_in_session(self.open_session(tick), request)
             ),
         )

@@ -108,7 +108,7 @@ class ExactActivities:
         keys = self.planes.collect_keys(self.read_nodes(request, keeps_silence=choice.may_fence))
 
         def open_records() -> DeletedRecords:
-            states = self.handover.take_objects(request).states or read_selected_records(past, keys, choice)
+            states = self.handover.take_content(request).states or read_selected_records(past, keys, choice)
             return open_deleted_records(states, keys, choice)
 
         deleted = self.kept_records.read(request, open_records)

@@ -48,7 +48,7 @@ class ObjectHandover:
     identity: str = field(default="", repr=False)  # only the daemon has one
 
     @contextmanager
-    def accept_objects(self) -> Iterator[None]:
+    def accept_content(self) -> Iterator[None]:
         """Publish a new key for the time that this daemon works, and remove the files for earlier keys."""
         key = self.cipher.pair()
         self.identity = key.identity
@@ -59,7 +59,7 @@ class ObjectHandover:
             yield
 
     @contextmanager
-    def offer_objects(self, request: OperationRequest, content: FormerContent) -> Iterator[None]:
+    def offer_content(self, request: OperationRequest, content: FormerContent) -> Iterator[None]:
         """Leave the objects for the daemon until it takes them, or until the block ends."""
 
         def encrypt_objects() -> bytes:
@@ -69,7 +69,7 @@ class ObjectHandover:
         with keep_file(self._build_path(request), encrypt_objects):
             yield
 
-    def take_objects(self, request: OperationRequest) -> FormerContent:
+    def take_content(self, request: OperationRequest) -> FormerContent:
         """Return what was read for exactly this request. It is empty if nothing was."""
         path = self._build_path(request)
         with suppress(*FAILURES):

@@ -84,7 +84,7 @@ class PrefixActivities:
             return state.read_records(key for key in keys if not deleted or decode_key(key) in deleted)
 
         def read_records() -> Records:
-            offered = self.handover.take_objects(request).states
+            offered = self.handover.take_content(request).states
             return offered[0].records if offered else past.read_state(choice.snapshot, choice.moment, read_prefix)
 
         return self.kept.read(request, read_records)

@@ -13,6 +13,7 @@ from deploy.lab.errors import LabError
 from deploy.lab.parts import replace_link
 from deploy.lab.pki import create_authority
 from deploy.lab.process import poll_until
+from deploy.lab.toolchain import find_go
 from deploy.lab.wreck import get_container
 
 if TYPE_CHECKING:
@@ -36,7 +37,7 @@ KMS_SOCKET = "/tmp/kms.sock"  # on each node; the sandbox has a /tmp of its own,
 
 def find_definitions(operator: Recipe, say: Say) -> Path:
     """Return the file or the folder with the CustomResourceDefinitions of an operator."""
-    return download_module(operator.modules[0], operator.version, say) / DEFINITIONS[operator]
+    return download_module(operator.modules[0], operator.version, find_go(say)) / DEFINITIONS[operator]
 
 
 @contextmanager

@@ -239,21 +239,17 @@ def list_staging_modules(recipe: Recipe, say: Say) -> tuple[str, ...]:
     """The modules Kubernetes keeps in its own tree; each is published as v0.<minor>.<patch>."""
     if not recipe.staged:
         return ()
-    text = (download_module(KUBERNETES_MODULE, recipe.staged, say) / "go.mod").read_text()
+    text = (download_module(KUBERNETES_MODULE, recipe.staged, find_go(say)) / "go.mod").read_text()
     return tuple(re.findall(r"^\s*(?:replace )?(\S+) => \./staging/", text, re.MULTILINE))
 
 
-def download_module(module: str, version: str, say: Say) -> Path:
+def download_module(module: str, version: str, go: str) -> Path:
     """Return the folder with the source of a Go module."""
-    asked = subprocess.run(
-        [find_go(say), "mod", "download", "-json", f"{module}@v{version}"],
-        capture_output=True,
-        text=True,
-        check=False,
-        cwd=get_cache(),
-        env={**os.environ, **ENVIRONMENT},
-    )
+    argv, environment = [go, "mod", "download", "-json", f"{module}@v{version}"], {**os.environ, **ENVIRONMENT}
+    asked = subprocess.run(argv, capture_output=True, text=True, check=False, cwd=get_cache(), env=environment)
     if asked.returncode:
-        reason = asked.stdout or asked.stderr
-        raise LabError(f"cannot download {module}@v{version}: {reason}; is a Go module proxy reachable?")
+        reason = json.loads(asked.stdout or "{}").get("Error") or asked.stderr.strip()
+        raise LabError(
+            f"the Go module proxy does not deliver {argv[-1]}: {reason}. Set GOPROXY to a proxy that has it"
+        )
     return Path(json.loads(asked.stdout)["Dir"])

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import ast
-import json
-import os
 import re
 import shutil
 import ssl
@@ -15,12 +13,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from deploy.lab import image
-from deploy.lab.binaries import TEMPORAL, TEMPORAL_SERVER, Recipe, make_recipe
+from deploy.lab.binaries import TEMPORAL, TEMPORAL_SERVER, download_module, make_recipe
 from deploy.lab.cache import get_cache, lock_cache
 from deploy.lab.engine import connect_engine
-from deploy.lab.errors import LabError
 from deploy.lab.process import run_program
-from deploy.lab.toolchain import ENVIRONMENT, find_go
+from deploy.lab.toolchain import find_go
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -57,7 +54,7 @@ def make_compose_images(say: Say) -> dict[str, str]:
 
 def make_temporal_stand_in(say: Say) -> str:
     """Build the server's image with the template of settings from Temporal's source, which reads the variables."""
-    source = download_module_source(TEMPORAL_SERVER, say)
+    source = download_module(TEMPORAL_SERVER.modules[0], TEMPORAL_SERVER.version, find_go(say))
     files = (
         STAND_INS / "temporal-entrypoint",
         TEMPORAL_SERVER.path("temporal-server"),
@@ -114,14 +111,3 @@ def write_pip_settings(folder: Path) -> tuple[Path, Path]:
     authorities.write_bytes(Path(bundle).read_bytes() if bundle else b"")
     config.write_text("[global]\n" + "".join(f"{key} = {value}\n" for key, value in kept.items()))
     return config, authorities
-
-
-def download_module_source(recipe: Recipe, say: Say) -> Path:
-    """Return the directory with the source of a recipe's Go module."""
-    module = f"{recipe.modules[0]}@v{recipe.version}"
-    argv = [find_go(say), "mod", "download", "-json", module]
-    environment = {**os.environ, **ENVIRONMENT}
-    done = subprocess.run(argv, capture_output=True, text=True, check=False, cwd=get_cache(), env=environment)
-    if done.returncode:
-        raise LabError(f"cannot download {module}: {done.stdout or done.stderr}")
-    return Path(json.loads(done.stdout)["Dir"])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import shutil
@@ -10,7 +9,7 @@ import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from deploy.lab.binaries import ETCD, Recipe
+from deploy.lab.binaries import ETCD, Recipe, download_module
 from deploy.lab.cache import get_cache, lock_cache
 from deploy.lab.errors import LabError
 from deploy.lab.process import run_program
@@ -53,7 +52,7 @@ def make_k3s(say: Say) -> None:
             raise LabError("K3s is built with cgo, and this machine has no gcc: apt-get install gcc libc6-dev")
         say(f"lab: building K3s {RELEASE} from its Go module, once (about 4,100 packages)")
         go = find_go(say)
-        source = download_module(go)
+        source = download_module(MODULE, PROGRAM.version, go)
         PROGRAM.folder.mkdir(parents=True, exist_ok=True)
         for name in SOURCE_FILES:
             shutil.copyfile(source / name, PROGRAM.path(Path(name).name))
@@ -66,19 +65,6 @@ def link_etcd_programs() -> None:
         for name in ("etcd", "etcdutl"):
             if not API_SERVER.path(name).exists():
                 os.link(ETCD["3.6"].path(name), API_SERVER.path(name))
-
-
-def download_module(go: str) -> Path:
-    """Return the folder with the source of K3s."""
-    wanted = f"{MODULE}@v{PROGRAM.version}"
-    ran = run_go(go, "mod", "download", "-json", wanted)
-    answer = json.loads(ran.stdout or "{}")
-    if ran.returncode:
-        raise LabError(
-            f"the Go module proxy does not deliver {wanted}: {answer.get('Error') or ran.stderr.strip()}. "
-            "A lab of shape k3s needs this module: set GOPROXY to a proxy that has it. Other shapes do not need it"
-        )
-    return Path(answer["Dir"])
 
 
 def run_go(go: str, *words: str) -> subprocess.CompletedProcess[str]:

@@ -60,61 +60,61 @@ def machine(tmp_path: Path, capsys: Capture) -> Machine:
 @pytest.fixture
 def daemon(machine: Machine) -> Iterator[ObjectHandover]:
     handover = machine.start_process()
-    with handover.accept_objects():
+    with handover.accept_content():
         yield handover
 
 
 def test_daemon_takes_the_objects_and_no_file_has_a_value_or_the_key(
     machine: Machine, daemon: ObjectHandover
 ) -> None:
-    with machine.start_process().offer_objects(machine.build_request(), OBJECTS):
+    with machine.start_process().offer_content(machine.build_request(), OBJECTS):
         stored = b"".join(path.read_bytes() for path in machine.settings.state.iterdir())
         assert [each for each in ("xyzzy", daemon.identity) if each.encode() in stored] == []
-        assert daemon.take_objects(machine.build_request()) == OBJECTS
+        assert daemon.take_content(machine.build_request()) == OBJECTS
         assert machine.list_offers() == []
 
 
 def test_objects_of_another_state_are_not_used(machine: Machine, daemon: ObjectHandover) -> None:
-    with machine.start_process().offer_objects(machine.build_request(), OBJECTS):
-        assert daemon.take_objects(machine.build_request(replace(CHOICE, snapshot="demo/2"))) == FormerContent()
+    with machine.start_process().offer_content(machine.build_request(), OBJECTS):
+        assert daemon.take_content(machine.build_request(replace(CHOICE, snapshot="demo/2"))) == FormerContent()
 
 
 def test_damaged_file_is_not_used(machine: Machine, daemon: ObjectHandover) -> None:
-    with machine.start_process().offer_objects(machine.build_request(), OBJECTS):
+    with machine.start_process().offer_content(machine.build_request(), OBJECTS):
         (path,) = machine.list_offers()
         path.write_bytes(path.read_bytes()[:-1])
-        assert daemon.take_objects(machine.build_request()) == FormerContent()
+        assert daemon.take_content(machine.build_request()) == FormerContent()
 
 
 @pytest.mark.usefixtures("daemon")
 def test_restarted_daemon_removes_what_it_cannot_decrypt(machine: Machine) -> None:
     restarted = machine.start_process()
-    with machine.start_process().offer_objects(machine.build_request(), OBJECTS), restarted.accept_objects():
+    with machine.start_process().offer_content(machine.build_request(), OBJECTS), restarted.accept_content():
         assert machine.list_offers() == []
-        assert restarted.take_objects(machine.build_request()) == FormerContent()
+        assert restarted.take_content(machine.build_request()) == FormerContent()
 
 
 @pytest.mark.usefixtures("daemon")
 def test_command_removes_objects_that_no_daemon_has_taken(machine: Machine) -> None:
-    with machine.start_process().offer_objects(machine.build_request(), OBJECTS):
+    with machine.start_process().offer_content(machine.build_request(), OBJECTS):
         assert len(machine.list_offers()) == 1
     assert machine.list_offers() == []
 
 
 def test_nothing_is_written_if_the_daemon_runs_on_another_machine(machine: Machine) -> None:
-    with machine.start_process().offer_objects(machine.build_request(), OBJECTS):
+    with machine.start_process().offer_content(machine.build_request(), OBJECTS):
         assert machine.list_offers() == []
 
 
 @pytest.mark.usefixtures("daemon")
 def test_no_other_account_can_read_the_files(machine: Machine) -> None:
-    with machine.start_process().offer_objects(machine.build_request(), OBJECTS):
+    with machine.start_process().offer_content(machine.build_request(), OBJECTS):
         assert [path.stat().st_mode & 0o777 for path in machine.settings.state.glob("daemon.*")] == [0o600] * 2
 
 
 def test_state_directory_that_others_can_write_is_not_used(machine: Machine, daemon: ObjectHandover) -> None:
-    with machine.start_process().offer_objects(machine.build_request(), OBJECTS):
+    with machine.start_process().offer_content(machine.build_request(), OBJECTS):
         machine.settings.state.chmod(0o1777)
-        assert daemon.take_objects(machine.build_request()) == FormerContent()
-    with machine.start_process().offer_objects(machine.build_request(), OBJECTS):
+        assert daemon.take_content(machine.build_request()) == FormerContent()
+    with machine.start_process().offer_content(machine.build_request(), OBJECTS):
         assert machine.list_offers() == []

@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 from pyrage import x25519
 
+from deploy.lab.binaries import download_module
 from deploy.lab.errors import LabError
-from deploy.lab.k3s_program import download_module, format_go_mod
+from deploy.lab.k3s_program import MODULE, format_go_mod
 from deploy.lab.quorate_yaml import quorate_yaml
 from deploy.lab.spec import S3, LabSpec, Node
 from quorate.inventory.parser import parse_inventory
@@ -47,4 +48,4 @@ def test_refused_module_is_named_with_the_reason_and_the_way_out(tmp_path: Path)
     go.write_text("""#!/bin/sh\necho '{"Error": "403 Forbidden"}'\nexit 1\n""")
     go.chmod(0o755)
     with pytest.raises(LabError, match=r"does not deliver github.com/k3s-io/k3s@.*403 Forbidden.*GOPROXY"):
-        download_module(str(go))
+        download_module(MODULE, "1.0.0", str(go))

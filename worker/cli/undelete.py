@@ -160,7 +160,7 @@ def undelete(
             return end_dry_run(cli, output, fields, undelete_plan_json(plan, cli.format_advice), advice=advice)
         if not shared.confirm:
             ask_for_name(RUNBOOK.question, cluster, fields)
-        with wiring.object_handover.offer_objects(planned.request, planned.content):
+        with wiring.object_handover.offer_content(planned.request, planned.content):
             confirmed = PlannedRequest(planned.request, plan, has_daemon=True)
             result = follow_planned_operation(cli, wiring.settings, confirmed, shared, fields)
     return print_result(result, cli, output)

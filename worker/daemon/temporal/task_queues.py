@@ -73,7 +73,7 @@ def build_workers(
     stack.callback((stop_event := threading.Event()).set)
     close_idle = partial(node_wiring.hosts.close_idle, keep=0, idle_s=NODE_IDLE_S)
     start_thread(PeriodicCheck("idle connections of steps", close_idle, NODE_IDLE_S / 10), stop_event)
-    stack.enter_context(node_wiring.object_handover.accept_objects())
+    stack.enter_context(node_wiring.object_handover.accept_content())
     identity = build_worker_identity(wiring.settings, ownership)
     heads = ChainHeads(wiring.journals.head)
     admission = AdmissionActivity(inventory, node_wiring.claim_scan.found)
