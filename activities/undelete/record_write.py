@@ -179,9 +179,11 @@ class RecordWrite:
     def _write_records(self, names: Collection[ObjectName]) -> list[ObjectName]:
         """Write each record whose key is absent. Return the objects that have their former identity now."""
         by_key = {self.deleted.get_key(name): name for name in names}
-        for batch in split_into_batches({key: StoredRecord(self.deleted.records[key].value) for key in by_key}):
+        records = {key: StoredRecord(self.deleted.records[key].value) for key in by_key}
+        container_keys = {key: self.deleted.parse_key(name).container_keys for key, name in by_key.items()}
+        for batch in split_into_batches(records, len(set[bytes]().union(*container_keys.values()))):
             self.tick(f"writing {by_key[next(iter(batch))]}")
-            containers = {each for key in batch for each in self.deleted.parse_key(by_key[key]).container_keys}
+            containers = {each for key in batch for each in container_keys[key]}
             write_absent_records(self.etcd, batch, partial(self._guard_containers, containers))
         return [by_key[key] for key in self._read_written(names)]
 

@@ -5,7 +5,8 @@ from dataclasses import dataclass, field
 
 # By default, etcd takes 128 comparisons and 1.5 MiB in a transaction. A record may need three comparisons: of its own
 # key, of its namespace and of its definition.
-BATCH_KEYS, BATCH_BYTES = 42, 1 << 20
+COMPARISONS_MAX, BATCH_BYTES = 128, 1 << 20
+BATCH_KEYS = COMPARISONS_MAX // 3
 ABSENT = 0  # the revision of a key that does not exist
 
 
@@ -31,12 +32,17 @@ class GuardedWrite:
             yield from (verb, *(key.decode(errors="backslashreplace") for key in keys)) if keys else ()
 
 
-def split_into_batches(records: Mapping[bytes, StoredRecord]) -> Iterator[dict[bytes, StoredRecord]]:
-    """Split the records into parts that fit into one transaction each. Their order stays."""
-    batch, batch_bytes = dict[bytes, StoredRecord](), 0
+def split_into_batches(
+    records: Mapping[bytes, StoredRecord], other_guards: int = COMPARISONS_MAX
+) -> Iterator[dict[bytes, StoredRecord]]:
+    """Split the records into parts that fit into one transaction each. Their order stays.
+
+    `other_guards` is the number of further keys that all these transactions compare together, if that is known.
+    """
+    batch, batch_bytes, keys_max = dict[bytes, StoredRecord](), 0, max(BATCH_KEYS, COMPARISONS_MAX - other_guards)
     for key, record in records.items():
         size_bytes = 2 * len(key) + len(record.value)
-        if batch and (len(batch) == BATCH_KEYS or batch_bytes + size_bytes > BATCH_BYTES):
+        if batch and (len(batch) == keys_max or batch_bytes + size_bytes > BATCH_BYTES):
             yield batch
             batch, batch_bytes = {}, 0
         batch[key] = record

@@ -164,6 +164,16 @@ def test_listed_key_shows_whether_it_has_a_lease(minor: str, tmp_path: Path) -> 
 
 
 @server
+def test_etcd_takes_the_largest_batch_with_its_other_guards(tmp_path: Path) -> None:
+    records, guards = {b"/app/%03d" % number: StoredRecord(b"x") for number in range(300)}, {b"/a": 0, b"/b": 0}
+    batches = list(split_into_batches(records, len(guards)))
+    with run_etcd("3.6", tmp_path) as cluster, cluster.first.at() as etcd:
+        for batch in batches:
+            write_absent_records(etcd, batch, guards.copy)
+        assert (etcd.count("/app/"), [len(each) for each in batches]) == (300, [126, 126, 48])
+
+
+@server
 @pytest.mark.parametrize("minor", MINORS)
 def test_guarded_write_never_overwrites_and_records_are_read_at_a_revision(minor: str, tmp_path: Path) -> None:
     records = {b"/app/%03d" % number: StoredRecord(bytes(30_000 + number)) for number in range(150)}

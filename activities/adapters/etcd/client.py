@@ -313,12 +313,13 @@ class GrpcEtcd:
 
     def read_records(self, keys: Iterable[bytes], revision: int = 0) -> dict[bytes, StoredRecord]:
         """Read neighbouring keys as one range. A transaction of reads can crash an old etcd if it is cut off."""
-        ordered, done, records = sorted(set(keys)), 0, dict[bytes, StoredRecord]()
+        wanted = set(keys)
+        ordered, done, records = sorted(wanted), 0, dict[bytes, StoredRecord]()
         while page := ordered[done : done + PAGE_RECORDS]:
             request = rpc.RangeRequest(key=page[0], range_end=page[-1] + b"\0", limit=len(page), revision=revision)
             answer = self._call("KV/Range", request, rpc.RangeResponse, SCAN_S)
             for each in answer.kvs:
-                if each.key in page:
+                if each.key in wanted:
                     records[each.key] = StoredRecord(each.value, each.mod_revision, each.create_revision, each.lease)
             revision = revision or answer.header.revision
             done = bisect_right(ordered, answer.kvs[-1].key if answer.more else page[-1])
