@@ -311,6 +311,9 @@ class LatencyReader(Protocol):
     def latencies(self, target: EtcdTarget) -> MemberLatencies:
         """Read them within a few seconds; Unreachable or Denied if the member does not serve them."""
 
+    def has_v2_keys(self, target: EtcdTarget) -> bool:
+        """Ask the same port for keys of the v2 API; Unreachable or Denied if that stays unknown."""
+
 
 class RevisionSamples(Protocol):
     """Revisions of each cluster over time, as the revision clock sampled them."""

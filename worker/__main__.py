@@ -62,6 +62,10 @@ def run_command_line(words: list[str]) -> int:
 
     cli = CliContext()
     try:
+        if sys.platform != "linux":
+            raise BadInput(
+                "Quorate runs only on Linux. On this system, use its container image: docs/start/install.md"
+            )
         return run_app(words, cli)
     except QuorateError as error:
         report_error(error, cli, json=wants_json(words))

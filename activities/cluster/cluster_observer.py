@@ -62,7 +62,7 @@ class ClusterObserver:
     def _look(self, cluster: str, settings: Cluster, earlier: Earlier, within_s: float) -> Look:
         within_s = self.links.extend_wait(within_s, SURVEY_ROUND_TRIPS)
         machines: tuple[Member | ApiServer, ...] = (*settings.members, *settings.api_servers)
-        nodes = {each.name: build_node(cluster, settings, each) for each in machines}
+        nodes = {each.name: build_node(cluster, settings, each) for each in machines if each.host}
         names = select_sources(nodes, earlier, lambda each: each.node if each.kind in NODE_KINDS else "")
         if not names and any(each.kind is Kind.KUBEADM for each in earlier or ()):
             names = list(nodes)  # for the images that run

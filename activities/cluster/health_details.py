@@ -27,15 +27,22 @@ class PendingDetails:
     members: dict[str, Future[MemberLatencies]] = field(default_factory=dict)
     apis: dict[str, Future[str]] = field(default_factory=dict)
     nodes: tuple[Future[int], ...] = ()
+    v2_keys: dict[str, Future[bool]] = field(default_factory=dict)
 
     def heard(self, within_s: float) -> ClusterVitals:
-        everybody: list[Future[Any]] = [*self.members.values(), *self.apis.values(), *self.nodes]
+        everybody: list[Future[Any]] = [
+            *self.members.values(),
+            *self.apis.values(),
+            *self.nodes,
+            *self.v2_keys.values(),
+        ]
         wait(everybody, within_s)
         return ClusterVitals(
             members={name: took for name, each in self.members.items() if (took := get_result(each)) is not None},
             apis={url: version for url, each in self.apis.items() if (version := get_result(each))},
             nodes=max((count for each in self.nodes if (count := get_result(each)) is not None), default=None),
             silent_apis=tuple(url for url, each in self.apis.items() if is_silent(each)),
+            has_v2_keys={name: has for name, each in self.v2_keys.items() if (has := get_result(each)) is not None},
         )
 
 
@@ -69,6 +76,9 @@ class HealthDetails:
             members={name: pool.submit(self._latencies, each) for name, each in targets.items()},
             apis={url: pool.submit(self._version, cluster, url) for url in list_api_urls(cluster)},
             nodes=tuple(pool.submit(self._nodes, each) for each in targets.values() if has_kubernetes(cluster)),
+            v2_keys={
+                name: pool.submit(self.meters.has_v2_keys, each) for name, each in targets.items() if not each.through
+            },
         )
         pool.shutdown(wait=False)
         return asked

@@ -409,7 +409,7 @@ class RestoreSurveyor(ClusterSurveyor):
         unreached = {
             each: f"{why}, and this machine cannot reach it directly"
             for each, why in silent.items()
-            if cluster.ssh.forward or not can_connect(members[each].client_urls[0])
+            if cluster.is_forwarded or not can_connect(members[each].client_urls[0])
         }
         return replace(seen, restore=replace(seen.restore, refused_forwarding=refused, unreachable_members=unreached))
 

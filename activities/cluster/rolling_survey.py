@@ -228,7 +228,7 @@ def find_former_url(request: OperationRequest, seen: ClusterState, member: Membe
         unit = RollingContext(request, seen, {}).get_unit(member.name)
         urls = tuple(unit.flags.get("advertise-client-urls", "").split(","))
     # Without forwarding, a loopback address would be this machine's.
-    return next((url for url in urls if request.settings.ssh.forward or get_host(url) not in LOOPBACK_HOSTS), "")
+    return next((url for url in urls if request.settings.is_forwarded or get_host(url) not in LOOPBACK_HOSTS), "")
 
 
 def add_api_machines(hosts: RemoteNodes, request: OperationRequest, seen: ClusterState) -> ClusterState:

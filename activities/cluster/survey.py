@@ -59,7 +59,7 @@ from quorate.ports import (
     RemoteNodes,
     SignatureVerifier,
 )
-from quorate.remote.command import Node, build_node
+from quorate.remote.command import Node, build_node, list_member_nodes
 from quorate.restore.node_plans import list_url_ports
 from quorate.runbooks.prove import get_last_proof_time
 from quorate.runbooks.restore import build_survey_probe
@@ -200,7 +200,9 @@ class ClusterSurveyor:
             m.name: readers.submit(try_asking, self._read_revision, build_etcd_target(cluster, m))
             for m in cluster.members
         }
-        nodes = {m.name: pool.submit(try_asking, self._probe_node, name, cluster, m) for m in cluster.members}
+        nodes = {
+            m.name: pool.submit(try_asking, self._probe_node, name, cluster, m) for m in cluster.members if m.host
+        }
         etcd = {
             m.name: pool.submit(try_asking, self._read_status, build_etcd_target(cluster, m)) for m in cluster.members
         }
@@ -229,7 +231,7 @@ class ClusterSurveyor:
             lineages=lineages,
             clock=try_asking(self.read_clock, name),
             own_addresses=find_own_addresses(cluster)
-            if is_relayed(cluster) and not cluster.ssh.forward
+            if is_relayed(cluster) and not cluster.is_forwarded
             else NOT_ASKED,
             left_out_by={
                 member: each.operation
@@ -241,7 +243,7 @@ class ClusterSurveyor:
         if may_be_electing(seen, read):
             seen = self._wait_for_election(cluster, seen)
         seen = self._renew_outdated_answers(cluster, seen)
-        link = self.links.find_farthest(each.host for each in cluster.members)
+        link = self.links.find_farthest(each.host for each in cluster.members if each.host)
         outage = OutageSurveyor(self.hosts, name, cluster, self.limits.outage_s, link.is_distant).survey(seen)
         seen = self._add_restore_tools(name, cluster, store, replace(seen, outage=outage))
         if seen.has_quorum and not find_impostor_evidence(seen):
@@ -339,7 +341,7 @@ class ClusterSurveyor:
         return nodes | {
             member.name: replace(answer, reason=f"{answer.reason} (logged in, but the inspection did not end)")
             for member in cluster.members
-            if isinstance(answer := nodes[member.name], NoAnswer)
+            if isinstance(answer := nodes.get(member.name), NoAnswer)
             and answer.late
             and self.is_logged_in(build_node(name, cluster, member))
         }
@@ -519,7 +521,7 @@ def has_leader(statuses: Mapping[str, EtcdStatus | NoAnswer]) -> bool:
 
 def is_stopped(member: Member, cluster: Cluster, nodes: Mapping[str, NodeState | NoAnswer]) -> bool:
     """Whether the node reports that its etcd unit has ended, and that no process listens on the client port."""
-    node = nodes[member.name]
+    node = nodes.get(member.name)
     if not isinstance(node, NodeState) or node.listening & set(list_url_ports(member.client_urls)):
         return False
     unit = node.units.get(cluster.etcd.process)
@@ -554,7 +556,7 @@ def report_late_answers(asked: Mapping[str, "Future[Any]"], report_progress: Cal
 
 def is_relayed(cluster: Cluster) -> bool:
     """Whether SSH reaches a member through a jump host or a proxy command."""
-    return not all(cluster.ssh.apply_own(member.ssh).is_direct for member in cluster.members)
+    return not all(node.ssh.is_direct for node in list_member_nodes("", cluster))
 
 
 def find_own_addresses(cluster: Cluster) -> frozenset[str]:

@@ -175,7 +175,7 @@ def preload_databases(cluster: RollingCluster) -> None:
             cluster.read_output(name, Command(("dd", f"if={database}", "of=/dev/null", "bs=1048576")))
 
     with AttemptThreads(len(cluster.shares)) as pool:
-        list(pool.map(preload, cluster.shares))
+        list(pool.map(preload, (name for name, share in cluster.shares.items() if share.node.host)))
 
 
 def get_quotas(readings: dict[str, MemberReading]) -> dict[str, int]:

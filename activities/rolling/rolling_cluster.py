@@ -89,7 +89,7 @@ class RollingCluster:
 
     def claim(self, name: str, look: Probe) -> NodeState:
         """Look at a member's node, and write the present step into its claim: an adoption goes on there."""
-        return self.open_node(name, look).look()
+        return self.open_node(name, look).look() if self.task.get_share(name).node.host else NodeState()
 
     def record_step(self) -> None:
         """Write the step into the claims, and learn there whether another operation has adopted this one."""

@@ -129,7 +129,9 @@ class SiteSurveyor:
         answers = self._find_answers(ports, nodes, from_here=not is_relayed(entries[-1]))
         lost = tuple(reason for reference, reason in missing.items() if reference not in made)
         survey = SiteSurvey(settings, seen, manifest, bundle, move, new_nodes, ports, answers, tuple(made), lost)
-        return replace(survey, is_old_site_hidden=is_relayed(entries[-1]) or entries[-1].ssh.forward, fetches=fetches)
+        return replace(
+            survey, is_old_site_hidden=is_relayed(entries[-1]) or entries[-1].is_forwarded, fetches=fetches
+        )
 
     def _examine_servers(self, request: OperationRequest[RestoreOptions], survey: SiteSurvey) -> SiteSurvey:
         """Add whether the servers of a distribution would start on the data, with the files that they are to get."""

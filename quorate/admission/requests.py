@@ -22,7 +22,7 @@ from quorate.inventory.machines import Ssh
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
 from quorate.operation_ids import is_operation_id
-from quorate.remote.command import list_machines
+from quorate.remote.command import NO_LOGIN, list_machines
 from quorate.restore.removed_members import RemovedMember, drop_removed_members
 from quorate.runbooks.drill import DrillRequest
 from quorate.runbooks.prove import ProveRequest, build_prove_request
@@ -185,7 +185,7 @@ def use_own_references(plan: ApprovedPlan, requested: Cluster, own: Cluster) -> 
 
 def find_node_ssh(settings: Cluster, name: str) -> Ssh:
     """Return the SSH settings of a machine; those of the cluster for one that is not in the inventory yet."""
-    return next((node.ssh for node in list_machines("", settings) if node.name == name), settings.ssh)
+    return next((node.ssh for node in list_machines("", settings) if node.name == name), settings.ssh or NO_LOGIN)
 
 
 def replace_if_equal(value: T, old: T, new: T) -> T:

@@ -163,6 +163,7 @@ def format_kit_readme(kit: Kit, name: str) -> str:
             "If Quorate does not work:",
             f"`{KIT_RUNBOOKS_FOLDER}/restore-systemd.md` describes the restore by hand if etcd is a systemd unit.",
             f"With kubeadm, use `{KIT_RUNBOOKS_FOLDER}/restore-kubeadm.md`.",
+            f"A cluster without SSH is always restored by hand: `{KIT_RUNBOOKS_FOLDER}/guides/without-ssh.md`.",
             "",
             "## Tools",
             "",

@@ -13,7 +13,7 @@ from quorate.node.facts.etcd_config import build_config_probe
 from quorate.node.facts.probe import Probe
 from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.node.supervision.supervised_processes import build_process_probe
-from quorate.remote.command import Node, build_node
+from quorate.remote.command import Node, list_member_nodes
 
 NO_RECIPIENTS = (
     "the backup has no bundle: backup.recipients is empty, and private keys are not stored unencrypted (to "
@@ -86,7 +86,7 @@ def build_backup_request(
     settings = inventory.cluster(cluster)
     if member:
         settings.member(member, cluster)
-    nodes = tuple(build_node(cluster, settings, member) for member in settings.members)
+    nodes = list_member_nodes(cluster, settings)
     store = inventory.stores[settings.backup.store]
     look, tool, policy = build_backup_probe(settings), settings.etcd.restore_tool, settings.backup
     return BackupRequest(
@@ -97,7 +97,7 @@ def build_backup_request(
         actor=actor,
         nodes=nodes,
         look=look,
-        tool=tool,
+        tool=tool if nodes else "",
         recipients=policy.recipients,
         identities=policy.identities,
         shrink_percent=policy.shrink_percent,
@@ -126,10 +126,10 @@ def list_etcd_targets(cluster: Cluster) -> tuple[EtcdTarget, ...]:
 
 
 def build_bundle_request(inventory: Inventory, name: str) -> BundleRequest | None:
-    """Build the request for a bundle; None if the inventory has switched it off."""
+    """Build the request for a bundle; None if the inventory has switched it off, or has no SSH."""
     cluster = inventory.cluster(name)
     wanted, etcd = cluster.backup.bundle, cluster.etcd
-    if wanted is None:
+    if wanted is None or not cluster.has_nodes:
         return None
     files = locate_files(cluster.distribution, etcd.data_dir)
     if not cluster.backup.recipients and files.token:  # the unit and the configuration may hold it too

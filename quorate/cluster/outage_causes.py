@@ -208,8 +208,7 @@ def find_wrong_owner(suspect: SuspectMember) -> Iterator[OutageCause]:
         for path in paths
         if (state := suspect.node.paths.get(path))
         and state.kind in {"directory", "regular file"}
-        and state.owner.partition(":")[0] != user
-        and not user.isdigit()
+        and not state.is_owned_by(user)
     ]
     if wrong or log_line:
         what = "; ".join([*wrong, f"etcd runs as {user}", *([f"last log line: {log_line}"] if log_line else [])])
@@ -331,4 +330,4 @@ def find_nospace_alarm(settings: Cluster, cluster: str, seen: ClusterState) -> I
 
 def advise_freeing_space(settings: Cluster, cluster: str) -> Advice:
     """Advise the command that frees space in etcd. `defrag` claims no nodes, so it runs on every distribution."""
-    return advise("maintain" if settings.is_managed("maintain") else "defrag", cluster)
+    return advise("defrag" if settings.has_nodes and not settings.is_managed("maintain") else "maintain", cluster)

@@ -225,7 +225,12 @@ class ClusterState:
 
     @property
     def listed_voters(self) -> tuple[ListedMember, ...]:
-        """The voters of etcd's own list; none if no member answers, or one of another cluster does."""
+        """The voters of etcd's own list; none if no member answers, or one of another cluster does.
+
+        There are none behind one address either, because no survey can ask them.
+        """
+        if any(each.shares_address for each in self.answering.values()):
+            return ()
         if not self.cluster_id or any(each.cluster_id not in self.related() for each in self.counting[-1:]):
             return ()
         return tuple(row for row in get_member_list(self.answering) if not row.learner)

@@ -1,11 +1,16 @@
 """The advisor: choose the one next command from all findings, and tell which findings only follow from others."""
 
+from __future__ import annotations
+
 import shlex
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from quorate.advice import NO_ADVICE, Advice, advise
-from quorate.diagnosis.finding import Finding
+
+if TYPE_CHECKING:  # `--help` loads this module, and a finding needs pydantic
+    from quorate.diagnosis.finding import Finding
 
 START_DAEMON = advise("up", "--detach")
 ROOT_OPTIONS = ("--config", "--timeout")  # each has a value, and stands before the command
@@ -87,6 +92,14 @@ def get_command_name(advice: Advice) -> str:
 
 def is_restore_advised(advice: Advice) -> bool:
     return get_command_name(advice) == "restore"
+
+
+def find_restored_cluster(advice: Advice) -> str:
+    """Return the cluster whose restore is advised, or its plan; "" for any other advice."""
+    match list_command_words(advice):
+        case ("restore", cluster, *_) | ("plan", "restore", cluster, *_):
+            return cluster
+    return ""
 
 
 def needs_daemon(advice: Advice) -> bool:

@@ -126,6 +126,22 @@ def diagnose_v2_api(case: DiagnosisContext) -> Iterator[Finding]:
         message = f"keys of the v2 API are in no backup: etcd runs with --{V2_FLAG} on {join_names(names)}"
         evidence = "a restore removes them all; move their clients to the v3 API, then remove the setting"
         yield Finding("v2-keys", "NOTE", message, evidence, advise_flag_removal(case, names[0], V2_FLAG))
+        return
+    # Without the flags of a node, the client port has to tell.
+    unknown = [
+        name
+        for name in case.seen.answering
+        if name not in get_etcd_units(case) and serves_v2_api({V2_FLAG: "true"}, versions[name])
+    ]
+    answers, advice = case.seen.known_vitals.has_v2_keys, advise("page", "v2-keys")
+    if holders := [name for name in unknown if answers.get(name)]:
+        message = f"keys of the v2 API are in no backup: {join_names(holders)} serves some"
+        yield Finding(
+            "v2-keys", "NOTE", message, "a restore removes them all; move their clients to the v3 API", advice
+        )
+    elif unknown and case.seen.vitals and not answers:
+        message = "it is unknown whether etcd has keys of the v2 API, which are in no backup"
+        yield Finding("v2-keys", "NOTE", message, "no member has answered a request for /v2/keys/", advice)
 
 
 def diagnose_dangerous_flags(case: DiagnosisContext) -> Iterator[Finding]:

@@ -5,12 +5,13 @@ from datetime import datetime
 
 from quorate.advice import Advice, advise
 from quorate.backup.catalogue import Manifest, find_newest_backup
+from quorate.cluster.answers import NOT_ASKED, get_failure
 from quorate.cluster.outage_causes import OutageCause, find_outage_causes
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.failed_restores import FailedRestore
 from quorate.diagnosis.lost_files import find_lost_file_causes
 from quorate.errors import NoAnswer, Unreachable
-from quorate.inventory.models import Cluster
+from quorate.inventory.models import WITHOUT_SSH_PAGE, Cluster
 from quorate.inventory.stores import Store
 from quorate.kubernetes.api_health import ApiHealth
 from quorate.node.controllers.controller_pause import SCRIPT as RESUME_SCRIPT
@@ -126,7 +127,7 @@ class DiagnosisContext:
     def instead(self, name: str) -> str:
         node = self.seen.nodes.get(name)
         if not isinstance(node, NodeState):
-            return f"{name}: {node.reason if node else 'its node was not asked'}"
+            return f"{name}: {node or get_failure(self.seen.etcd.get(name, NOT_ASKED)) or 'its node was not asked'}"
         unit = self.unit(node)
         state = get_process(unit.unit).describe_bar() if unit.assert_failed and unit.gone else unit.state
         data = "its data exists" if self.has_data(node) else f"no database in {self.settings.etcd.data_dir}"
@@ -163,4 +164,6 @@ class DiagnosisContext:
 
     def advise_on_node(self, name: str, command: str, *, comment: str = "", terminal: bool = False) -> Advice:
         """Advise a command that runs as root on a member's node. An editor needs a terminal."""
+        if not self.settings.has_nodes:
+            return WITHOUT_SSH_PAGE.with_comment(f"says what to do on the machine of {name}")
         return Advice(f"{format_root_shell(self.settings, name, terminal=terminal)} {command}", comment=comment)

@@ -24,6 +24,8 @@ def list_member_facts(case: DiagnosisContext, names: Iterable[str]) -> tuple[tup
 
 def describe_member(case: DiagnosisContext, name: str) -> str:
     etcd, node = case.seen.answering.get(name), case.seen.nodes.get(name)
+    if not case.settings.has_nodes:
+        return f"answers at revision {etcd.revision}" if etcd else "etcd does not answer"
     if node is None or isinstance(node, NoAnswer):
         silence = describe_silent_node(node)
         return f"answers at revision {etcd.revision}; {silence}" if etcd else f"etcd does not answer, and {silence}"

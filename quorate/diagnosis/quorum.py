@@ -19,6 +19,7 @@ from quorate.diagnosis.recovery_options import (
     find_thaw_problem,
 )
 from quorate.diagnosis.snapshot_files import advise_own_file
+from quorate.diagnosis.without_ssh import is_majority_leaderless, report_missing_quorum
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row, get_member_list
 from quorate.node.controllers.controller_hold import HOLD_FILE_NAME
@@ -33,6 +34,8 @@ def get_quorum_state(case: DiagnosisContext) -> str:
         return "impostor"
     if seen.has_quorum:
         return "holds" if len(seen.cluster_ids) <= 1 or find_majority_cluster_id(seen) else "unknown"
+    if not case.settings.has_nodes:
+        return "lost" if is_majority_leaderless(seen) else "unknown"
     hidden = (
         seen.hides_majority or case.closed_members or unreadable_members.find_unreadable_members(case.settings, seen)
     )
@@ -95,6 +98,8 @@ def diagnose_mixed_cluster_ids(case: DiagnosisContext) -> Iterator[Finding]:
 
 
 def format_freeze_advice(case: DiagnosisContext) -> str:
+    if not case.settings.has_nodes:
+        return "Stop etcd on every member first to limit the damage, then restore a backup"
     if not case.settings.is_managed("freeze"):
         return f"Stop {case.process.name} on every server first to limit the damage, then restore a backup"
     return (
@@ -182,6 +187,9 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
         advice = advise_rotation(case.name) if renews else advise("doctor", case.name)
         yield Finding("unreadable", "FAIL", message, evidence, advice)
         return
+    if not case.settings.has_nodes:
+        yield report_missing_quorum(case)
+        return
     missing = (*case.gone.values(), *describe_unknown_voters(case))
     evidence = "; ".join(missing) or "every member answers, but none serves a linearizable read"
     answer = f"{count_answering_voters(seen)} of {seen.voters} members answer, {seen.quorum} are needed"
@@ -248,6 +256,8 @@ def diagnose_unknown_voters(case: DiagnosisContext) -> Iterator[Finding]:
         evidence.append(f"`scale` would also add {', '.join(new)}, which has not joined")
     removals = (word for row in unknown for word in ("--remove", row.name or row.id))
     advice = advise("scale", case.name, *removals, "--dry-run", comment="or add the missing member to the inventory")
+    if not case.settings.has_nodes:
+        advice = advise("reload", comment="after you have added the missing member to the inventory")
     yield Finding("voter-unknown", "WARN", message, "; ".join(evidence), advice)
 
 

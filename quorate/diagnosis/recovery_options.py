@@ -59,6 +59,8 @@ def build_option(option_id: str, what: str, loses: str, advice: Advice, member: 
 
 def find_recovery_options(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     """Rank the options by loss. Empty while an operation claims the nodes, or if the choice would be a guess."""
+    if not case.settings.has_nodes:
+        return ()
     return tuple(
         replace(way, command=str(replace_refused_advice(case.settings, way.advice))) for way in rank_options(case)
     )

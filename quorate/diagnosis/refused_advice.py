@@ -11,7 +11,7 @@ from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.startup import advise_waiting, is_member_starting
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import ReplacementOptions
-from quorate.inventory.models import Cluster
+from quorate.inventory.models import WITHOUT_SSH_PAGE, Cluster
 from quorate.node.programs.restore_tool import advise_fetch, lacks_restore_tool
 from quorate.restore.gates import RESTORE_GATES, RestoreCase, find_refusing_node_gate
 from quorate.restore.replace_gates import REPLACE_GATES, ReplaceContext
@@ -32,7 +32,7 @@ def advise_step_before_restore(
 
     A node that may only be slow refuses nothing yet, because the restore waits longer for it.
     """
-    if advice.command != advise("restore").command:
+    if advice.command != advise("restore").command or not settings.has_nodes:
         return advice
     excused = (*seen.absences.left_out, *list_undecided(settings, seen))
     gate = find_refusing_node_gate(settings, replace(seen, absences=replace(seen.absences, left_out=excused)))
@@ -53,7 +53,7 @@ def advise_step_before_restore(
 def advise_step_before_replacement(case: DiagnosisContext, advice: Advice) -> Advice:
     """If a gate would refuse the advised replacement of a member, advise the page of that gate first."""
     member = next((each for each in case.settings.members if (case.name, each.name) == advice.arguments), None)
-    if advice.command != advise("replace-member").command or not (member and case.store):
+    if advice.command != advise("replace-member").command or not (member and member.host and case.store):
         return advice
     request = OperationRequest("", case.name, case.settings, case.store, "", ReplacementOptions(member=member.name))
     excused = {"node-unreachable"} if list_undecided(case.settings, case.seen) else set()
@@ -79,6 +79,8 @@ def find_refused_runbook(settings: Cluster, advice: Advice) -> str:
 
 def replace_refused_advice(settings: Cluster, advice: Advice) -> Advice:
     """Advise the guide and the distribution's own command instead of a runbook that is refused."""
+    if not settings.has_nodes and (runbook := find_refused_runbook(settings, advice)):
+        return WITHOUT_SSH_PAGE.with_comment(f"without SSH, you do the work of `{runbook}` by hand")
     distribution = settings.own_distribution
     if distribution is None or not (runbook := find_refused_runbook(settings, advice)):
         return advice
@@ -91,5 +93,5 @@ def replace_refused_advice(settings: Cluster, advice: Advice) -> Advice:
     return advise("page", "distributions", comment=comment)
 
 
-def adapt_to_distribution(settings: Cluster, finding: Finding) -> Finding:
+def replace_refused_finding_advice(settings: Cluster, finding: Finding) -> Finding:
     return replace(finding, advice=replace_refused_advice(settings, finding.advice))

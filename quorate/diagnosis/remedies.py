@@ -37,7 +37,7 @@ def find_remedies(case: DiagnosisContext) -> tuple[Remedy, ...]:
     if case.claim or case.frozen or not case.seen.has_quorum or case.settings.distribution:
         return ()
     found = (build_remedy(case, fault, member) for fault, member in list_faults(case))
-    return tuple(each for each in found if each.mode != "off")
+    return tuple(each for each in found if each.mode != "off" and case.settings.is_managed(each.runbook))
 
 
 def list_faults(case: DiagnosisContext) -> Iterator[tuple[FaultKind, str]]:

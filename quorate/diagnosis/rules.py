@@ -27,9 +27,9 @@ from quorate.diagnosis.member_data import diagnose_data_mismatch, diagnose_delet
 from quorate.diagnosis.merge import merge_findings
 from quorate.diagnosis.recovery_options import try_member_source
 from quorate.diagnosis.refused_advice import (
-    adapt_to_distribution,
     advise_step_before_replacement,
     advise_step_before_restore,
+    replace_refused_finding_advice,
 )
 from quorate.diagnosis.remedies import attach_remedies
 from quorate.diagnosis.restore_tools import diagnose_restore_tools
@@ -153,6 +153,8 @@ def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
     if (newest := case.newest) is None:
         from_file = advise_own_file(case.name)
         evidence = f"if you have a snapshot file, `{from_file.format_command()}` restores it"
+        if not case.settings.has_nodes:
+            evidence = f"if you have a snapshot file, `quorate snapshots import FILE {case.name}` stores it"
         advice = take if case.seen.has_quorum else from_file
         yield Finding("no-backup", "FAIL", "the store has no backup of this cluster", evidence, advice)
     elif case.is_newest_unlinked:
@@ -293,11 +295,13 @@ def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
     if frozen := next((finding for finding in findings if finding.id == FROZEN_STATE), None):
         findings = [replace(each, advice=frozen.advice) if each.id in STOPPED_FINDINGS else each for each in findings]
     ranked = sorted(findings, key=lambda finding: (finding.id not in FIRST_FINDINGS, finding.level != "FAIL"))
-    return merge_findings([adapt_to_distribution(case.settings, each) for each in ranked])
+    return merge_findings([replace_refused_finding_advice(case.settings, each) for each in ranked])
 
 
 def collect_advice(case: DiagnosisContext) -> tuple[Finding, ...]:
     """Collect advice; none while an operation claims the nodes."""
     members = membership.select_members(case)
     found = [] if case.claim else [finding for rule in ADVICE_RULES for finding in rule(members)]
-    return merge_findings([adapt_to_distribution(case.settings, each) for each in attach_remedies(members, found)])
+    return merge_findings(
+        [replace_refused_finding_advice(case.settings, each) for each in attach_remedies(members, found)]
+    )

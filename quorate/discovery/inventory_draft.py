@@ -37,6 +37,7 @@ from quorate.discovery.node_survey import (
     find_supervisor,
     get_program_flags,
     list_client_urls,
+    refuse_ordinary_pod,
 )
 from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, ListedMember
@@ -46,6 +47,19 @@ from quorate.inventory.writer import InventoryEntry, build_entry
 from quorate.node.facts.processes import API_SERVER_PROGRAM, CLUSTER_PROGRAMS, ETCD_PROGRAM
 
 ALL_SERVERS_HINT = "If all servers are dead, name each with --host NODE_NAME=ADDRESS."
+ENVIRONMENT_ENTRY = InventoryEntry(
+    "environment", "production", "Write `staging` if this cluster is not in production."
+)
+OBJECTIVES_ENTRY = InventoryEntry(
+    "objectives",
+    fields=(InventoryEntry("rto", "1h"), InventoryEntry("rpo", "2h")),
+    source="Set the longest allowed recovery (rto) and the highest allowed age of the newest backup (rpo).",
+)
+APPROVAL_ENTRY = InventoryEntry(
+    "approval",
+    fields=(InventoryEntry("people", 1),),
+    source="Write `people: 2` if a second person has to approve a restore.",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +108,7 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
     # A protected cluster needs no edit, so its defaults are explained and not marked.
     explain = explain_default if given.protection else mark_default
     settings = (
-        explain(InventoryEntry("environment", "production"), "Write `staging` if this cluster is not in production."),
+        explain(ENVIRONMENT_ENTRY, ENVIRONMENT_ENTRY.source),
         *(
             (InventoryEntry("distribution", own.id, source=f"{own.title} starts and stops etcd itself."),)
             if own
@@ -120,14 +134,7 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
         InventoryEntry("backup", fields=(*backup, *build_bundle_entries(met, ca_keys=given.ca_keys))),
         *build_trust_entries(given.protection),
         MACHINE_SANDBOX_ENTRY if own else SANDBOX_ENTRY,
-        explain(
-            InventoryEntry("objectives", fields=(InventoryEntry("rto", "1h"), InventoryEntry("rpo", "2h"))),
-            "Set the longest allowed recovery (rto) and the highest allowed age of the newest backup (rpo).",
-        ),
-        explain(
-            InventoryEntry("approval", fields=(InventoryEntry("people", 1),)),
-            "Write `people: 2` if a second person has to approve a restore.",
-        ),
+        *(explain(each, each.source) for each in (OBJECTIVES_ENTRY, APPROVAL_ENTRY)),
     )
     entries = build_inventory_entries(
         InventoryEntry(given.cluster.value, fields=settings, decide=given.cluster.decide),
@@ -225,6 +232,7 @@ def select_current_members(met: tuple[VisitedNode, ...], who: MemberRoster) -> t
 
 def check_member(first: VisitedNode, names: set[str]) -> None:
     if not find_supervisor(first, ETCD_PROGRAM):
+        refuse_ordinary_pod(first)
         raise Refusal(
             f"{first.host}: {explain_missing_etcd(first).reason}",
             next=advise("init …", "USER@HOST", comment="a member of the cluster"),

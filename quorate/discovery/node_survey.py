@@ -1,5 +1,6 @@
 """Survey a cluster without an inventory: read from one node its own settings and the other members."""
 
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
@@ -7,13 +8,14 @@ from urllib.parse import urlsplit
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.cluster.outage_causes import WILDCARD_ADDRESSES
 from quorate.discovery.installation import HINT_PATHS, Installation, build_installation
+from quorate.discovery.unit_draft import describe_unit_change
 from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.etcd.members_in_database import StoredMembers
 from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
 from quorate.node.facts.effective_flags import parse_arguments
 from quorate.node.facts.probe import NodeState, Probe, UnitState
-from quorate.node.facts.processes import API_SERVER_PROGRAM, CLUSTER_PROGRAMS, ETCD_PROGRAM, PodManifest
+from quorate.node.facts.processes import API_SERVER_PROGRAM, CLUSTER_PROGRAMS, ETCD_PROGRAM, NodeProcess, PodManifest
 from quorate.node.facts.tls_files import CLIENT_SIDE, PEER_SIDE, get_tls_setting
 from quorate.node.facts.unit_command import is_program
 from quorate.node.supervision.supervised_processes import build_process_probe
@@ -35,6 +37,7 @@ USUAL_MEMBER_COUNT = 3
 LOCAL_ETCD_URL = f"https://127.0.0.1:{CLIENT_PORT}"  # where a distribution's etcd listens for its own node
 KEY_PAIR_FLAGS = (("client-cert-file", "client-key-file"), ("cert-file", "key-file"))
 NO_SUPERVISOR, USUAL_UNIT = "none", "etcd.service"  # with `--etcd none`, the inventory is for backups only
+CONTAINER_CGROUP = re.compile(r"((docker|libpod|nerdctl|cri-containerd)-)?[0-9a-f]{12,}(\.scope)?|container")
 NOT_ASKED = NoAnswer("it was not asked")
 
 
@@ -132,6 +135,9 @@ FIRST_PROBE = Probe(
 
 def build_second_probe(met: VisitedNode) -> Probe:
     """Build the second probe, for the units and manifests that the first one has found."""
+    processes = met.there.programs.processes if met.there and met.chosen != NO_SUPERVISOR else ()
+    if any(each.program == ETCD_PROGRAM and not (each.unit or each.in_pod) for each in processes):
+        return FIRST_PROBE | build_process_probe(USUAL_UNIT) | Probe(spaces=("/",))  # the refusal needs its settings
     if installation := find_installation(met):
         return FIRST_PROBE | Probe(paths=installation.paths)
     keepers = [name for program in CLUSTER_PROGRAMS if (name := find_supervisor(met, program))]
@@ -149,12 +155,7 @@ def find_supervisor(met: VisitedNode, program: str) -> str:
     if stray := [each for each in running if not each.unit]:
         if met.chosen == NO_SUPERVISOR:
             return USUAL_UNIT if program == ETCD_PROGRAM else ""
-        raise Refusal(
-            f"{met.host}: {program} (process {stray[0].pid}) is run by {describe_cgroup(stray[0].cgroup)}, "
-            "but Quorate can stop and start only system units and static pods. It can back up this cluster, but "
-            "not restore it; `quorate page needs` says how to change that",
-            next=advise("init …", "--etcd", NO_SUPERVISOR, comment="writes an inventory for backups only"),
-        )
+        raise explain_stray_process(met, stray[0])
     manifests = {each.path for each in met.there.programs.manifests if each.program == program}
     units = {each.unit for each in running} or {
         unit.unit for unit in met.there.units.values() if not manifests and is_unit_of_program(unit, program)
@@ -170,6 +171,41 @@ def find_supervisor(met: VisitedNode, program: str) -> str:
             else NO_ADVICE,
         )
     return supervisors[0] if supervisors else ""
+
+
+def explain_stray_process(met: VisitedNode, process: NodeProcess) -> Refusal:
+    """Refuse a process that no unit runs. Offer the way without SSH, and a unit unless it runs in a container."""
+    assert met.there
+    runner, etcd = describe_cgroup(process.cgroup), met.there.unsupervised_processes.get(str(process.pid))
+    is_container = bool(CONTAINER_CGROUP.fullmatch(runner))
+    place = "runs in a container" if is_container else f"is run by {runner}"
+    message = (
+        f"{met.host}: {process.program} (process {process.pid}) {place}, but Quorate can stop and start only system "
+        "units and static pods. It can back up this cluster, but not restore it; `quorate page needs` says how to "
+        "change that"
+    )
+    if etcd and not is_container:
+        message += f".\n{describe_unit_change(etcd)}"
+    flags = etcd.flags if etcd else parse_arguments(process.argv) if process.program == ETCD_PROGRAM else {}
+    return Refusal(message, next=advise_init_by_address(met.host, flags))
+
+
+def refuse_ordinary_pod(met: VisitedNode) -> None:
+    """Raise Refusal if etcd runs in a pod. The caller has found no manifest of a static pod."""
+    for each in met.there.programs.processes if met.there else ():
+        if each.program == ETCD_PROGRAM and each.in_pod:
+            advice = advise_init_by_address("SERVICE", parse_arguments(each.argv))
+            raise Refusal(
+                f"{met.host}: etcd (process {each.pid}) runs in an ordinary pod, but Quorate can stop and start only "
+                "system units and static pods. It can back up this cluster, but not restore it",
+                next=advice.with_comment("SERVICE is a name or an address at which this machine reaches the pods"),
+            )
+
+
+def advise_init_by_address(host: str, flags: Mapping[str, str]) -> Advice:
+    listening = split_url_list(flags.get("listen-client-urls", "")) or (f"http://:{CLIENT_PORT}",)
+    url = next((each for each in listening if urlsplit(each).hostname not in LOOPBACK_HOSTS), listening[0])
+    return advise("init …", replace_wildcard_host(url, host), comment="protects the cluster without SSH")
 
 
 def describe_cgroup(cgroup: str) -> str:

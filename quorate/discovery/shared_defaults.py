@@ -26,19 +26,27 @@ OVERRIDE_COMMENT = "The value in `defaults` does not fit this cluster."
 
 def keep_discovered(entry: InventoryEntry, found: Cluster, defaults: Mapping[str, Any]) -> InventoryEntry:
     """Write out what the draft leaves unsaid, wherever a default would describe other machines."""
-    return override_defaults(entry, found, {name: defaults[name] for name in DISCOVERED_SECTIONS if name in defaults})
+    shared = {name: defaults[name] for name in DISCOVERED_SECTIONS if name in defaults}
+    if found.has_nodes:
+        return override_defaults(entry, found, shared, UNDISCOVERED_FIELDS)
+    # Without SSH, `init` has tried the login, and no other one may be sent. A sandbox needs a login of its own.
+    if (sandbox := defaults.get("sandbox")) and not (isinstance(sandbox, dict) and sandbox.get("ssh")):
+        shared["sandbox"] = sandbox
+    return override_defaults(entry, found, shared, UNDISCOVERED_FIELDS - {"auth"})
 
 
-def override_defaults(entry: InventoryEntry, found: BaseModel, defaults: Mapping[str, Any]) -> InventoryEntry:
+def override_defaults(
+    entry: InventoryEntry, found: BaseModel, defaults: Mapping[str, Any], kept_fields: frozenset[str]
+) -> InventoryEntry:
     fields = {each.key: each for each in entry.fields}
     for name, default in defaults.items():
         value = getattr(found, name, default)
-        if name in UNDISCOVERED_FIELDS or value == default:
+        if name in kept_fields or value in (default, ""):
             continue
         if name not in fields or fields[name].commented_out:
             fields[name] = replace(build_entry(name, value), source=OVERRIDE_COMMENT)
         elif isinstance(value, BaseModel) and isinstance(default, dict):
-            fields[name] = override_defaults(fields[name], value, default)
+            fields[name] = override_defaults(fields[name], value, default, kept_fields)
     return replace(entry, fields=tuple(fields.values()))
 
 

@@ -35,6 +35,7 @@ def build_drill_request(
     `production` repeats the name of a production cluster. With `on_member`, a follower's node is the sandbox.
     """
     settings = inventory.cluster(cluster).with_member_sandbox() if on_member else inventory.cluster(cluster)
+    settings.require_nodes(cluster, "a drill")
     check_other_entries(inventory, cluster, scenario)
     check_drill_allowed(scenario, cluster, settings, inventory.stores[settings.backup.store], production)
     return DrillRequest(

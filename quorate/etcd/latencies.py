@@ -54,6 +54,7 @@ class ClusterVitals:
     apis: dict[str, str] = field(default_factory=dict)  # version by URL
     nodes: int | None = None  # number that have registered with Kubernetes
     silent_apis: tuple[str, ...] = ()  # URLs that did not answer in time
+    has_v2_keys: dict[str, bool] = field(default_factory=dict)  # by member
 
 
 def estimate_quantile_s(buckets: HistogramBuckets, part: float) -> float | None:

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from hashlib import sha1
 
 from quorate.digest_fields import Added, NotApproved
+from quorate.errors import Denied
 from quorate.inventory.distribution_files import locate_files
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
@@ -50,6 +51,7 @@ class EtcdStatus:
     members: tuple[ListedMember, ...] = ()
     storage_version: str = ""  # of its files; reported from 3.6 on
     downgrade_target: str = ""  # the version at which an enabled downgrade holds the cluster; from 3.6 on
+    shares_address: bool = False  # it has answered at an address of all members
 
     @property
     def leads(self) -> bool:
@@ -104,13 +106,15 @@ class EtcdTarget:
     # (peer URL, name), if a distribution names the members itself.
     member_names: NotApproved[tuple[tuple[str, str], ...]] = ()
     metrics: NotApproved[MetricsEndpoint | None] = None  # if `url` serves none
+    # Without SSH, only its answer shows which member is behind a URL. Empty if any member may answer there.
+    expected_peer_urls: NotApproved[tuple[str, ...] | None] = None
 
 
 def build_etcd_target(settings: Cluster, member: Member) -> EtcdTarget:
     """Build the target of a member from the inventory: its first client URL."""
     tls = settings.etcd.tls
     ca, cert, key = (tls.ca, tls.cert, tls.key) if tls else ("", "", "")
-    through = build_node("", settings, member) if settings.ssh.forward else None
+    through = build_node("", settings, member) if settings.is_forwarded else None
     user, password = (settings.etcd.auth.user, settings.etcd.auth.password) if settings.etcd.auth else ("", "")
     metrics_url = locate_files(settings.distribution, settings.etcd.data_dir).metrics_url
     return EtcdTarget(
@@ -124,7 +128,18 @@ def build_etcd_target(settings: Cluster, member: Member) -> EtcdTarget:
         password=password,
         member_names=list_member_names(settings),
         metrics=MetricsEndpoint(build_node("", settings, member), metrics_url) if metrics_url else None,
+        expected_peer_urls=None if settings.has_nodes else member.peer_urls,
     )
+
+
+def identify_member(status: EtcdStatus, target: EtcdTarget) -> EtcdStatus:
+    """Look up the member id of an answer in its member list. Denied if that is not the member that was asked."""
+    if not (expected := target.expected_peer_urls):
+        return status if expected is None else replace(status, shares_address=True)
+    row = next((each for each in status.members if each.id == status.member_id), None)
+    if row and row.name != target.name and set(row.peer_urls).isdisjoint(expected):
+        raise Denied(f"{target.url} answers as the member {row.name} ({row.id}), and not as {target.name}")
+    return status
 
 
 def list_member_names(settings: Cluster) -> tuple[tuple[str, str], ...]:

@@ -1,6 +1,7 @@
 """Machines: how to reach them and what runs on them."""
 
 from ipaddress import ip_address
+from operator import not_
 from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, TypeAdapter, model_validator
@@ -191,12 +192,20 @@ SharedSsh = Annotated[Ssh, AfterValidator(check_shared_ssh)]
 
 
 class Tls(StrictModel):
-    ca: Reference
-    """It holds the authority that has signed the members' certificates."""
-    cert: Reference
-    """It holds the client certificate that Quorate shows to etcd."""
-    key: Reference
+    ca: Reference = Field(default="", exclude_if=not_)
+    """It holds the authority that has signed the members' certificates. Without `ssh`, you may leave it out if that
+    is a public authority."""
+    cert: Reference = Field(default="", exclude_if=not_)
+    """It holds the client certificate that Quorate shows to etcd. Without `ssh`, you may leave it out if etcd asks
+    for none."""
+    key: Reference = Field(default="", exclude_if=not_)
     """It holds the private key of `cert`."""
+
+    @model_validator(mode="after")
+    def check_pair(self) -> Self:
+        if bool(self.cert) != bool(self.key):
+            raise ValueError("expected both cert and key")
+        return self
 
 
 class Auth(StrictModel):
@@ -224,8 +233,8 @@ class EtcdSettings(StrictModel):
     """etcd runs as this systemd unit. If you set neither field, the unit is `etcd.service`."""
     manifest: AbsolutePath | None = None
     """etcd runs as a static pod, and this is the path of its manifest."""
-    data_dir: AbsolutePath
-    """It is etcd's data directory. It may be a mount point or a symbolic link."""
+    data_dir: AbsolutePath = Field(default="", exclude_if=not_)
+    """It is etcd's data directory. It may be a mount point or a symbolic link. You need it if you set `ssh`."""
     wal_dir: AbsolutePath | None = None
     """It is the directory of the write-ahead log. Set it only if etcd has the flag `--wal-dir`."""
     restore_tool: AbsolutePath = "/usr/local/bin/etcdutl"
@@ -266,10 +275,11 @@ class Member(StrictModel):
     name: MemberName
     """It must equal etcd's flag `--name` on this node. Only [some characters](docs/reference/input.md#member-names)
     are allowed."""
-    host: Host
-    """Quorate reaches the node with SSH at this name or address."""
-    peer_urls: tuple[OriginUrl, ...] = Field(min_length=1)
-    """The other members reach this member at these URLs."""
+    host: Host = Field(default="", exclude_if=not_)
+    """Quorate reaches the node with SSH at this name or address. You need it if you set `ssh`."""
+    peer_urls: tuple[OriginUrl, ...] = Field(default=(), min_length=1, exclude_if=not_)
+    """The other members reach this member at these URLs. Leave them out only for [one address of all
+    members](runbooks/guides/without-ssh.md#members-that-quorate-cannot-address)."""
     client_urls: tuple[OriginUrl, ...] = Field(min_length=1)
     """Clients, including Quorate, reach this member at these URLs."""
     zone: str | None = Field(default=None, min_length=1, max_length=63, exclude_if=is_unset)
@@ -289,7 +299,7 @@ class Member(StrictModel):
     def hosts(self) -> tuple[str, ...]:
         """All names and addresses of the member."""
         urls = (split_url(each)[0] for each in self.peer_urls + self.remote_client_urls)
-        return tuple(dict.fromkeys((self.host, *filter(None, urls))))
+        return tuple(dict.fromkeys(filter(None, (self.host, *urls))))
 
 
 DEFAULT_API_SERVER = "/usr/local/bin/kube-apiserver"

@@ -1,5 +1,6 @@
 """The inventory: clusters, how to reach them, and where their backups are stored."""
 
+from collections.abc import Iterator
 from functools import lru_cache
 from operator import not_
 from typing import Annotated, Literal, Self
@@ -9,10 +10,12 @@ from pydantic import (
     BeforeValidator,
     ConfigDict,
     Field,
+    ValidationError,
     ValidationInfo,
     field_validator,
     model_validator,
 )
+from pydantic_core import InitErrorDetails
 
 from quorate.advice import advise
 from quorate.errors import BadInput, Refusal
@@ -47,6 +50,7 @@ from quorate.inventory.machines import (
     Member,
     Sandbox,
     SharedSsh,
+    Tls,
     expand_sandbox,
 )
 from quorate.inventory.maintenance_policy import Maintenance
@@ -56,6 +60,8 @@ from quorate.inventory.stores import Store
 from quorate.ssh_signatures import parse_public_key
 
 FAULT_TOLERANT_MEMBERS_MIN = 3  # a smaller cluster has no quorum without one of its members
+WITHOUT_SSH_PAGE = advise("page", "without-ssh")
+KEY_RUNBOOKS = frozenset({"undelete", "revert"})  # for plain keys, they use only the API of etcd
 
 
 @lru_cache(maxsize=64)  # most clusters trust the same keys
@@ -94,9 +100,10 @@ class Cluster(StrictModel):
     distribution: DistributionId | None = None
     """It names a [distribution that starts etcd itself](runbooks/guides/distributions.md). Quorate backs up all four,
     and restores all but OpenShift."""
-    ssh: SharedSsh
-    """It says how Quorate logs in to the nodes."""
-    etcd: EtcdSettings
+    ssh: SharedSsh | None = Field(default=None, exclude_if=is_unset)
+    """It says how Quorate logs in to the nodes. Without it, Quorate [uses only the API of
+    etcd](runbooks/guides/without-ssh.md)."""
+    etcd: EtcdSettings = EtcdSettings()
     """It says how etcd runs on the nodes, and how Quorate connects to it."""
     members: tuple[Member, ...] = Field(min_length=1, max_length=9)
     """It lists the members of the cluster. There may be 1 to 9."""
@@ -136,6 +143,21 @@ class Cluster(StrictModel):
     """It says whether drills may cause faults here, and how often they are due."""
 
     @property
+    def has_nodes(self) -> bool:
+        """Tell whether Quorate can log in to the machines of the members."""
+        return self.ssh is not None
+
+    @property
+    def has_shared_address(self) -> bool:
+        """Tell whether `members` has only an address at which any member may answer."""
+        return not self.members[0].peer_urls
+
+    @property
+    def is_forwarded(self) -> bool:
+        """Tell whether Quorate reaches etcd and the API servers through SSH."""
+        return bool(self.ssh and self.ssh.forward)
+
+    @property
     def api_servers(self) -> tuple[ApiServer, ...]:
         """The API servers on machines that have no member."""
         return self.kubernetes.api_servers if self.kubernetes else ()
@@ -154,7 +176,7 @@ class Cluster(StrictModel):
     @property
     def has_spare_member(self) -> bool:
         """Tell whether the cluster keeps its quorum without one member, whose node can then be the sandbox."""
-        return len(self.members) >= FAULT_TOLERANT_MEMBERS_MIN
+        return self.has_nodes and len(self.members) >= FAULT_TOLERANT_MEMBERS_MIN
 
     @property
     def remedy_policy(self) -> Remedies:
@@ -177,13 +199,35 @@ class Cluster(StrictModel):
 
     def is_managed(self, runbook: str) -> bool:
         """Tell whether Quorate runs a runbook that changes nodes on this cluster."""
+        if not self.has_nodes:
+            return runbook in KEY_RUNBOOKS or (runbook == "maintain" and not self.has_shared_address)
         distribution = self.own_distribution
         if distribution is None:
             return find_unit_distribution(self.etcd.process) is None
         return runbook in distribution.runbooks and not explain_unknown_layout(distribution, self.etcd)
 
+    def require_nodes(self, cluster: str, work: str) -> None:
+        """Raise Refusal if the cluster has no SSH. This is the one gate of all work on nodes."""
+        if not self.has_nodes:
+            raise Refusal(
+                f"no-ssh: {work} works on the nodes, but {cluster} has no `ssh` in the inventory; nothing was done",
+                next=WITHOUT_SSH_PAGE.with_comment("has the steps by hand"),
+            )
+
+    def require_own_addresses(self, cluster: str, work: str) -> None:
+        if self.has_shared_address:
+            raise Refusal(
+                f"no-ssh: {work} works on one member after another, but {cluster} has one address for all members; "
+                "nothing was done",
+                next=WITHOUT_SSH_PAGE.with_comment("says how to give each member an address"),
+            )
+
     def check_managed(self, cluster: str, runbook: str) -> None:
-        """Raise Refusal if the cluster is a distribution that would undo the changes of this runbook."""
+        """Raise Refusal if the runbook needs a missing `ssh`, or if a distribution would undo its changes."""
+        if runbook == "maintain":
+            self.require_own_addresses(cluster, runbook)
+        elif runbook not in KEY_RUNBOOKS:
+            self.require_nodes(cluster, runbook)
         distribution = self.own_distribution
         if distribution is None and (unit_owner := find_unit_distribution(self.etcd.process)):
             raise Refusal(
@@ -221,15 +265,44 @@ class Cluster(StrictModel):
             )
         return members[name]
 
+    def list_missing_fields(self) -> Iterator[tuple[str | int, ...]]:
+        """List the fields that only a cluster without SSH may leave out."""
+        if not self.ssh:
+            on_nodes = (
+                self.distribution,
+                self.kubernetes,
+                self.control_plane,
+                self.sandbox and self.sandbox.on_member,
+            )
+            if any(on_nodes) or any(each.host or each.ssh for each in self.members):
+                yield ("ssh",)
+            elif self.sandbox and not self.sandbox.ssh:
+                yield "sandbox", "ssh"
+        elif not self.etcd.data_dir:
+            yield ("etcd", "data_dir") if "etcd" in self.model_fields_set else ("etcd",)
+        if self.ssh and (tls := self.etcd.tls):
+            yield from (("etcd", "tls", name) for name in Tls.model_fields if not getattr(tls, name))
+        for number, member in enumerate(self.members):
+            if self.ssh and not member.host:
+                yield "members", number, "host"
+            if (self.ssh or len(self.members) > 1) and not member.peer_urls:
+                yield "members", number, "peer_urls"
+
+    @model_validator(mode="after")
+    def check_missing_fields(self) -> Self:
+        if missing := [InitErrorDetails(type="missing", loc=each, input={}) for each in self.list_missing_fields()]:
+            raise ValidationError.from_exception_data(type(self).__name__, missing)
+        return self
+
     @model_validator(mode="after")
     def check_names(self) -> Self:
         for what, values in (
             ("name", [m.name for m in self.members] + [each.name for each in self.api_servers]),
-            ("host", [m.host for m in self.members] + [each.host for each in self.api_servers]),
+            ("host", [m.host for m in self.members if m.host] + [each.host for each in self.api_servers]),
             ("peer URL", [u for m in self.members for u in m.peer_urls]),
             (
                 "client URL",
-                [u for m in self.members for u in (m.remote_client_urls if self.ssh.forward else m.client_urls)],
+                [u for m in self.members for u in (m.remote_client_urls if self.is_forwarded else m.client_urls)],
             ),
         ):
             if twice := list_repeated(values):

@@ -35,6 +35,9 @@ def list_member_addresses(cluster: Cluster) -> Iterator[tuple[object, ...]]:
     loopback. With `ssh.forward` a URL is one of the node's own network, which another site may use as well.
     """
     for member in cluster.members:
+        if cluster.ssh is None:  # its peer URLs may be names that only its own network knows
+            yield from ((None, *split_url(url)) for url in member.client_urls)
+            continue
         ssh = cluster.ssh.apply_own(member.ssh)
         last = ssh.hops[-1] if ssh.hops else None  # it decides the network, however it is reached itself
         network = ((last.host_name or last.host).lower(), last.port) if last else ssh.proxy_command

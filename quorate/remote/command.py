@@ -12,6 +12,7 @@ from quorate.remote.known_hosts import format_known_host_name
 
 JUMP_HOST_PREFIX = "jump host "
 SYSTEM_KNOWN_HOSTS = "/etc/ssh/ssh_known_hosts"  # the default of ssh, which needs no option
+NO_LOGIN = Ssh(user="nobody", identity="agent", known_hosts="/dev/null")  # of a node without a host
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,8 +75,14 @@ class Node:
 
 
 def build_node(cluster: str, settings: Cluster, member: Member | ApiServer) -> Node:
-    """Build the node of a member or an API server from the inventory."""
-    return Node(member.name, member.host, settings.ssh.apply_own(member.ssh), settings.lock_dir, cluster)
+    """Build the node of a member or an API server. Without `ssh` it has no host, and no login is tried."""
+    ssh = settings.ssh.apply_own(member.ssh) if settings.ssh else NO_LOGIN
+    return Node(member.name, member.host, ssh, settings.lock_dir, cluster)
+
+
+def list_member_nodes(cluster: str, settings: Cluster) -> tuple[Node, ...]:
+    """List the nodes of the members; none for a cluster without SSH."""
+    return tuple(build_node(cluster, settings, each) for each in settings.members if each.host)
 
 
 def get_jump_host(node: Node) -> Node | None:
@@ -102,7 +109,7 @@ def list_jump_hosts(node: Node) -> tuple[Node, ...]:
 def list_machines(cluster: str, settings: Cluster) -> tuple[Node, ...]:
     """List every machine that Quorate logs in to, the jump hosts first."""
     machines: tuple[Member | ApiServer, ...] = (*settings.members, *settings.api_servers)
-    nodes = tuple(build_node(cluster, settings, each) for each in machines)
+    nodes = tuple(build_node(cluster, settings, each) for each in machines if each.host)
     return (*dict.fromkeys(jump for node in nodes for jump in list_jump_hosts(node)), *nodes)
 
 
@@ -112,7 +119,7 @@ def list_ssh_settings(settings: Cluster) -> tuple[Ssh, ...]:
     if settings.sandbox and settings.sandbox.host and settings.sandbox.ssh:
         sandbox = Node(settings.sandbox.name, settings.sandbox.host, settings.sandbox.ssh, "", "")
         found += [node.ssh for node in (*list_jump_hosts(sandbox), sandbox)]
-    return tuple(dict.fromkeys(found))
+    return tuple(dict.fromkeys(filter(None, found)))
 
 
 def list_ssh_certificates(settings: Cluster) -> tuple[str, ...]:

@@ -13,7 +13,6 @@ from quorate.engine.step_detail import StepDetail
 from quorate.errors import NoAnswer
 from quorate.etcd.defragmentation import estimate_defragmentation_s, needs_drain
 from quorate.etcd.members import HashKV
-from quorate.node.facts.probe import NodeState
 from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.rolling.api_servers import list_api_processes, plan_drains
@@ -70,7 +69,7 @@ def plan_maintain(request: OperationRequest, seen: ClusterState, hashes: Mapping
     shares = tuple(
         build_member_plan(case, member)
         for member in case.members
-        if isinstance(seen.nodes.get(member.name), NodeState)
+        if member.name in (seen.reachable if case.settings.has_nodes else case.up)
     )
     steps = tuple(select_maintain_steps(case, backs_up=all(gate.id != "no-backup" for gate in overridden)))
     draining = {each.node for step in steps if step.detail for each in step.detail.drains}
@@ -92,6 +91,8 @@ def plan_maintain(request: OperationRequest, seen: ClusterState, hashes: Mapping
 def select_maintain_steps(case: RollingContext, *, backs_up: bool) -> Iterator[Step]:
     """Give each member that answers a step of its own, in the order of names: the leader may change at any time."""
     for step in MAINTAIN_STEPS:
+        if step in {CLAIM_STEP, RELEASE_STEP} and not case.settings.has_nodes:
+            continue
         if step is DEFRAGMENT_STEP:
             for name in sorted(case.up):
                 detail = StepDetail(case.serving, drains=drains) if (drains := plan_drains(case, name)) else None

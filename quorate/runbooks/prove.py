@@ -235,7 +235,13 @@ def build_reading_request(
 
 def advise_sandbox(cluster: str, settings: Cluster) -> Advice:
     """Advise how a command gets the sandbox that it lacks. A small cluster can spare no member for it."""
-    place = "member" if settings.has_spare_member else "{host: ADDRESS}"
+    place = (
+        "member"
+        if settings.has_spare_member
+        else "{host: ADDRESS}"
+        if settings.has_nodes
+        else "{host: ADDRESS, ssh: …}"
+    )
     addition = "{api_server: …}" if settings.sandbox else place
     repetition = "repeat your command with --on-member, or " if settings.has_spare_member else ""
     return advise(
@@ -245,6 +251,7 @@ def advise_sandbox(cluster: str, settings: Cluster) -> Advice:
 
 def build_member_sandbox(settings: Cluster, cluster: str, sandbox: Sandbox) -> MemberSandbox:
     """Describe the members as sandboxes. Their nodes get a lock and a claim apart from those of the member."""
+    settings.require_nodes(cluster, "a sandbox on a member")
     member_claim = NodeClaim(settings.lock_dir, cluster, "").file
     if member_claim == NodeClaim(SANDBOX_LOCK_DIR, SANDBOX_CLAIM, "").file:
         raise BadInput(f"a cluster with the name {cluster} cannot have a sandbox on a member: rename the cluster")

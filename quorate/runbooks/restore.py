@@ -758,7 +758,7 @@ def describe_members(seen: ClusterState) -> Iterator[str]:
     """Describe each member in one line: its status, or why it did not answer."""
     for name, etcd in sorted(seen.etcd.items()):
         node = seen.nodes.get(name)
-        where = node.reason if isinstance(node, NoAnswer) else "the node answers"
+        where = node.reason if isinstance(node, NoAnswer) else "the node answers" if node else "no SSH"
         if isinstance(etcd, NoAnswer):
             yield f"{name}: {where}; etcd does not answer: {etcd.reason}"
         else:

@@ -207,4 +207,8 @@ def narrow_backup(request: BackupRequest, task: ClusterStepInput) -> BackupReque
     shares = [each for each in task.with_former_address().shares if each.member in task.detail.serving]
     if not shares:
         return request
-    return replace(request, targets=tuple(each.target for each in shares), nodes=tuple(each.node for each in shares))
+    return replace(
+        request,
+        targets=tuple(each.target for each in shares),
+        nodes=tuple(each.node for each in shares if each.node.host),
+    )

@@ -15,7 +15,7 @@ from quorate.node.data.data_directory import NodeClaim
 from quorate.node.data.free_space import compute_staging_bytes
 from quorate.node.data.incoming_file import IncomingFile
 from quorate.node.facts.probe import NodeState, Probe, UnitState
-from quorate.remote.command import Command, Node, build_rename_command, format_root_ssh, quote_script
+from quorate.remote.command import NO_LOGIN, Command, Node, build_rename_command, format_root_ssh, quote_script
 from quorate.remote.node_output import contain_bad_output
 from quorate.sandbox.member_limits import IN_SLICE, MemberLimits
 from quorate.sandbox.wording import name_sandbox
@@ -301,7 +301,9 @@ class SandboxTrial:
 
 def build_sandbox_node(settings: Cluster, sandbox: Sandbox) -> Node:
     """Build the sandbox's machine as the node of a cluster of its own. It has no host until a member is chosen."""
-    return Node(sandbox.name, sandbox.host or "", sandbox.ssh or settings.ssh, SANDBOX_LOCK_DIR, SANDBOX_CLAIM)
+    return Node(
+        sandbox.name, sandbox.host or "", sandbox.ssh or settings.ssh or NO_LOGIN, SANDBOX_LOCK_DIR, SANDBOX_CLAIM
+    )
 
 
 def format_quota_flag(size_bytes: int) -> str:

@@ -30,6 +30,9 @@ class Meters:
     over: threading.Event = field(default_factory=threading.Event)
     dialled: list[str] = field(default_factory=list)
 
+    def has_v2_keys(self, _target: EtcdTarget) -> bool:
+        return False
+
     def latencies(self, target: EtcdTarget) -> MemberLatencies:
         self.dialled.append(target.dial)
         if target.name in self.late:

@@ -357,7 +357,10 @@ def test_database_of_killed_member_lists_cluster_members(minor: str, tmp_path: P
 
     def recorded() -> set[ListedMember]:
         whole = (tmp_path / "a/member/snap/db").read_bytes()
-        return set(read_stored_members(lambda offset, size: whole[offset : offset + size]).members)
+        try:
+            return set(read_stored_members(lambda offset, size: whole[offset : offset + size]).members)
+        except Corrupt:  # before the first batch
+            return set()
 
     with run_etcd(minor, tmp_path, ("a", "b", "c")) as cluster, cluster.first.at() as etcd:
         etcd.put("key", b"value")

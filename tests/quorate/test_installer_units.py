@@ -7,11 +7,12 @@ import pytest
 
 from quorate.backup.bundle import collect_program_flags, list_flag_paths
 from quorate.cluster.supervision import explain_unsupervised
-from quorate.discovery.node_survey import VisitedNode, find_supervisor, list_client_credentials
+from quorate.discovery.inventory_draft import check_member
+from quorate.discovery.node_survey import VisitedNode, list_client_credentials
 from quorate.errors import Refusal
 from quorate.node.facts.containers import build_runtime_script
 from quorate.node.facts.effective_flags import build_flags_script
-from quorate.node.facts.probe import NodeState, parse_probe_output
+from quorate.node.facts.probe import PathState, parse_probe_output
 from quorate.node.facts.processes import NodeProcess, NodePrograms
 from quorate.node.facts.tls_files import list_certificate_files
 from quorate.node.join.member_join import build_joining_etcd
@@ -64,6 +65,7 @@ def test_bundle_takes_the_files_of_the_member_and_not_those_of_a_second_etcd() -
     [
         ("SCRIPT", '/usr/bin/docker run \\\n  --net=host etcd:v3 /usr/local/bin/etcd "$@"', "docker"),
         ("SCRIPT", 'exec "${PODMAN}" \\\n --log-level=info run etcd', "podman"),
+        ("SCRIPT", "/usr/libexec/sdnotify-proxy /run/etcd-notify /usr/bin/docker run --name x etcd", "docker"),
         ("/usr/bin/nerdctl start -a etcd", "", "nerdctl"),
         ("/usr/bin/docker compose -f /etc/etcd.yml up", "", "docker"),
         ("SCRIPT", "# once: docker run etcd\ndocker ps; exec /opt/etcd --name run", None),
@@ -91,8 +93,42 @@ def test_no_node_with_etcd_in_a_container_is_planned_except_for_a_thaw() -> None
     assert build_node_plan(replace(request(CLUSTER), operation="thaw-1"), CLUSTER.members[0], seen).member == "a"
 
 
-def test_init_names_the_container_once_and_a_next_step() -> None:
-    process = NodeProcess("etcd", 7, "/", "2:cpu:/docker-1.scope 1:pids:/docker-1.scope 0::/", ("etcd",))
-    with pytest.raises(Refusal, match=r"is run by docker-1\.scope, but") as refusal:
-        find_supervisor(VisitedNode("a", NodeState(programs=NodePrograms((process,)))), "etcd")
-    assert "--etcd none" in refusal.value.next
+def refuse_process(cgroup: str, printed: str = "") -> Refusal:
+    argv = ("etcd", "--listen-client-urls=https://127.0.0.1:1,https://0.0.0.0:2389")
+    node = replace(parse_probe_output(printed), programs=NodePrograms((NodeProcess("etcd", 7, "/", cgroup, argv),)))
+    with pytest.raises(Refusal) as refusal:
+        check_member(VisitedNode("a", node), {"default"})
+    return refusal.value
+
+
+@pytest.mark.parametrize(
+    ("cgroup", "cause", "url"),
+    [
+        (f"1:pids:/docker-{'a1' * 32}.scope 0::/", "runs in a container, but", "https://a:2389"),
+        ("0::/kubepods.slice/pod1/cri-containerd-1.scope", "runs in an ordinary pod, but", "https://SERVICE:2389"),
+    ],
+)
+def test_init_offers_the_address_of_an_etcd_in_a_container(cgroup, cause, url) -> None:
+    refusal = refuse_process(cgroup)
+    assert (cause in str(refusal), "[Unit]" in str(refusal), refusal.advice.arguments) == (True, False, (url,))
+
+
+def test_init_prints_the_unit_for_an_etcd_of_a_script() -> None:
+    cgroup = "0::/user.slice/session-1.scope"
+    printed = (
+        f"argv\t7\tetcd\x1f--name=a b\x1f--log-outputs=/log/100%$x\nkeeper\t7\t/opt/etcd\t/srv\t{cgroup}\n"
+        "account\t7\t800:801\nenv\t7\tETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379\n"
+    )
+    refusal = refuse_process(cgroup, printed)
+    assert refusal.advice.arguments == ("http://a:2379",)
+    assert (
+        "User=800\nGroup=801\nWorkingDirectory=/srv\nEnvironment=ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379\n"
+        'ExecStart=/opt/etcd "--name=a b" --log-outputs=/log/100%%$$x\n'
+    ) in str(refusal)
+
+
+@pytest.mark.parametrize(
+    ("owner", "fits"), [("800:801", True), ("etcd:801", True), ("800", True), ("800:800", False)]
+)
+def test_owner_of_a_unit_may_be_a_number(owner, fits) -> None:
+    assert PathState("directory", "etcd:data", "700", "1", 0, owner_ids="800:801").is_owned_by(owner) is fits

@@ -68,7 +68,10 @@ def narrower_way(old: Schema, new: Schema, then: Schema, now: Schema, path: str)
     yield from narrower_values(old, new, path)
     for name, inner in old.get("properties", {}).items():
         if name in new.get("properties", {}):
-            yield from narrower(inner, new["properties"][name], then, now, f"{path}.{name}")
+            later = new["properties"][name]
+            if name in old.get("required", ()):  # no former file has left it out, so any default is harmless
+                later = {key: value for key, value in later.items() if key != "default"}
+            yield from narrower(inner, later, then, now, f"{path}.{name}")
         elif new.get("additionalProperties") is False:
             yield f"{path}.{name}: there is no such field"
     for name in sorted(set(new.get("required", ())) - set(old.get("required", ()))):

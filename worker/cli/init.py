@@ -1,6 +1,9 @@
-"""`quorate init`: write the inventory of a cluster by reading its nodes."""
+"""`quorate init`: write the inventory of a cluster by reading its nodes, or by asking etcd."""
 
+import os
 import sys
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -20,13 +23,30 @@ from worker.service.setup.dialog import REPEAT
 
 if TYPE_CHECKING:
     from worker.service.setup.destinations import SshFlags
-    from worker.service.setup.options import InitFlags
+    from worker.service.setup.dialog import SetupDialog
+    from worker.service.setup.discovery import InitOptions, InitResult
 
 AGENT_IDENTITY = "agent"
 PARAMETER_BY_WORD = {"--cluster": "cluster", "--age-key": "age_key", "--store": "store", "@HOST": "address"}
+SSH_PARAMETERS = ("identity", "certificate", "ssh_config", "jump", "port", "fingerprint", "known_hosts")
+NODE_PARAMETERS = (
+    "lost_cluster",
+    "ca_keys",
+    "fetch_etcd",
+    "etcd_release",
+    "etcd_sha256",
+    "kubeconfig",
+    "etcd",
+    "fetch_pki",
+)
 
 MemberAddress = Annotated[
-    str, typer.Argument(metavar="[USER@]HOST", help="Name any member of the cluster, as you would type it for ssh.")
+    str,
+    typer.Argument(
+        metavar="[USER@]HOST|URL",
+        help="Name any member of the cluster, as you would type it for ssh. Without SSH, give a client URL of etcd,"
+        " or several with commas between them.",
+    ),
 ]
 StoreOption = Annotated[
     str,
@@ -186,7 +206,8 @@ HostOption = Annotated[
         "--host",
         metavar="MEMBER=ADDRESS",
         help="Reach this member at this SSH address instead of the host of its peer URL. With --from, name each"
-        " further machine here. Without MEMBER=, the member gets the host name of the machine.",
+        " further machine here. Without MEMBER=, the member gets the host name of the machine. Without SSH,"
+        " ADDRESS is the member's client URL.",
     ),
 ]
 FetchPkiOption = Annotated[
@@ -275,11 +296,14 @@ def init(
     With --store, backups are scheduled, encrypted, signed and pruned as soon as the daemon runs. A broken cluster
     needs no store, and the command ends with the ways to recover it. Nothing is changed on the nodes. The exit code
     is 0, or 3 with findings.
+
+    With a URL, Quorate uses only the API of etcd, and you restore by hand. It takes the certificates from the options
+    or from the variables of etcdctl, and the login from ETCDCTL_USER and ETCDCTL_PASSWORD.
     """
     from worker.service.setup.options import InitFlags
     from worker.service.setup.store import StoreFlags
 
-    ssh = build_ssh_flags(ctx, address, port, ssh_config, jump=jump, identity=identity, certificate=certificate)
+    by_url = is_client_url(address)
     release = ReleaseSource(etcd_release, tuple(etcd_sha256 or ()))
     flags = InitFlags(
         store=StoreFlags(store, s3_endpoint, s3_region, azure_endpoint, azure_identity),
@@ -295,31 +319,59 @@ def init(
         fingerprints=frozenset(fingerprint or ()),
         addresses_by_member=dict(parse_host_option(each) for each in host or () if "=" in each),
         unnamed_addresses=tuple(each for each in host or () if "=" not in each),
-        own_tls=check_own_tls(ca, cert, key),
+        own_tls=None if by_url else check_own_tls(ca, cert, key),
         own_kubeconfig=build_file_reference(kubeconfig) if kubeconfig else "",
         etcd=etcd,
         ca_keys=ca_keys,
         lost_cluster=lost_cluster,
         release=release if fetch_etcd or release != ReleaseSource() else None,
     )
-    return run_setup(get_cli_context(ctx), flags, ssh, get_actor(actor_option), output)
+    actor = get_actor(actor_option)
+    if by_url:
+        from worker.service.setup.by_address import read_etcd_access, set_up_by_address
+
+        refuse_node_options(ctx)
+        access = read_etcd_access({"ca": ca, "cert": cert, "key": key}, os.environ)
+        return run_setup(
+            get_cli_context(ctx),
+            lambda dialog, operation: set_up_by_address(
+                flags, address, access, dialog, operation=operation, actor=actor
+            ),
+            output,
+        )
+    from worker.service.setup.cluster_setup import set_up_cluster
+
+    ssh = build_ssh_flags(ctx, address, port, ssh_config, jump=jump, identity=identity, certificate=certificate)
+    return run_setup(get_cli_context(ctx), partial(set_up_cluster, flags, ssh, actor=actor), output)
 
 
-def run_setup(cli: CliContext, flags: "InitFlags", ssh: "SshFlags", actor: str, output: OutputForm) -> int:
+def is_client_url(address: str) -> bool:
+    return address.lower().startswith(("http://", "https://"))
+
+
+def refuse_node_options(ctx: typer.Context) -> None:
+    for each in ctx.command.params:
+        if each.name in {*SSH_PARAMETERS, *NODE_PARAMETERS} and is_given(ctx, each.name or ""):
+            raise BadInput(f"{each.opts[0]} is for a cluster with SSH, so leave it out with a URL; nothing was done")
+
+
+def run_setup(
+    cli: CliContext, set_up: Callable[["SetupDialog", str], tuple["InitOptions", "InitResult"]], output: OutputForm
+) -> int:
     """Write the inventory, print the result, and return the exit code."""
     import asyncio
 
     from worker.cli.views.init import render_init_result
     from worker.inventory_file import Settings
     from worker.service.json.init import init_result_json
-    from worker.service.setup.cluster_setup import diagnose_new_cluster, set_up_cluster
+    from worker.service.setup.cluster_setup import diagnose_new_cluster
     from worker.service.setup.findings import advise_after_init, is_default_inventory, list_findings
 
     operation = make_operation_id("init")
     # The questions go to stderr. If that is a file, nobody sees them.
     dialog = TerminalDialog(may_ask=sys.stdin.isatty() and sys.stderr.isatty() and output is OutputForm.TABLE)
     try:
-        options, result = set_up_cluster(flags, ssh, dialog, operation, actor)
+        options, result = set_up(dialog, operation)
     except QuorateError as error:
         error.advice = complete_repeat(error.advice, cli)
         raise
@@ -362,6 +414,8 @@ def complete_repeat(advice: Advice, cli: CliContext) -> Advice:
     if advice.command != REPEAT.command:
         return advice
     replaced = [name for end, name in PARAMETER_BY_WORD.items() if any(w.endswith(end) for w in advice.arguments)]
+    if any(map(is_client_url, advice.arguments)):
+        replaced += ("address", "host", *SSH_PARAMETERS, *NODE_PARAMETERS)
     return cli.rebuild_command(*advice.arguments, without=replaced).with_comment(advice.comment)
 
 

@@ -10,9 +10,9 @@ from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.options import OutputOption, SnapshotId, StoreName
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
-from worker.cli.views.backups import render_pulled_files
+from worker.cli.views.backups import render_pulled_files, render_steps_by_hand
 from worker.service.json.backups import VERIFY_FIELDS
-from worker.service.json.values import moment_json
+from worker.service.json.values import moment_json, to_json_value
 
 FileArgument = Annotated[
     Path | None, typer.Argument(metavar="[FILE]", help="Write into this new file. Only its owner can read it.")
@@ -41,7 +41,8 @@ def pull(
     """Write the snapshot of a backup into a file.
 
     The file is verified and has the bytes that etcd sent, so that you can use it with `etcdutl snapshot restore`.
-    With --bundle, you also get the files of the nodes: certificates, keys, units and settings.
+    With --bundle, you also get the files of the nodes: certificates, keys, units and settings. For a cluster
+    without SSH, the command also prints the steps that restore the file.
 
     With --at or --revision, name only the cluster. The file is then the snapshot of that moment.
 
@@ -49,7 +50,7 @@ def pull(
     snapshots browse`.
     """
     from worker.cli.common.local_progress import open_local_progress
-    from worker.service.backups.pull import prepare_pull, pull_backup
+    from worker.service.backups.pull import plan_steps_by_hand, prepare_pull, pull_backup
 
     cli = get_cli_context(ctx)
     snapshot_file, bundle_file = (path.absolute() if path else None for path in (to, bundle))
@@ -74,10 +75,14 @@ def pull(
             output, heading=heading, titles=request.step_titles, place=request.store, is_verbose=cli.is_verbose
         ) as progress:
             manifest = pull_backup(wiring, request, progress, fields)
+        if steps := snapshot_file and plan_steps_by_hand(wiring, manifest, snapshot_file):
+            fields["by_hand"] = to_json_value(steps)
     if output is OutputForm.JSON:
         print_json(fields)
     else:
         print_text(
             render_pulled_files(manifest, request.moment, snapshot_file=snapshot_file, bundle_file=bundle_file)
         )
+        if steps:
+            print_text(render_steps_by_hand(manifest.cluster, steps, cli.style))
     return 0

@@ -49,7 +49,7 @@ class CredentialExpiry:
 
     def _read_secret(self, reference: str) -> bytes:
         try:
-            return self.secrets.resolve(reference)
+            return self.secrets.resolve(reference) if reference else b""
         except QuorateError:
             return b""
 

@@ -9,16 +9,32 @@ from pathlib import Path
 from typing import TypeVar
 
 from activities.adapters.etcd.client import GrpcEtcds
+from activities.adapters.etcd.metrics import EtcdMetrics
+from activities.adapters.etcd.tls_diagnosis import detect_scheme
 from activities.adapters.local.audit_files import FileJournals
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.ssh.commands import SshHosts
+from activities.cluster.address_discovery import AddressDiscovery
 from activities.cluster.discovery import ClusterDiscovery, NodeFileSecrets
 from activities.engine.audited import AuditedHosts, AuditWriter
+from quorate.etcd.members import EtcdTarget
 from quorate.remote.command import Node, Ticket
 from worker.runtime.store_wiring import CLI_CHAIN
 from worker.runtime.wiring import build_ssh_hosts
 
 T = TypeVar("T")
+
+
+def refuse_node(host: str) -> Node:
+    raise AssertionError(f"a cluster without SSH has no node {host}")
+
+
+def build_address_discovery(access: EtcdTarget, variables: dict[str, str]) -> AddressDiscovery:
+    secrets = LocalSecrets(variables)
+    http = EtcdMetrics(secrets)
+    return AddressDiscovery(
+        GrpcEtcds(secrets), access, detect_scheme, http.read_client_urls_from_peer, http.has_v2_keys
+    )
 
 
 @dataclass(frozen=True)
@@ -28,7 +44,7 @@ class InitWiring:
     operations: Path
     operation: str
     actor: str
-    build_node: Callable[[str], Node]  # from the address of a host
+    build_node: Callable[[str], Node] = refuse_node  # from the address of a host
     client_certificate: tuple[str, str, str] | None = None  # the files that the person has named
 
     @cached_property

@@ -34,6 +34,7 @@ class DefragPlan:
 
 async def plan_defrag(wiring: Wiring, cluster: str, actor: str) -> DefragPlan:
     """Ask the members. Busy if an operation is in the way, Refusal if a change would be dangerous."""
+    wiring.settings.get_cluster(cluster).require_own_addresses(cluster, "defrag")
     # Defragmentation would block a member that sends a snapshot.
     await has_free_daemon(wiring.settings, cluster, kinds=("backup",))
     ticket = Ticket(make_operation_id("defrag"), 1, 1, "defrag", actor)

@@ -40,6 +40,7 @@ def plan_preflight(
     """Survey the cluster and plan the measurement. Refusal if a gate is closed and not among the `overrides`."""
     if not 1 <= duration_s <= DURATION_MAX_S:
         raise BadInput(f"--duration is between 1s and {DURATION_MAX_S // 60}m")
+    wiring.settings.get_cluster(cluster).require_nodes(cluster, KIND)
     settings = add_machines(wiring.settings.get_cluster(cluster), hosts)
     machines = [settings.member(name, cluster) for name in dict.fromkeys((*members, *hosts))] or settings.members
     survey = wiring.surveyor.survey(cluster, settings, wiring.settings.get_store(cluster))

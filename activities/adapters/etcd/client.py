@@ -46,6 +46,7 @@ from quorate.etcd.members import (
     HashKV,
     KeyValue,
     ListedMember,
+    identify_member,
     parse_vendor_version,
     rename_members,
 )
@@ -157,7 +158,9 @@ class GrpcEtcd:
         )
         with ThreadPoolExecutor(1, "members") as pool:
             get_members = pool.submit(list_members).result if self.link.is_distant else list_members
-            return build_status(read_status(), build_members(get_members(), self.target))
+            return identify_member(
+                build_status(read_status(), build_members(get_members(), self.target)), self.target
+            )
 
     def linearizable_revision(self) -> int:
         request = rpc.RangeRequest(key=RANGE_END_ALL, range_end=RANGE_END_ALL, count_only=True, limit=1)

@@ -1,9 +1,11 @@
-"""Read etcd's Prometheus metrics of disk and peers (urllib3) from the client URL, with a client certificate."""
+"""Ask etcd over plain HTTP (urllib3), with a client certificate: its metrics, and what gRPC does not tell."""
 
+import json
 import re
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -53,6 +55,23 @@ class EtcdMetrics:
         text = self._told(target)
         return ClusterView(next(iter(CLUSTER_VERSION.findall(text)), ""), frozenset(ACTIVE_PEER.findall(text)))
 
+    def has_v2_keys(self, target: EtcdTarget) -> bool:
+        """Tell whether the member serves keys of the v2 API. Denied if it does not show them to this client."""
+        with self._open_pool(target) as pool:
+            status, text = request_path(pool, target, "/v2/keys/")
+        if status == HTTPStatus.NOT_FOUND:
+            return False
+        with suppress(ValueError, LookupError, TypeError):
+            return "nodes" in json.loads(text)["node"]
+        raise Denied(f"the v2 keys of {target.name} ({target.url}): it answered {status}")
+
+    def read_client_urls_from_peer(self, target: EtcdTarget) -> tuple[str, ...]:
+        """Return the client URLs that a peer port lists; none if this is no peer port."""
+        with suppress(Unreachable, ValueError, LookupError, TypeError), self._open_pool(target) as pool:
+            members = json.loads(request_path(pool, target, "/members")[1])
+            return tuple(str(url) for each in members for url in each.get("clientURLs") or ())
+        return ()
+
     def _told(self, target: EtcdTarget) -> str:
         with self._open_pool(target) as pool:
             return read_text(pool, target)
@@ -88,13 +107,18 @@ def map_metrics_errors(target: EtcdTarget) -> Iterator[None]:
         raise Unreachable(f"metrics of {target.name} ({target.url}): {error}") from error
 
 
-def read_text(pool: urllib3.PoolManager, target: EtcdTarget) -> str:
+def request_path(pool: urllib3.PoolManager, target: EtcdTarget, path: str) -> tuple[int, str]:
     parts = urlsplit(target.url)
     with map_metrics_errors(target):
-        answer = pool.request("GET", f"{parts.scheme}://{target.dial or parts.netloc}/metrics", redirect=False)
-    if answer.status != 200:
-        raise Denied(f"metrics of {target.name} ({target.url}): it answered {answer.status}")
-    return str(answer.data.decode(errors="replace"))
+        answer = pool.request("GET", f"{parts.scheme}://{target.dial or parts.netloc}{path}", redirect=False)
+    return answer.status, answer.data.decode(errors="replace")
+
+
+def read_text(pool: urllib3.PoolManager, target: EtcdTarget) -> str:
+    status, text = request_path(pool, target, "/metrics")
+    if status != HTTPStatus.OK:
+        raise Denied(f"metrics of {target.name} ({target.url}): it answered {status}")
+    return text
 
 
 def parse_disk(text: str, what: str) -> DiskStats:

@@ -18,7 +18,7 @@ from activities.adapters.etcd.unary_connection import UnexplainedError
 from activities.cluster.queries import try_asking
 from activities.links import MeasuredLinks
 from quorate.errors import LoginRefused, NoAnswer, Unreachable
-from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember
+from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember, identify_member
 from quorate.ports import EtcdClients
 
 EXPLANATIONS_AT_ONCE = 4
@@ -84,7 +84,9 @@ class PolledMember:
             if members != self.encoded_members:
                 self.members = build_members(rpc.MemberListResponse.FromString(members), self.target)
             self.encoded_members, self.explanation = members, None
-            return build_status(rpc.StatusResponse.FromString(status), self.members)
+            return try_asking(
+                identify_member, build_status(rpc.StatusResponse.FromString(status), self.members), self.target
+            )
         except (UnexplainedError, DecodeError) as error:
             return await self._explain_failure(str(error))
         except OSError as error:

@@ -55,6 +55,25 @@ def explain_tls_refusal(host: str, port: int, *, name: str, ca: bytes | None, id
     return ""
 
 
+def detect_scheme(host: str, port: int) -> str:
+    """Return `https` or `http` by the answer to a TLS handshake; "" if the server does not answer it."""
+    context = build_tls_context()
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # no request follows
+    try:
+        plain = socket.create_connection((host, port), TIMEOUT_S)
+    except OSError:
+        return ""
+    try:
+        with plain, context.wrap_socket(plain, server_hostname=host):
+            return "https"
+    except ssl.SSLError as error:
+        return "https" if "ALERT" in (error.reason or "") else "http"
+    except ConnectionError:  # etcd closes a connection that begins with no request
+        return "http"
+    except OSError:
+        return ""
+
+
 def describe_identity(identity: ClientIdentity | None) -> str:
     """Describe the client certificate, and when it expired."""
     if identity is None:

@@ -88,6 +88,8 @@ class SshConnections:
 
     def transport(self, node: Node, purpose: str, number: int = 0) -> SshConnection:
         """Return a connection for the purpose. A jump host has one for all nodes behind it."""
+        if not node.host:
+            raise Denied(f"{node.name}: the inventory has no `ssh` for its node")
         if (self.shares_connections and purpose != "jump") or (
             purpose == "survey" and self.links.get_link(node.host).is_distant  # a login takes seven round trips
         ):

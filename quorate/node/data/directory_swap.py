@@ -76,7 +76,7 @@ class DirectorySwap:
     def unlike(self, looks: DirectoryOwnership, seen: NodeState) -> tuple[Command, ...]:
         """Repair owner and mode of staged data if they are not as set: some filesystems change them."""
         there = seen.paths[self.staged]
-        owner = () if there.owner == looks.owner else (Command(("chown", looks.owner, self.staged)),)
+        owner = () if there.is_owned_by(looks.owner) else (Command(("chown", looks.owner, self.staged)),)
         mode = () if there.mode == looks.mode else (Command(("chmod", looks.exact_mode, self.staged)),)
         rest = (self._emptied(),) if self.inner and self.part in seen.paths else ()
         return (*owner, *mode, *rest)

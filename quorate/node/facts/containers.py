@@ -17,6 +17,7 @@ for u in UNITS; do
     /^[ \t]*#/ {next}
     sub(/\\$/, "") {line = line $0; next}
     {line = ";" tolower(line $0) " "; gsub(/[\t"{}]/, " ", line)}
+    {sub(/sdnotify-proxy +[^ ]+ /, ";", line)}
     match(line, /([;|&(]| exec| sudo| -c|;exec|;sudo) *([^ ]*\/|\$ *)?(RUNTIMES) ([^;|&]* )?(run|start|up) /) {
       line = substr(line, RSTART); match(line, /(RUNTIMES) /)
       print "runtime\t" unit "\t" substr(line, RSTART, RLENGTH - 1); exit}

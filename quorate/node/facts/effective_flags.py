@@ -39,6 +39,7 @@ for p in $(pidof {" ".join(CLUSTER_PROGRAMS)}); do
     "$(tr '\n\t' '  ' </proc/"$p"/cgroup)"
 done
 for p in $(pidof etcd); do
+  printf 'account\t%s\t%s\n' "$p" "$(stat -c %u:%g /proc/"$p")"
   tr '\0' '\n' </proc/"$p"/environ | sed -n "s/^\(ETCD_[A-Z0-9_]*=.*\)/env\t$p\t\1/p"
   f=$(tr '\0' '\n' </proc/"$p"/cmdline | {_PATH})
   [ -n "$f" ] || f=$(tr '\0' '\n' </proc/"$p"/environ | sed -n 's/^ETCD_CONFIG_FILE=//p')

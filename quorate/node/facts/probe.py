@@ -80,6 +80,12 @@ class PathState:
     device: str
     size_bytes: int
     inode: str = ""
+    owner_ids: str = field(default=":", compare=False)  # the owner again, in numbers
+
+    def is_owned_by(self, owner: str) -> bool:
+        """Compare with `USER` or `USER:GROUP`. A unit may give either as a name or as a number."""
+        known = zip(self.owner.split(":"), self.owner_ids.split(":"), strict=False)
+        return all(wanted in spellings for wanted, spellings in zip(owner.split(":"), known, strict=False))
 
 
 @dataclass(frozen=True, slots=True)
@@ -278,7 +284,7 @@ def _parse_path(kind: str, names: str, mode: str, device: str, size_bytes: str, 
     owner = ":".join(
         number if name == "UNKNOWN" else name for name, number in zip(names.split(":"), ids.split(":"), strict=True)
     )
-    return PathState(kind, owner, mode, device, int(size_bytes), inode)
+    return PathState(kind, owner, mode, device, int(size_bytes), inode, ids)
 
 
 def _parse_directory(real: str, mounts: str) -> DirectoryState:
@@ -304,6 +310,7 @@ class ProcessFlags:
     environment: dict[str, dict[str, str]]
     files: dict[str, dict[str, str] | None]
     units: dict[str, effective_flags.UnitFiles]
+    accounts: dict[str, str]  # `UID:GID` of each etcd
 
     @classmethod
     def of(cls, rows: list[list[str]]) -> "ProcessFlags":
@@ -320,6 +327,7 @@ class ProcessFlags:
             environment=effective_flags.parse_environments(rows),
             files=effective_flags.parse_config_files(rows),
             units=effective_flags.parse_unit_files(rows),
+            accounts={r[1]: r[2] for r in rows if r[0] == "account" and len(r) == 3},
         )
 
     def flags(self, pid: str) -> dict[str, str]:
@@ -335,8 +343,15 @@ class ProcessFlags:
 
     def find_unsupervised(self) -> dict[str, UnitState]:
         """Describe the etcd processes that belong to no system unit and no pod."""
+
+        def describe_process(pid: str) -> UnitState:
+            user, _, group = self.accounts.get(pid, "").partition(":")
+            return UnitState(
+                "", user=user, group=group, argv=self.argv[pid], told=self.flags(pid), folder=self.folders[pid]
+            )
+
         return {
-            pid: UnitState("", argv=self.argv[pid], told=self.flags(pid), folder=self.folders[pid])
+            pid: describe_process(pid)
             for pid, cgroup in self.cgroups.items()
             if pid in self.argv and is_program(self.argv[pid][0], (processes.ETCD_PROGRAM,))
             if not processes.parse_service_name(cgroup) and "kubepods" not in cgroup

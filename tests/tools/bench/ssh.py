@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.ssh.commands import SshHosts, ignore_tick
 from quorate.inventory.parser import parse_inventory
-from quorate.remote.command import Node
+from quorate.remote.command import Node, build_node
 
 if TYPE_CHECKING:
     from deploy.lab.lab import Lab
@@ -23,7 +23,7 @@ def round_trips_ms(lab: Lab, line: str = "true") -> tuple[float, float]:
     config = Path(lab.config)
     cluster = parse_inventory(config.read_text(), str(config)).clusters[lab.name]
     member = cluster.members[0]
-    node, hosts = Node(member.name, member.host, cluster.ssh, cluster.lock_dir, lab.name), SshHosts(LocalSecrets({}))
+    node, hosts = build_node(lab.name, cluster, member), SshHosts(LocalSecrets({}))
     try:
         hosts.run(node, "commands", line, (), ignore_tick, 10)
         took = [timed_ms(hosts, node, line) for _ in range(TIMES)]

@@ -5,16 +5,17 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.advice import Advice
+from quorate.advice import Advice, advise
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_seconds, format_size
-from worker.cli.views.format import format_table
+from worker.cli.views.format import ViewStyle, format_table
 from worker.cli.views.terminal import join_lines
 
 if TYPE_CHECKING:
     from quorate.backup.catalogue import Manifest
     from quorate.backup.marks import MarkState
     from quorate.continuous.changes import Moment
+    from quorate.restore.by_hand import RestoreByHand
     from worker.service.backups.listing import BackupList
     from worker.service.backups.prune import PrunePreview
 
@@ -103,6 +104,24 @@ def render_pulled_files(
             f"  To list its files: {Advice('tar tvf', (str(bundle_file),))}",
         ]
     return "\n".join(lines)
+
+
+def render_steps_by_hand(cluster: str, steps: "RestoreByHand", style: ViewStyle) -> str:
+    """Render the steps. No command is wrapped, so that a person can copy it."""
+    lines = (
+        f"\nTo restore {cluster} from this file:",
+        "1. Stop etcd on EVERY member, and keep it from starting again. Stop its clients too.",
+        "2. Copy the file to each member. In a shell beside the file, set DATA_DIR to etcd's data directory.",
+        "3. Run the command of that member. It changes no existing data.",
+        *(f"   {each}" for each in steps.notes),
+        *(f"   on {name}:\n     {command}" for name, command in steps.restore_by_member.items()),
+        "4. If that has succeeded on all members, run this on each. It keeps the former data as former-member.",
+        f"     {steps.swap}",
+        f"5. Start all members with their usual settings. They serve revision {steps.served_revision}.",
+        "6. Start the clients. Keys with a lease are back too, so an old lock or leader key may be in force.",
+    )
+    comment = "after these steps; if the file has far fewer keys than before, add --accept 'restored by hand'"
+    return "\n".join((*lines, style.format_next(advise("backup", cluster, comment=comment), 0)))
 
 
 def render_prune_preview(preview: "PrunePreview") -> str:

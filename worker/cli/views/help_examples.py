@@ -320,6 +320,7 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
             "Describe the cluster of this node, with backups in S3.",
             "quorate init root@10.0.0.1 --store s3://backups/etcd",
         ),
+        ("Protect an etcd without SSH.", "quorate init https://etcd.example:2379 --store s3://backups/etcd"),
         ("Add a second cluster to the inventory.", "quorate init root@10.0.1.1 --add --cluster stage"),
         (
             "Describe a blank machine that takes the place of the lost cluster prod.",

@@ -57,7 +57,7 @@ def describe_cluster(options: InitOptions, result: InitResult) -> str:
     cluster = result.content.inventory.clusters[options.cluster.value]
     distribution = cluster.own_distribution
     roles = ", ".join(each.role for each in cluster.control_plane) or "no control plane on these nodes"
-    control_plane = f"servers of {distribution.title}" if distribution else roles
+    control_plane = f"servers of {distribution.title}" if distribution else roles if cluster.has_nodes else "no SSH"
     return f"{options.cluster.value}: {', '.join(each.name for each in cluster.members)}; {control_plane}"
 
 
@@ -70,7 +70,7 @@ def render_setup(options: InitOptions, result: InitResult, operation: str) -> st
         ("cluster", describe_cluster(options, result)),
         *([("file", result.content.cluster_file[0])] if result.content.cluster_file else []),
         *(describe_backups(plan, result.protection) if plan and result.protection else ()),
-        *(("CA keys", each) for each in describe_ca_keys(cluster) if plan),
+        *(("CA keys", each) for each in describe_ca_keys(cluster) if plan and cluster.has_nodes),
         *describe_copies(options, result),
         *([("console", CONSOLE_TEXT)] if options.existing is None else []),
         *(("finding", each) for each in list_findings(options, result)),

@@ -231,7 +231,7 @@ class ClusterMonitor:
 
     def check_closed_ports(self) -> None:
         """If no member answers, ask the nodes whether etcd has stopped. A firewall can refuse a connection too."""
-        if not (names := list_refusing_majority(self.statuses)):
+        if not self.cluster.has_nodes or not (names := list_refusing_majority(self.statuses)):
             return
         cluster, probe = self.cluster, build_process_probe(self.cluster.etcd.process)
         nodes = {each.name: build_node(self.name, cluster, each) for each in cluster.members}

@@ -23,7 +23,7 @@ from quorate.diagnosis.member_polls import (
     get_polled_quorum_state,
 )
 from quorate.diagnosis.membership import select_members
-from quorate.diagnosis.refused_advice import adapt_to_distribution
+from quorate.diagnosis.refused_advice import replace_refused_finding_advice
 from quorate.diagnosis.rules import FIRST_FINDINGS, diagnose_alarms, diagnose_backups, diagnose_restore_proofs
 from quorate.drill.coverage import DrillCoverage
 from quorate.errors import NoAnswer
@@ -141,7 +141,7 @@ def update_loss(finding: Finding, health: ClusterHealth) -> Finding:
 
 def diagnose_store(context: DiagnosisContext) -> Iterator[Finding]:
     for finding in (*diagnose_backups(context), *diagnose_restore_proofs(context)):
-        yield adapt_to_distribution(context.settings, finding)
+        yield replace_refused_finding_advice(context.settings, finding)
 
 
 def diagnose_records(health: ClusterHealth) -> Iterator[Finding]:

@@ -4,6 +4,7 @@ import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +13,7 @@ from quorate.backup.catalogue import Manifest
 from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.errors import BadInput
+from quorate.restore.by_hand import RestoreByHand, plan_restore_by_hand
 from worker.runtime.wiring import Wiring
 from worker.service.backups.moment_lookup import open_snapshot_at
 from worker.service.backups.progress import Progress
@@ -103,3 +105,14 @@ def map_write_errors(path: Path) -> Iterator[None]:
         yield
     except OSError as error:
         raise BadInput(f"{path} cannot be written: {error.strerror}") from error
+
+
+def plan_steps_by_hand(wiring: Wiring, manifest: Manifest, file: Path) -> RestoreByHand | None:
+    """Plan the restore of the file for a cluster without SSH. The survey finds its highest revision."""
+    cluster = wiring.settings.get_cluster(manifest.cluster)
+    if cluster.has_nodes:
+        return None
+    from worker.service.health.cluster_health import survey_cluster  # other clusters need no survey
+
+    seen, token = survey_cluster(wiring, manifest.cluster, cluster), f"restore-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
+    return plan_restore_by_hand(cluster, seen, manifest, file_name=file.name, token=token)

@@ -28,6 +28,8 @@ def list_restore_warnings(wiring: Wiring, names: Sequence[str]) -> list[DoctorCh
 def warn_of_cluster(wiring: Wiring, name: str) -> Iterator[DoctorCheck]:
     """Yield one warning for each gate. Unlike `doctor`, this sends no program to a node."""
     cluster = shorten_timeouts(wiring.settings.get_cluster(name))
+    if not cluster.has_nodes:
+        return
     if (own := cluster.own_distribution) and not cluster.is_managed("restore"):
         yield build_warning(
             "restorable", name, f"{name}: {describe_distribution_support(own)}", advise("page", "distributions")

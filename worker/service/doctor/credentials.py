@@ -24,16 +24,18 @@ RENEW = "issue a new certificate and replace the file"
 def check_certificates(wiring: Wiring, name: str, cluster: Cluster) -> Iterator[DoctorCheck]:
     from_server = advise("page", "distributions", comment="says how Quorate gets the newer certificates of a server")
     renewal = from_server if cluster.distribution else advise("rotate-certificates", name)
-    if cluster.etcd.tls:
+    if cluster.etcd.tls and cluster.etcd.tls.ca:
         yield check_certificate_file(wiring, f"{name} ca", cluster.etcd.tls.ca)
-        reference = cluster.etcd.tls.cert
+    if cluster.etcd.tls and (reference := cluster.etcd.tls.cert):
         yield advise_rotation(check_certificate_file(wiring, f"{name} cert", reference), reference, renewal)
     if cluster.kubernetes:
         reference = cluster.kubernetes.kubeconfig
         yield advise_rotation(check_kubeconfig(wiring, f"{name} kubeconfig", reference), reference, renewal)
         yield from check_api_servers(wiring, name, cluster, cluster.kubernetes.api_urls)
     for certificate in list_ssh_certificates(cluster):
-        subject = f"{name} ssh" if certificate == cluster.ssh.certificate else f"{name} ssh {certificate}"
+        subject = (
+            f"{name} ssh" if cluster.ssh and certificate == cluster.ssh.certificate else f"{name} ssh {certificate}"
+        )
         yield check_ssh_certificate(wiring, subject, certificate)
 
 

@@ -181,11 +181,12 @@ def check_etcd(cluster: Cluster, node: Node, survey: ClusterState, jump_remedy: 
         elif name in list_late_members(cluster, survey) and not has_waited_long(survey):
             remedy = advise_longer_look("doctor", node.cluster)
         return DoctorCheck("etcd", name, ok=False, evidence=etcd.reason, advice=remedy, is_unreachable=True)
-    evidence = f"etcd {etcd.version} answers {'with' if cluster.etcd.tls else 'without'} TLS"
+    has_tls = cluster.member(name, node.cluster).client_urls[0].startswith("https:")
+    evidence = f"etcd {etcd.version} answers {'with' if has_tls else 'without'} TLS"
     alarms = ", ".join(sorted({kind for _, kind in etcd.alarms}))
     if problem := (f"it has the alarm {alarms}" if alarms else "" if etcd.leader else "it has no leader"):
         return build_warning("etcd", name, f"{evidence}, but {problem}", remedy)
-    return DoctorCheck("etcd", name, ok=True, evidence=evidence, is_note=not cluster.etcd.tls)
+    return DoctorCheck("etcd", name, ok=True, evidence=evidence, is_note=not has_tls)
 
 
 def check_supervision(cluster: Cluster, name: str, node: NodeState) -> Iterator[DoctorCheck]:

@@ -146,6 +146,9 @@ def check_proofs(settings: Settings, name: str) -> DoctorCheck:
         interval = format_setting_duration(within_s)
         message = f"a new backup is restored in the sandbox whenever the last proof is older than {interval}"
         return DoctorCheck("proof", name, ok=True, evidence=message)
+    if not (cluster.has_nodes or cluster.sandbox):
+        message = "backups are verified but never restored: that needs a `sandbox` with an `ssh` of its own"
+        return DoctorCheck("proof", name, ok=True, evidence=message, is_note=True)
     has_programs = not cluster.distribution or (get_token_path(cluster) and cluster.etcd.programs)
     if cluster.sandbox is None and cluster.has_spare_member and has_programs:
         lines += (InventoryLine(f"clusters.{name}", "sandbox: member"),)

@@ -12,7 +12,7 @@ from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup.untrusted_backups import format_trust_line
 from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.inventory.machines import Member
-from quorate.inventory.models import Cluster
+from quorate.inventory.models import WITHOUT_SSH_PAGE, Cluster
 from quorate.inventory.same_cluster import describe_shared_ids
 from quorate.remote.command import JUMP_HOST_PREFIX, build_node, list_machines
 from worker.inventory_file import Settings
@@ -162,6 +162,11 @@ def check_signing(wiring: Wiring, name: str, trust: tuple[str, ...]) -> DoctorCh
     return replace(check, additions=(InventoryLine(f"clusters.{name}", format_trust_line(trust, key)),))
 
 
+def note_missing_ssh(name: str) -> DoctorCheck:
+    evidence = "the inventory has no `ssh`, so the nodes are unknown, and you restore by hand"
+    return DoctorCheck("ssh", name, ok=True, evidence=evidence, advice=WITHOUT_SSH_PAGE, is_note=True)
+
+
 def check_machines(wiring: Wiring, name: str, cluster: Cluster, cluster_ids: dict[str, str]) -> Iterator[DoctorCheck]:
     """Check jump hosts, nodes and members from one survey, and the sandbox."""
     jump_checks = [
@@ -176,14 +181,14 @@ def check_machines(wiring: Wiring, name: str, cluster: Cluster, cluster_ids: dic
     survey = wiring.surveyor.add_forwarding(name, cluster, survey)
     cluster_ids[name] = survey.cluster_id
     yield from check_other_signers(name, cluster, survey)
-    yield check_site_loss(name, cluster, survey)
+    yield check_site_loss(name, cluster, survey) if cluster.has_nodes else note_missing_ssh(name)
     yield from check_server_bundle(wiring, name, cluster, survey)
     yield from check_site_endpoint(wiring.secrets, name, cluster)
 
     def check_member(member: Member) -> list[DoctorCheck]:
         node = build_node(name, cluster, member)
         return [
-            *check_node(wiring, node, cluster, survey, jump_remedy),
+            *(check_node(wiring, node, cluster, survey, jump_remedy) if member.host else ()),
             check_etcd(cluster, node, survey, jump_remedy),
         ]
 

@@ -32,6 +32,8 @@ from quorate.diagnosis.startup import START_WAIT_S, describe_awaited
 from quorate.drill.coverage import DrillCoverage
 from quorate.errors import Failed, NoAnswer
 from quorate.etcd.data_loss import LossEstimate
+from quorate.etcd.members import compute_quorum
+from quorate.etcd.membership import get_member_list
 from quorate.etcd.readiness import SETTLED_S
 from quorate.etcd.revision_clock import NO_QUORUM, RevisionSample
 from quorate.inventory.models import Cluster
@@ -54,6 +56,7 @@ from worker.state.recent_restores import read_failed_restores
 from worker.state.remedy_waits import read_remedy_waits
 
 SHORTER_BY_S = 2.0
+LEADERLESS_READ_S = 3.0  # for a cluster without SSH
 # For a node that has accepted the login, or a store: a machine that swaps is slow, but its answer tells the most.
 ANSWER_S = 10.0
 PEER_TEST_S = 5.0  # nodes test connections to one another for a second
@@ -152,6 +155,18 @@ def summarize_health(health: ClusterHealth, quorum: QuorumSummary | None = None)
 
 def summarize_quorum(context: DiagnosisContext) -> QuorumSummary:
     survey, present = context.seen, select_members(context)
+    if context.settings.has_shared_address:
+        voters = sum(not row.learner for row in get_member_list(survey.answering)) or survey.voters
+        state = get_quorum_state(context)
+        return QuorumSummary(
+            state,
+            holds=survey.has_quorum,
+            answering=len(survey.answering),
+            needed=compute_quorum(voters),
+            voters=voters,
+            text=f"{state}, at one address",
+            observed_at=context.now.timestamp(),
+        )
     member_count = max(present.seen.voters, len(present.seen.etcd))
     return QuorumSummary(
         get_quorum_state(context),
@@ -280,13 +295,16 @@ def read_detailed_health(
 
 
 def survey_cluster(wiring: Wiring, name: str, cluster: Cluster) -> ClusterState:
-    timeouts = SurveyTimeouts(cluster.ssh.connect_timeout_s, ANSWER_S, ANSWER_S, PEER_TEST_S).extend(wiring.timeout_s)
+    read_s = cluster.ssh.connect_timeout_s if cluster.ssh else LEADERLESS_READ_S
+    timeouts = SurveyTimeouts(read_s, ANSWER_S, ANSWER_S, PEER_TEST_S).extend(wiring.timeout_s)
     surveyor = replace(wiring.surveyor, within_s=FRESH_S, timeouts=timeouts)
     return surveyor.survey(name, cluster, wiring.settings.get_store(name))
 
 
 def shorten_timeouts(cluster: Cluster) -> Cluster:
     """Use shorter connection timeouts than an operation does, because a person waits for the answer."""
+    if cluster.ssh is None:
+        return cluster
     timeout_s = max(1.0, cluster.ssh.connect_timeout_s - SHORTER_BY_S)
     ssh = cluster.ssh.model_copy(update={"connect_timeout_s": timeout_s})
     return cluster.model_copy(update={"ssh": ssh})

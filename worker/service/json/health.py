@@ -88,7 +88,10 @@ def node_json(health: ClusterHealth, name: str) -> dict[str, Any]:
     """Describe the claim and the units of a node, which change only if something acts on the node."""
     node, settings = health.survey.nodes.get(name), health.context.settings
     if node is None or isinstance(node, NoAnswer):
-        return {"reachable": False, "error": node.reason if node else ""}
+        return {
+            "reachable": False,
+            "error": node.reason if node else "" if settings.has_nodes else "the inventory has no `ssh`",
+        }
     processes = (settings.etcd.process, *(each.process for each in settings.control_plane))
     return {
         "reachable": True,

@@ -1,4 +1,4 @@
-"""Add `--on-member` to an advised command that needs a sandbox which the inventory lacks.
+"""Fit advice to what the inventory lacks: `--on-member` without a sandbox, and a file for a restore without SSH.
 
 A front end passes all advice through `complete_advice`, so no rule that advises a command has to think of it.
 """
@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from quorate.advice import Advice, advise
+from quorate.diagnosis.advisor import find_restored_cluster
 from quorate.errors import BadInput
 
 if TYPE_CHECKING:
@@ -20,7 +21,7 @@ SANDBOX_PAGES = (advise("page", "prove"), advise("page", REHEARSAL_GATE))
 
 
 def complete_advice(advice: Advice, load_inventory: Callable[[], "Inventory"], typed_command: Advice) -> Advice:
-    """Return advice that works with the inventory, which is loaded only for commands that use a sandbox.
+    """Return advice that works with the inventory, which is loaded only for a restore and for users of a sandbox.
 
     If `typed_command` has failed for lack of a sandbox, it takes the place of the page about the sandbox.
     """
@@ -28,6 +29,11 @@ def complete_advice(advice: Advice, load_inventory: Callable[[], "Inventory"], t
         advice = typed_command.with_comment("runs the sandbox on a member that is not the leader")
     if advice.then:
         advice = replace(advice, then=complete_advice(advice.then, load_inventory, typed_command))
+    with suppress(BadInput):
+        if (name := find_restored_cluster(advice)) and not load_inventory().cluster(name).has_nodes:
+            from quorate.diagnosis.pull_advice import advise_pull  # it loads the catalogue, which is slow
+
+            return advise_pull(advice)
     if not needs_member(advice, load_inventory):
         return advice
     words = advice.arguments

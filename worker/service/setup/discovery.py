@@ -142,10 +142,8 @@ def create_inventory(
             draft_input = replace(draft_input, ca_keys=True)
             content = format_content(draft_inventory(draft_input, nodes), options)
         if options.plan and draft_input.protection:
-            signing_key = create_signing_key(Settings(options.inventory_path, content.inventory))
-            write_keys(options, options.plan, signing_key, files)
-            trust = tuple(dict.fromkeys((signing_key, *draft_input.protection.trust)))
-            draft_input = replace(draft_input, protection=replace(draft_input.protection, trust=trust))
+            protection = create_keys(options, draft_input.protection, content, files)
+            draft_input = replace(draft_input, protection=protection)
             content = format_content(draft_inventory(draft_input, nodes), options)
             create_store(options.plan.store.settings)
         copied_paths = copy_node_files(options, wiring, nodes, files) if options.copies_from_node else ()
@@ -163,6 +161,16 @@ def create_inventory(
     if options.plan and draft_input.protection:  # last, so that an init that fails leaves the key file as it was
         result = replace(result, key_advice=record_signer(options.plan.keys[0], draft_input.protection.trust[0]))
     return options, result
+
+
+def create_keys(
+    options: InitOptions, protection: Protection, content: InventoryContent, files: SecretFiles
+) -> Protection:
+    """Write the keys, and return the protection that trusts this machine."""
+    assert options.plan
+    signing_key = create_signing_key(Settings(options.inventory_path, content.inventory))
+    write_keys(options, options.plan, signing_key, files)
+    return replace(protection, trust=tuple(dict.fromkeys((signing_key, *protection.trust))))
 
 
 def add_local_store(options: InitOptions, dialog: SetupDialog) -> InitOptions:
@@ -290,6 +298,11 @@ def extend_inventory(
         raise BadInput(
             f"{content.cluster_file[0]} already exists, and init does not overwrite files; the cluster was not added",
             next=advise_repeat("--cluster", "NAME"),
+        )
+    if not found.has_nodes and content.inventory.cluster(options.cluster.value).etcd.tls != found.etcd.tls:
+        raise BadInput(
+            f"`defaults.etcd.tls` in {path} would give this cluster certificates that it does not use; move them to "
+            "the clusters that do. The cluster was not added"
         )
     return replace(content, has_defaults=bool(defaults))
 

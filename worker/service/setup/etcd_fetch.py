@@ -31,6 +31,7 @@ OFFLINE_ADVICE = advise("page", "restore-tool", comment="says how to use a mirro
 def survey_tools(wiring: Wiring, cluster: str) -> ClusterState:
     """Survey the cluster. The blank machines of a lost site get their version from the lost cluster's backups."""
     settings, store = wiring.settings.get_cluster(cluster), wiring.settings.get_store(cluster)
+    settings.require_nodes(cluster, "fetch-etcd")
     seen = wiring.surveyor.survey(cluster, settings, store)
     if (lost := settings.backup.restore_from) and not get_running_version(seen):
         return wiring.surveyor.survey(lost, settings, store)

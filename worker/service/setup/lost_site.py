@@ -139,7 +139,7 @@ def survey_machines(
 def use_new_ssh(entry: dict[str, Any], access: NodeAccess, old: Cluster) -> None:
     """Replace the SSH settings. Behind a jump host, this machine reaches etcd only through SSH."""
     shared, own_by_host = access.shared_ssh, access.list_own_ssh()
-    needs_forward = old.ssh.forward or not shared.is_direct
+    needs_forward = old.is_forwarded or not shared.is_direct
     entry["ssh"] = shared.model_copy(update={"forward": needs_forward}).model_dump(exclude_defaults=True)
     for member in entry["members"]:
         if own := own_by_host.get(member["host"]):

@@ -77,8 +77,9 @@ def build_health_tables(health: ClusterHealth) -> dict[str, list[list[str | None
     """Build the tables by their titles. The first row of each has the headings."""
     tables: dict[str, list[list[str | None]]] = {
         "Members": [[*MEMBER_HEADINGS], *(build_member_row(health, name) for name in health.survey.etcd)],
-        "Nodes": [[*NODE_HEADINGS], *(build_node_row(health, name) for name in health.survey.etcd)],
     }
+    if health.context.settings.has_nodes:
+        tables["Nodes"] = [[*NODE_HEADINGS], *(build_node_row(health, name) for name in health.survey.etcd)]
     if health.context.settings.control_plane:
         tables["Control plane"] = build_unit_rows(health)
     return tables

@@ -105,6 +105,9 @@ def opens_phase(key: str, phase: Phase) -> bool:
 def get_declared_phases(runbook: str, keys: Sequence[str]) -> Sequence[Phase]:
     if runbook == "restore":
         return declare_restore_phases(keys)
+    if runbook == "maintain" and keys and "claim" not in keys:  # of a cluster without SSH
+        prepare, shrink, verify = PHASES[runbook]
+        return replace(prepare, summary="Take a backup."), shrink, replace(verify, summary="Compare the members.")
     return declare_undelete_phases(keys) if runbook == "undelete" else PHASES.get(runbook, ())
 
 
