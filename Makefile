@@ -85,7 +85,7 @@ robustness: setup  ## restores with a fault or two each, judged by the cluster a
 	@$(BIN)/python -m tests.tools.robustness --runs $(RUNS) --seed $(SEED) --faults $(FAULTS) --control-plane $(WITH) \
 		$(if $(ONLY),--only $(ONLY)) $(if $(AT),--at $(AT)) $(if $(LOST),--lost) $(WITH_LINK)
 
-year: setup  ## 17 operations and faults in a row and three incidents, each judged by the cluster alone: ON=kubeadm (or systemd, uutils, kubespray, cfssl, k3s) SEED=1 SEQUENCE= LINK=
+year: setup  ## 18 operations and faults in a row and three incidents, each judged by the cluster alone: ON=kubeadm (or systemd, uutils, kubespray, cfssl, k3s) SEED=1 SEQUENCE= LINK=
 	@$(BIN)/python -m tests.tools.year --lab $(ON) --seed $(SEED) $(if $(SEQUENCE),--sequence $(SEQUENCE)) $(WITH_LINK)
 
 soak: setup  ## scheduled runs back to back through one daemon, then a year of records: RUNS=2000

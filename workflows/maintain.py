@@ -5,6 +5,7 @@ from dataclasses import replace
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
+    from quorate.cluster.outage_causes import advise_larger_quota
     from quorate.engine.approved_plan import Step
     from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.engine.plan import Plan
@@ -20,6 +21,7 @@ class Maintain(RollingOperation):
     is_recovery = True  # from a full quota
     full_quota_finding = ""  # what fills the quota, if etcd still refuses writes
     tight_quota_finding = ""  # what fills most of it
+    filled_bytes = 0  # the size of that database
 
     @workflow.run
     async def run(self, request: OperationRequest) -> OperationResult:
@@ -33,6 +35,7 @@ class Maintain(RollingOperation):
         if step.key == "disarm":
             quota = QuotaState.read(receipts)
             self.full_quota_finding, self.tight_quota_finding = quota.full or "", quota.tight or ""
+            self.filled_bytes = quota.db_bytes or 0
         if reason := Defragmentation.read(receipts).undrained:
             self.remarks = (*self.remarks, f"API servers waited while {step.member} was defragmented ({reason})")
         if warning := Compaction.read(receipts).change_log:
@@ -46,4 +49,7 @@ class Maintain(RollingOperation):
         findings = tuple(
             each for each in (*result.findings, self.full_quota_finding, self.tight_quota_finding) if each
         )
+        if self.filled_bytes:
+            advice = advise_larger_quota(self.request.settings, self.request.cluster, self.filled_bytes)
+            result = replace(result, next=str(advice))
         return replace(result, outcome=FULL_OUTCOME if self.full_quota_finding else outcome, findings=findings)

@@ -77,6 +77,6 @@ def require_kubeadm_rights(api: ApiServerClient) -> None:
     if missing := api.missing_kubeadm_rights():
         raise Refusal(
             f"the user of `kubernetes.kubeconfig` may not {' or '.join(missing)}, which scale, migrate, "
-            "update-member and upgrade need",
+            "update-member, upgrade and set-flags need",
             next=advise("page", "needs"),
         )

@@ -19,6 +19,7 @@ from activities.cluster.snapshot_files import SnapshotFiles, check_snapshot_file
 from activities.cluster.start_survey import survey_start
 from activities.cluster.survey import ClusterSurveyor, get_running_version, ignore_message
 from activities.continuous.fold_file import check_fold_room
+from activities.continuous.lease_survey import warn_of_leased_keys
 from activities.continuous.moment_search import find_latest_moment, read_moment_survey
 from activities.engine.services import DEFAULT_FOLD_DIRECTORY
 from activities.streams.pipeline import run_both
@@ -32,6 +33,7 @@ from quorate.cluster.data_source import assume_backup
 from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.power import parse_power_claims
 from quorate.cluster.state import ClusterState
+from quorate.continuous.leased_keys import describe_unknown_leases
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.failed_restores import FailedRestore
@@ -111,6 +113,8 @@ class RestoreSurveyor(ClusterSurveyor):
         """
         if self.plan_other_cluster and request.options.get_other_cluster(request.cluster):
             plan = self.plan_other_cluster(self, request)
+            if not request.settings.kubernetes:
+                plan = replace(plan, losses=(*plan.losses, describe_unknown_leases()))
             return self._add_estimate(plan, plan.snapshot.size_bytes, plan.snapshot.stored_bytes)
         file = self._read_file(request)
         removed = select_listed(request.settings, self.read_removed(request.cluster))
@@ -231,9 +235,15 @@ class RestoreSurveyor(ClusterSurveyor):
         ways = offer_moment_before_shrink(request.cluster, seen.restore.moment_survey or None, ways)
         ways = omit_planned_file(ways, str(file.location)) if file else ways
         plan = replace(plan_restore(request, seen, case.now.timestamp(), file_source), ways=ways)
+        plan = replace(plan, losses=(*plan.losses, *self._warn_of_leased_keys(context)))
         plan, size_bytes = add_leave_gate(plan, self, context, self.fold_directory), context.origin.size_bytes
         stored_bytes = plan.snapshot.stored_bytes or estimate_stored_bytes(size_bytes, seen.counting)
         return self._add_estimate(plan, size_bytes, stored_bytes)
+
+    def _warn_of_leased_keys(self, context: RestoreContext) -> Iterator[str]:
+        request = context.request
+        open_log = partial(self.open_change_log, request.cluster, request.settings, request.store)
+        return warn_of_leased_keys(request.settings, context.seen, context.origin.revision, open_log)
 
     def rehearse_gates(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> tuple[Gate, ...]:
         """Plan as if the quorum were lost and a backup existed, and return the gates that refuse."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, TypeVar
@@ -16,7 +17,7 @@ from activities.cluster.upgrade_survey import survey_upgrade
 from quorate.advice import advise
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import OperationRequest
-from quorate.engine.options import MemberOptions, MembershipOptions, UpgradeOptions
+from quorate.engine.options import FlagOptions, MemberOptions, MembershipOptions, UpgradeOptions
 from quorate.engine.plan import Plan
 from quorate.errors import NoAnswer, Unreachable
 from quorate.etcd.members import HashKV, build_etcd_target
@@ -27,8 +28,9 @@ from quorate.node.facts.endpoint_pods import build_endpoint_pod_listing
 from quorate.node.facts.file_listing import parse_file_listing
 from quorate.node.facts.probe import Probe
 from quorate.node.flags.flag_edit import build_settings_listing
+from quorate.node.flags.k3s_arguments import build_config_listing, find_config_path, get_added_path
 from quorate.node.speed_test import RoundTrips, build_network_test, parse_network_test
-from quorate.node.supervision.supervised_processes import build_process_probe
+from quorate.node.supervision.supervised_processes import build_process_probe, get_etcd_process
 from quorate.ports import ApiServerClient, EtcdClients, ReleaseFiles, RemoteNodes
 from quorate.remote.command import Command, build_node, list_machines
 from quorate.remote.disk_sync import get_parent
@@ -36,11 +38,13 @@ from quorate.rolling.address_gates import AddressContext
 from quorate.rolling.api_servers import LOOPBACK_HOSTS, get_host, list_api_processes
 from quorate.rolling.authority_gates import AuthorityContext
 from quorate.rolling.certificate_gates import RotationContext
+from quorate.rolling.flags_context import FlagsContext
 from quorate.rolling.membership_context import MembershipContext, add_leaving_members
 from quorate.rolling.rolling_gates import RollingContext
 from quorate.rolling.upgrade_context import UpgradeContext
-from quorate.runbooks import migrate, rotate_authority, scale, update_member, upgrade
+from quorate.runbooks import migrate, rotate_authority, scale, set_flags, update_member, upgrade
 from quorate.runbooks.lay import list_pod_manifests
+from quorate.runbooks.maintain import DISARM_STEP
 from quorate.runbooks.rolling_plan import RECORD_STEP
 
 T = TypeVar("T")
@@ -64,6 +68,7 @@ class RollingSurveyor:
             ),
             update_member.RUNBOOK.name: self._plan_update,
             upgrade.RUNBOOK.name: self._plan_upgrade,
+            set_flags.RUNBOOK.name: self._plan_flags,
             rotate_authority.RUNBOOK.name: self._plan_authority,
         }
         return {name: partial(self._plan, planner) for name, planner in planners.items()}
@@ -122,6 +127,23 @@ class RollingSurveyor:
             kubeadm_config=self._read_kubeadm_config(case),
         )
         return upgrade.plan_upgrade(case)
+
+    def _plan_flags(self, request: OperationRequest[FlagOptions]) -> Plan:
+        seen = self._survey(request)
+        case = FlagsContext(request, seen, read_hashes(self.surveyor.etcds, request, seen))
+        process, files, added_files = request.settings.etcd.process, {}, {}
+        for name in (each.name for each in case.members if each.name in seen.reachable):
+            if request.settings.own_distribution:
+                listing = get_etcd_process(request.settings).build_settings_listing()
+                unit_files = parse_file_listing(self._read(case, name, listing))
+                config = find_config_path(unit_files)
+                texts = parse_file_listing(self._read(case, name, build_config_listing(config))) | unit_files
+                added_files[name] = get_added_path(config)
+            else:
+                texts = parse_file_listing(self._read(case, name, build_settings_listing(case.get_unit(name))))
+            files[name, process] = texts
+        record = self._read_kubeadm_config(case) if get_etcd_process(request.settings).may_be_from_kubeadm else ""
+        return set_flags.plan_set_flags(replace(case, files=files, added_files=added_files, kubeadm_config=record))
 
     def _plan_authority(self, request: OperationRequest) -> Plan:
         seen = self._survey(request)
@@ -196,8 +218,10 @@ class RollingSurveyor:
     def _plan(self, planner: Callable[[OperationRequest[Any]], Plan], request: OperationRequest) -> Plan:
         """Plan, and ask now for the permission that the step `record` needs after the point of no return."""
         plan = planner(request)
-        if not plan.refusals and any(step.verb == RECORD_STEP.verb for step in plan.chosen.steps):
-            self._ask_any_api(request, require_kubeadm_rights)
+        verbs = {step.verb for step in plan.chosen.steps}
+        if not plan.refusals and RECORD_STEP.verb in verbs:
+            with suppress(*(Unreachable,) * (DISARM_STEP.verb in verbs)):  # under NOSPACE no API server may answer
+                self._ask_any_api(request, require_kubeadm_rights)
         return plan
 
     def _ask_api(self, case: RollingContext, ask: Callable[[ApiServerClient], T]) -> T | None:

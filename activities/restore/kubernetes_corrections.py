@@ -23,7 +23,12 @@ from quorate.engine.step_results import Leftover
 from quorate.errors import Denied, QuorateError, Unreachable
 from quorate.inventory.machines import is_loopback_url
 from quorate.kubernetes.kubeadm_config import has_local_etcd
-from quorate.kubernetes.kubeadm_fields import correct_server_list, correct_versions, list_record_edits
+from quorate.kubernetes.kubeadm_fields import (
+    correct_etcd_arguments,
+    correct_server_list,
+    correct_versions,
+    list_record_edits,
+)
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.flags.unknown_flags import drop_removed_arguments
 from quorate.node.programs.restore_tool import parse_image_version
@@ -50,7 +55,7 @@ class CorrectionActivities:
 
     @activity.defn(name="kubernetes.correct_record", no_thread_cancel_exception=True)
     def correct_record(self, task: ClusterStepInput) -> Receipt:
-        """Record the versions that run and the present members: kubeadm would start the recorded ones."""
+        """Record the versions and flags that run, and the present members: kubeadm would start the recorded ones."""
         return self._run(task, self._correct_record)
 
     @activity.defn(name="kubernetes.restore_roles", no_thread_cancel_exception=True)
@@ -77,7 +82,7 @@ class CorrectionActivities:
         def correct(api: ApiServerClient, audit: AuditWriter) -> None:
             nonlocal unknown
             old = api.read_kubeadm_config()
-            new = correct_versions(old, images, version)
+            new = correct_etcd_arguments(correct_versions(old, images, version), images)
             new = drop_removed_arguments(new, recorded_for=version, running=parse_image_version(images.etcd))
             if task.added_members or task.former_hosts:
                 urls = tuple(share.target.url for share in task.shares if not is_loopback_url(share.target.url))

@@ -13,7 +13,7 @@ from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import DidNotConverge
 from quorate.etcd.readiness import SETTLED_S
 from quorate.kubernetes.kubeadm_config import set_etcd_image
-from quorate.kubernetes.kubeadm_record import set_etcd_servers
+from quorate.kubernetes.kubeadm_record import set_etcd_arguments, set_etcd_servers
 from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.join.kubeadm_join import (
     CONFIG_QUERY,
@@ -43,7 +43,7 @@ class KubeadmActivities:
 
     @define_activity("kubeadm.record")
     def record(self, task: ClusterStepInput) -> Receipt:
-        """Write the members' URLs, or etcd's image, into the ConfigMap: kubeadm would bring back the old ones."""
+        """Record the members' URLs, or etcd's image or flags: kubeadm would bring back the old ones."""
         return self.rolling.run(task, lambda cluster: cluster.insist(lambda: self._record(cluster)))
 
     def _record(self, cluster: RollingCluster) -> None:
@@ -51,10 +51,15 @@ class KubeadmActivities:
         url, image = task.api_urls[0], task.detail.release.image if task.detail.release else ""
         with self.apis.at(task.kubeconfig, url, [share.node for share in task.shares]) as api:
             old = api.read_kubeadm_config()
-            new = set_etcd_image(old, image) if image else set_etcd_servers(old, task.detail.urls)
+            if edit := task.detail.edit:
+                new, what = set_etcd_arguments(old, dict(edit.flags)), " ".join(map("=".join, edit.flags))
+                if new == old:
+                    return
+            else:
+                new = set_etcd_image(old, image) if image else set_etcd_servers(old, task.detail.urls)
+                what = image or ",".join(task.detail.urls)
             pen = AuditWriter(services.journals(task.operation), cluster.ticket, url, services.clock)
-            argv = ("configmap", "kube-system/kubeadm-config", image or ",".join(task.detail.urls))
-            pen.record_call(argv, lambda: api.write_kubeadm_config(new))
+            pen.record_call(("configmap", "kube-system/kubeadm-config", what), lambda: api.write_kubeadm_config(new))
 
 
 def join_node(cluster: RollingCluster) -> None:

@@ -1,7 +1,7 @@
 """Free space in the databases of a cluster, one member after another."""
 
 from contextlib import nullcontext, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from temporalio import activity
 
@@ -134,20 +134,21 @@ class MaintenanceActivities:
         seen = get_statuses(readings)
         raised = list_nospace_members(seen)
         tight = list_members_above(seen, get_quotas(readings), QUOTA_PART_DATA)
+        state = QuotaState(db_bytes=max((seen[name].db_bytes for name in tight), default=None))
         if not raised:
-            return QuotaState(tight=describe_contents(cluster, readings, tight[0]) if tight else None).encode()
+            return replace(state, tight=describe_contents(cluster, readings, tight[0]) if tight else None).encode()
         above = list_members_above(seen, get_quotas(readings), QUOTA_PART_TIGHT)
         if loose := [name for name in above if has_free_pages(seen[name])]:
             raise DidNotConverge(
                 f"{', '.join(loose)} was not defragmented and still fills its quota: etcd would raise the alarm again"
             )
         if above:
-            return QuotaState(full=describe_contents(cluster, readings, above[0])).encode()
+            return replace(state, full=describe_contents(cluster, readings, above[0])).encode()
         with cluster.member(find_leader(seen)) as etcd:
             disarmed = etcd.disarm(raised, NOSPACE_ALARM)
         cluster.write()
         contents = describe_contents(cluster, readings, tight[0]) if tight else None
-        return QuotaState(disarmed=", ".join(disarmed), tight=contents).encode()
+        return replace(state, disarmed=", ".join(disarmed), tight=contents).encode()
 
     def _compared(self, cluster: RollingCluster) -> dict[str, str]:
         """Try again while a compaction is under way: hashes are comparable only at one compact revision."""

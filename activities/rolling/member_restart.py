@@ -11,7 +11,10 @@ from activities.rolling.rolling_cluster import RollingCluster, RollingServices
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import DidNotConverge, Refusal
+from quorate.etcd.defragmentation import list_nospace_members
 from quorate.etcd.readiness import SETTLED_S
+from quorate.etcd.tunable_flags import QUOTA_FLAG
+from quorate.node.facts.etcd_config import build_etcd_config_probe
 from quorate.node.facts.file_listing import build_file_listing, parse_file_listing
 from quorate.node.facts.flag_values import is_same_value
 from quorate.node.facts.probe import Probe
@@ -38,6 +41,11 @@ class RestartActivities:
         """Restart with the former files whatever the step has begun to restart."""
         return self.rolling.run(task, self._undo)
 
+    @define_activity("members.check_flags")
+    def check_flags(self, task: ClusterStepInput) -> Receipt:
+        """Follow a restart for which no member had to serve: wait for all, and look at the process."""
+        return self.rolling.run(task, check_started_member)
+
     @define_activity("members.start_failed")
     def start_failed(self, task: ClusterStepInput) -> Receipt:
         """Start a failed etcd once, and see it vote. Refusal if a person has stopped it meanwhile."""
@@ -50,8 +58,12 @@ class RestartActivities:
     def restart_node(self, cluster: RollingCluster, change: ChangeFiles) -> None:
         """Wait until all serve, hand over the leadership, restart, and see the node serve with what was planned."""
         name, restarts = cluster.task.member, list_restarts(cluster, undoes=False)
+        if not cluster.task.members:
+            begin_restart(cluster, restarts[0], partial(change, cluster, restarts[0]))
+            return
         if restarts[0].folder not in cluster.claim(name, restarts[0].look()).paths:
-            cluster.before_move().settle(SETTLED_S)
+            # Under NOSPACE no client can write, so a pause would only make the outage longer.
+            cluster.before_move().settle(0.0 if is_full(cluster.before_move()) else SETTLED_S)
         for restart in restarts:
             files = partial(change, cluster, restart) if restart is restarts[0] else tuple[Command, ...]
             restart_process(cluster.before_move(), restart, files)
@@ -64,6 +76,9 @@ class RestartActivities:
         name, restarts = cluster.task.member, list_restarts(cluster, undoes=True)
         begun = [each for each in restarts if each.folder in cluster.claim(name, each.look()).paths]
         if not begun:
+            return
+        if not cluster.task.members:  # it did not serve with the former files either
+            begin_restart(cluster, begun[0], begun[0].put_back)
             return
         if len(cluster.shares) > 2:  # with fewer the others have no quorum without it
             cluster.without(name).settle(0.0)
@@ -84,7 +99,12 @@ class RestartActivities:
         for url in task.api_urls:
             if get_host(url) in {share.node.host, get_host(share.target.url)}:
                 with self.apis.at(task.kubeconfig, url, [share.node]) as api:
-                    cluster.insist(api.ready)
+                    cluster.insist(lambda: None if is_full(cluster) else api.ready())
+
+
+def is_full(cluster: RollingCluster) -> bool:
+    """Tell whether etcd refuses writes. An API server that starts then does not become ready."""
+    return bool(list_nospace_members(cluster.statuses()))
 
 
 def list_restarts(cluster: RollingCluster, *, undoes: bool) -> tuple[ProcessRestart, ...]:
@@ -95,6 +115,11 @@ def list_restarts(cluster: RollingCluster, *, undoes: bool) -> tuple[ProcessRest
 
 
 def restart_process(cluster: RollingCluster, restart: ProcessRestart, files: Callable[[], Iterable[Command]]) -> None:
+    begin_restart(cluster, restart, files)
+    await_start(cluster, restart)
+
+
+def begin_restart(cluster: RollingCluster, restart: ProcessRestart, files: Callable[[], Iterable[Command]]) -> None:
     """Change the files and restart, unless an earlier attempt has done so and the process is on its way."""
     name = cluster.task.member
     seen = cluster.claim(name, restart.look())
@@ -104,7 +129,6 @@ def restart_process(cluster: RollingCluster, restart: ProcessRestart, files: Cal
             cluster.insist(lambda: cluster.hand_over(name))
         cluster.converge(name, restart.look(), restart.prepare)
         cluster.run_commands(name, *files(), *restart.finish())
-    await_start(cluster, restart)
 
 
 def restart_other_etcd(other: RollingCluster, *, undoes: bool) -> None:
@@ -140,7 +164,7 @@ def change_settings(cluster: RollingCluster, restart: ProcessRestart) -> Iterato
             cluster.read_output(name, build_file_listing(*map(restart.locate, detail.edit.files)))
         )
         for path, text in detail.edit.apply(texts).items():
-            yield from restart.write(path, text)
+            yield from restart.write(path, text) if path in texts else restart.create(path, text)
     if release := detail.release:
         for program in release.programs:
             yield from restart.install(program.path, program.get_upload(cluster.get_home()).path)
@@ -150,14 +174,23 @@ def check_effect(cluster: RollingCluster, restart: ProcessRestart) -> None:
     """Look at the running process: a file that Quorate does not know may override those that it has changed."""
     detail, name = cluster.task.detail, cluster.task.member
     if detail.edit and detail.edit.flags:
-        flags = restart.process.seen(cluster.claim(name, restart.look() | Probe(spaces=("/",)))).flags
+        process = restart.process
+        config = build_etcd_config_probe(process.name, process.distribution, cluster.task.get_share().data_dir)
+        flags = process.seen(cluster.claim(name, restart.look() | config | Probe(spaces=("/",)))).flags
+        if QUOTA_FLAG in dict(detail.edit.flags) and (quota_bytes := cluster.look()[name].quota_bytes):
+            flags = {**flags, QUOTA_FLAG: str(quota_bytes)}  # etcd itself reports only this value
         for flag, value in detail.edit.flags:
             if not is_same_value(flags.get(flag, ""), value):
-                raise DidNotConverge(f"{restart.process.unit} runs with --{flag}={flags.get(flag, '')}, not {value}")
+                raise DidNotConverge(f"{process.unit} runs with --{flag}={flags.get(flag, '')}, not {value}")
     if release := detail.release:
         with cluster.member(name) as etcd:
             if (version := etcd.look().version) != release.version:
                 raise DidNotConverge(f"{restart.process.unit} runs etcd {version}, not {release.version}")
+
+
+def check_started_member(cluster: RollingCluster) -> None:
+    cluster.settle(SETTLED_S if cluster.task.member == cluster.task.members[0] else 0.0, cluster.task.patience_s)
+    check_effect(cluster, list_restarts(cluster, undoes=False)[0])
 
 
 def start_failed_member(cluster: RollingCluster) -> None:

@@ -246,10 +246,10 @@ def list_staging_modules(recipe: Recipe, say: Say) -> tuple[str, ...]:
 def download_module(module: str, version: str, go: str) -> Path:
     """Return the folder with the source of a Go module."""
     argv, environment = [go, "mod", "download", "-json", f"{module}@v{version}"], {**os.environ, **ENVIRONMENT}
-    asked = subprocess.run(argv, capture_output=True, text=True, check=False, cwd=get_cache(), env=environment)
-    if asked.returncode:
-        reason = json.loads(asked.stdout or "{}").get("Error") or asked.stderr.strip()
+    download = subprocess.run(argv, capture_output=True, text=True, check=False, cwd=get_cache(), env=environment)
+    if download.returncode:
+        reason = json.loads(download.stdout or "{}").get("Error") or download.stderr.strip()
         raise LabError(
             f"the Go module proxy does not deliver {argv[-1]}: {reason}. Set GOPROXY to a proxy that has it"
         )
-    return Path(json.loads(asked.stdout)["Dir"])
+    return Path(json.loads(download.stdout)["Dir"])

@@ -15,6 +15,7 @@ from quorate.cluster.connectivity import DIAL_ANSWERS, get_connection_results, l
 from quorate.cluster.control_plane import find_stopped_kubelets
 from quorate.cluster.state import ClusterState
 from quorate.errors import NoAnswer
+from quorate.etcd.space_usage import choose_larger_quota
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.facts import effective_flags
@@ -331,3 +332,11 @@ def find_nospace_alarm(settings: Cluster, cluster: str, seen: ClusterState) -> I
 def advise_freeing_space(settings: Cluster, cluster: str) -> Advice:
     """Advise the command that frees space in etcd. `defrag` claims no nodes, so it runs on every distribution."""
     return advise("defrag" if settings.has_nodes and not settings.is_managed("maintain") else "maintain", cluster)
+
+
+def advise_larger_quota(settings: Cluster, cluster: str, db_bytes: int) -> Advice:
+    """Advise the quota for a database that is full of present keys."""
+    assignment = choose_larger_quota(db_bytes)
+    if settings.is_managed("set-flags"):
+        return advise("set-flags", cluster, assignment, comment="or delete keys that nobody needs")
+    return advise("page", "set-flags", comment=f"set {assignment} by hand, or delete keys that nobody needs")

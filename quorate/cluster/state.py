@@ -13,7 +13,7 @@ from quorate.continuous.moment_survey import MomentSurvey
 from quorate.database.wal import LogPosition
 from quorate.distributions.start_checks import StartFindings
 from quorate.errors import NoAnswer
-from quorate.etcd.latencies import ClusterVitals
+from quorate.etcd.latencies import ClusterVitals, DatabaseFigures
 from quorate.etcd.members import EtcdStatus, ListedMember, compute_quorum
 from quorate.etcd.membership import get_member_list
 from quorate.etcd.revision_clock import RevisionSample
@@ -148,6 +148,10 @@ class ClusterState:
     writes: LastWrites = LastWrites()
     restore: RestoreChecks = RestoreChecks()
     absences: Absences = field(default_factory=Absences)
+
+    def get_database_figures(self, name: str) -> DatabaseFigures:
+        metrics = self.vitals.members.get(name) if self.vitals else None
+        return metrics.database if metrics else DatabaseFigures()
 
     @property
     def store_error(self) -> str:

@@ -4,8 +4,10 @@ from collections.abc import Iterable, Iterator
 from urllib.parse import urlsplit
 
 from quorate.comparison.observations import Gap, Kind, Look, Observation
+from quorate.etcd.tunable_flags import GATES_FLAG, find_tunable_flag
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.kubeadm_fields import RunningImages, choose_common_image, list_record_fields
+from quorate.node.facts.effective_flags import parse_arguments
 from quorate.node.facts.probe import NodeState
 from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.ports import KubeNode
@@ -61,7 +63,10 @@ def find_running_images(states: Iterable[NodeState]) -> RunningImages:
         choose_common_image(each.image for each in manifests if each.path.endswith(f"/{program}.yaml"))
         for program in (ETCD_PROGRAM, API_SERVER_PROGRAM)
     )
-    return RunningImages(etcd, api_server)
+    flags = [parse_arguments(each.argv).items() for each in manifests if each.path.endswith(f"/{ETCD_PROGRAM}.yaml")]
+    common = (each for each in next(iter(flags), ()) if all(each in other for other in flags))
+    tunable = (each for each in common if find_tunable_flag(each[0]) or each[0] == GATES_FLAG)
+    return RunningImages(etcd, api_server, tuple(tunable))
 
 
 def observe_kubeadm_record(text: str, running: RunningImages) -> Iterator[Observation]:

@@ -110,6 +110,7 @@ class BurstCollector:
         if burst is None or (self._is_newer_than(key, burst) and not is_leased):
             burst = self._begin_burst(place)
         self._add_deleted_key(burst, key, is_target=not place.is_derived)
+        burst.leased.update([key] if is_leased else ())
         return burst
 
     def _add_object_change(self, change: Change, key: ObjectKey) -> None:
@@ -176,7 +177,9 @@ class BurstCollector:
     def _add_write(self, place: BurstPlace, key: bytes, version: Version | None, *, is_edit: bool) -> None:
         """Add a write. Writes of a status may never pause, so a pause between two edits ends a burst too."""
         burst = self._find_open_burst(place)
-        if burst and is_edit and burst.targets:
+        if burst and place.prefix is not None and self._is_part_of_return(burst, key, is_edit=is_edit):
+            burst = None
+        elif burst and is_edit and burst.targets:
             is_younger = self.created_at.get(key, 0) >= next(iter(burst.targets.values()))
             burst = None if is_younger or not self._has_recent_target(burst, BURST_GAP_S) else burst
         elif burst and is_edit and burst.first_revision < self.last_target_revision:
@@ -185,6 +188,17 @@ class BurstCollector:
         self._add_key(burst, key, is_target=is_edit)
         if version and version.author.kind is not AuthorKind.CONTROLLER:
             burst.writes.setdefault((key, version.action, version.author.kind), version)
+
+    def _is_part_of_return(self, burst: Burst, key: bytes, *, is_edit: bool) -> bool:
+        """Tell whether a write would hide behind the burst's creation of a key that was deleted and has returned.
+
+        A plain key has no author, so nothing else tells an undelete from the writes before and after it.
+        """
+        deletion = self.deleted.get(key)
+        if deletion is None or key not in deletion.targets or key not in burst.keys:
+            return False
+        is_after_return = is_edit and self.created_at.get(key, 0) >= burst.first_revision
+        return is_after_return or burst.first_revision < deletion.first_revision
 
     def _add_object_deletion(self, raw_key: bytes, key: ObjectKey, marked_at: object) -> Burst:
         is_routine = self._is_routine(raw_key, key)

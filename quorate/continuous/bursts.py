@@ -56,6 +56,7 @@ class Burst:
     targets: dict[bytes, int] = field(default_factory=dict, repr=False)
     recreated: set[bytes] = field(default_factory=set, repr=False)  # the deleted targets that were created again
     routine: set[bytes] = field(default_factory=set, repr=False)  # the deleted targets that come and go by themselves
+    leased: set[bytes] = field(default_factory=set, repr=False)  # the deleted keys that had a lease
     # The first creation and the first change of each key by each kind of author, but not by controllers.
     writes: dict[tuple[bytes, VersionAction, AuthorKind], Version] = field(default_factory=dict, repr=False)
     # The deleted claims that had taken the place of a deleted one, each with the first revision of that deletion.
@@ -72,6 +73,11 @@ class Burst:
     @property
     def is_deletion(self) -> bool:
         return self.place.action is not BurstAction.WRITTEN
+
+    @property
+    def is_undone(self) -> bool:
+        """Whether an undelete would find nothing to bring back."""
+        return bool(self.recreated) and self.targets.keys() - self.leased <= self.recreated
 
     @property
     def author(self) -> AuthorKind:

@@ -18,6 +18,7 @@ NODE_COMMANDS = frozenset(
     {
         *("restore", "freeze", "thaw", "tidy", "lay", "replace-member", "start-member", "update-member", "maintain"),
         *("scale", "migrate", "upgrade", "rotate-certificates", "rotate-authority", "undelete", "revert"),
+        "set-flags",
     }
 )
 DAEMON_COMMANDS = NODE_COMMANDS | {"adopt", "watch", "backup", "drill", "schedule"}

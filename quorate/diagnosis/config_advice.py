@@ -120,18 +120,16 @@ def diagnose_dropped_flags(case: DiagnosisContext) -> Iterator[Finding]:
 
 
 def diagnose_v2_api(case: DiagnosisContext) -> Iterator[Finding]:
-    versions = get_etcd_versions(case)
-    names = [name for name, unit in get_etcd_units(case).items() if serves_v2_api(unit.flags, versions.get(name, ""))]
+    versions, units = get_etcd_versions(case), get_etcd_units(case)
+    names = [name for name, unit in units.items() if serves_v2_api(unit.flags, versions.get(name, ""))]
     if names:
         message = f"keys of the v2 API are in no backup: etcd runs with --{V2_FLAG} on {join_names(names)}"
         evidence = "a restore removes them all; move their clients to the v3 API, then remove the setting"
         yield Finding("v2-keys", "NOTE", message, evidence, advise_flag_removal(case, names[0], V2_FLAG))
         return
-    # Without the flags of a node, the client port has to tell.
+    # Quorate asks the client port of each member whose flags are unknown.
     unknown = [
-        name
-        for name in case.seen.answering
-        if name not in get_etcd_units(case) and serves_v2_api({V2_FLAG: "true"}, versions[name])
+        name for name in case.seen.answering if name not in units and serves_v2_api({V2_FLAG: "true"}, versions[name])
     ]
     answers, advice = case.seen.known_vitals.has_v2_keys, advise("page", "v2-keys")
     if holders := [name for name in unknown if answers.get(name)]:

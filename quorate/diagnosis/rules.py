@@ -5,10 +5,10 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Literal
 
-from quorate.advice import Advice, advise
+from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup.catalogue import LATEST, Manifest, format_cluster_id
 from quorate.cluster.late_answers import list_undecided
-from quorate.cluster.outage_causes import advise_freeing_space, list_etcd_certificates
+from quorate.cluster.outage_causes import advise_freeing_space, advise_larger_quota, list_etcd_certificates
 from quorate.diagnosis import (
     certificate_expiry,
     cluster_size,
@@ -21,7 +21,7 @@ from quorate.diagnosis import (
     versions,
 )
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.finding import Finding
+from quorate.diagnosis.finding import Finding, join_names
 from quorate.diagnosis.kubernetes_api import diagnose_kubernetes_api
 from quorate.diagnosis.member_data import diagnose_data_mismatch, diagnose_deleted_data
 from quorate.diagnosis.merge import merge_findings
@@ -46,6 +46,7 @@ from quorate.restore.environment_gates import (
 
 FIRST_FINDINGS = ("claimed", FROZEN_STATE)
 STOPPED_FINDINGS = ("quorum-lost", "member-lost", "control-plane")
+LIVE_DATA = "the present keys need the space, and few old revisions are left"
 QUOTA_PART_CRITICAL = 0.95  # above this, the quota is full within hours
 MIB = 1 << 20
 LATE_FACTOR = 2.0  # without an objective, a backup is late after this multiple of its interval
@@ -66,7 +67,9 @@ def diagnose_alarms(case: DiagnosisContext) -> Iterator[Finding]:
             evidence = (
                 f"raised by {', '.join(who)}: etcd refuses writes until space is freed and the alarm is disarmed"
             )
-            advice = advise_freeing_space(case.settings, case.name)
+            if advice := advise_quota_for_live_data(case):
+                evidence = f"raised by {', '.join(who)}: etcd refuses writes; {LIVE_DATA}"
+            advice = advice or advise_freeing_space(case.settings, case.name)
             yield Finding("nospace", "FAIL", "etcd is out of space (alarm NOSPACE); do NOT restore", evidence, advice)
         else:
             evidence = f"raised by {', '.join(who)}"
@@ -94,17 +97,35 @@ def diagnose_silent_nodes(case: DiagnosisContext) -> Iterator[Finding]:
 
 def diagnose_quota(case: DiagnosisContext) -> Iterator[Finding]:
     for name, etcd in sorted(case.seen.answering.items()):
-        quota_bytes = get_quota_bytes(case.settings, case.seen, name, case.seen.reachable.get(name, NodeState()))
+        quota_bytes = get_member_quota_bytes(case, name)
         if quota_bytes and etcd.db_bytes > QUOTA_PART_MAX * quota_bytes:
             part = round(100 * etcd.db_bytes / quota_bytes)
             used, size, limit = (each / MIB for each in (etcd.db_in_use_bytes, etcd.db_bytes, quota_bytes))
-            evidence = (
-                f"{size:.1f} of {limit:.1f} MiB; {used:.1f} MiB hold data and its old revisions. A compaction "
-                "removes the old revisions, and a defragmentation then frees the space"
-            )
-            advice = advise_freeing_space(case.settings, case.name)
+            if advice := advise_quota_for_live_data(case):
+                evidence = f"{size:.1f} of {limit:.1f} MiB; {LIVE_DATA}"
+            else:
+                advice = advise_freeing_space(case.settings, case.name)
+                evidence = (
+                    f"{size:.1f} of {limit:.1f} MiB; {used:.1f} MiB hold data and its old revisions. A compaction "
+                    "removes the old revisions, and a defragmentation then frees the space"
+                )
             level: Literal["FAIL", "WARN"] = "FAIL" if etcd.db_bytes > QUOTA_PART_CRITICAL * quota_bytes else "WARN"
             yield Finding("quota", level, f"the database of {name} fills {part} % of its quota", evidence, advice)
+
+
+def get_member_quota_bytes(case: DiagnosisContext, name: str) -> int:
+    return get_quota_bytes(case.settings, case.seen, name, case.seen.reachable.get(name, NodeState()))
+
+
+def advise_quota_for_live_data(case: DiagnosisContext) -> Advice:
+    """Advise a larger quota if a member has neither free pages nor old revisions to give up; else nothing."""
+    filled = [
+        etcd.db_bytes
+        for name, etcd in case.seen.answering.items()
+        if etcd.db_in_use_bytes > QUOTA_PART_MAX * get_member_quota_bytes(case, name) > 0
+        and case.seen.get_database_figures(name).has_few_old_revisions(etcd.revision)
+    ]
+    return advise_larger_quota(case.settings, case.name, max(filled)) if filled else NO_ADVICE
 
 
 def diagnose_clock_skew(case: DiagnosisContext) -> Iterator[Finding]:
@@ -273,6 +294,20 @@ def advise_despite_gates(case: DiagnosisContext, members: DiagnosisContext, find
     return advise_step_before_replacement(case, advice)
 
 
+def explain_servers_without_space(case: DiagnosisContext, findings: list[Finding]) -> list[Finding]:
+    """Under NOSPACE, a server of K3s ends again and again. It is not lost, but `maintain` would need it."""
+    alarm, seen = next((each for each in findings if each.id == "nospace"), None), case.seen
+    units = {name: case.unit(node) for name, node in seen.reachable.items()}
+    looping = {name for name, unit in units.items() if unit.state == "activating"}
+    is_k3s = case.settings.own_distribution and case.settings.is_managed("set-flags")
+    if not (alarm and is_k3s and looping and seen.etcd.keys() <= looping | seen.answering.keys()):
+        return findings
+    evidence = f"K3s on {join_names(looping)} cannot start while etcd refuses writes"
+    advice = advise_larger_quota(case.settings, case.name, max(each.db_bytes for each in seen.answering.values()))
+    others = (each for each in findings if each is not alarm and each.id not in STOPPED_FINDINGS)
+    return [replace(alarm, evidence=evidence, advice=advice.with_comment("")), *others]
+
+
 def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
     """Collect all findings: a claim or a freeze first, then failures, then warnings.
 
@@ -290,6 +325,7 @@ def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
     findings = [replace(each, advice=advise_despite_gates(case, members, each)) for each in findings]
     if migration := membership.advise_taking_over(case):
         findings = [replace(each, advice=migration) if each.id == "member-lost" else each for each in findings]
+    findings = explain_servers_without_space(members, findings)
     if case.claim:
         findings = [replace(finding, advice=advise("watch", case.claim)) for finding in findings]
     if frozen := next((finding for finding in findings if finding.id == FROZEN_STATE), None):

@@ -78,9 +78,8 @@ def assign_urls(
     first_url, first = next(iter(named.items()))
     rows = sorted((row for row in first.members if row.name), key=lambda row: row.name)
     answers: dict[str, EtcdStatus | NoAnswer] = {**named, **advertised}
-    own_urls = {
-        row: [url for url in list_advertised_urls(first, first_url) if is_advertised(row, url)] for row in rows
-    }
+    usable_urls = list_advertised_urls(first, first_url)
+    own_urls = {row: [url for url in usable_urls if is_advertised(row, url)] for row in rows}
 
     def is_own_answer(row: ListedMember, url: str) -> bool:
         answer = answers[url]

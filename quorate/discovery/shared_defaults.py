@@ -29,7 +29,7 @@ def keep_discovered(entry: InventoryEntry, found: Cluster, defaults: Mapping[str
     shared = {name: defaults[name] for name in DISCOVERED_SECTIONS if name in defaults}
     if found.has_nodes:
         return override_defaults(entry, found, shared, UNDISCOVERED_FIELDS)
-    # Without SSH, `init` has tried the login, and no other one may be sent. A sandbox needs a login of its own.
+    # A cluster without SSH inherits no etcd login, and no sandbox that depends on the `ssh` of the cluster.
     if (sandbox := defaults.get("sandbox")) and not (isinstance(sandbox, dict) and sandbox.get("ssh")):
         shared["sandbox"] = sandbox
     return override_defaults(entry, found, shared, UNDISCOVERED_FIELDS - {"auth"})

@@ -125,6 +125,7 @@ class RequestPayload:
     revert: Reversion | None = None
     endpoint: str = ""
     with_old_token: bool = False
+    flags: tuple[tuple[str, str], ...] = ()
 
 
 COMMON_FIELDS = tuple(each.name for each in fields(OperationRequest) if each.name != "options")

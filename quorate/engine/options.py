@@ -106,6 +106,13 @@ class UpgradeOptions(Options):
 
 
 @dataclass(frozen=True, slots=True)
+class FlagOptions(Options):
+    """The flags of etcd that get other values."""
+
+    flags: tuple[tuple[str, str], ...] = ()  # names and values, as `parse_assignments` returns them
+
+
+@dataclass(frozen=True, slots=True)
 class CertificateOptions(Options):
     """The authority that signs new certificates."""
 
@@ -142,6 +149,7 @@ OPTIONS_BY_RUNBOOK: dict[str, type[Options]] = {
     "scale": MembershipOptions,
     "migrate": MembershipOptions,
     "upgrade": UpgradeOptions,
+    "set-flags": FlagOptions,
     "rotate-certificates": CertificateOptions,
     "rotate-authority": CertificateOptions,
     "tidy": TidyOptions,

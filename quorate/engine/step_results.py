@@ -130,6 +130,7 @@ class QuotaState(StepResult):
     disarmed: str | None = None
     full: str | None = None  # what fills the quota, if etcd still refuses writes
     tight: str | None = None  # what fills most of it
+    db_bytes: int | None = None  # of the largest database, with `full` or `tight`
 
 
 @dataclass(frozen=True)

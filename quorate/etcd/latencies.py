@@ -8,9 +8,30 @@ FSYNC = "etcd_disk_wal_fsync_duration_seconds"
 COMMIT = "etcd_disk_backend_commit_duration_seconds"
 PEER = "etcd_network_peer_round_trip_time_seconds"
 BUCKET = re.compile(rf'^({FSYNC}|{COMMIT}|{PEER})_bucket{{(?:To="([0-9a-f]+)",)?le="([^"]+)"}} (\S+)$', re.MULTILINE)
+DATABASE_METRICS = (
+    "etcd_server_quota_backend_bytes",
+    "etcd_debugging_mvcc_keys_total",
+    "etcd_debugging_mvcc_compact_revision",
+)
+DATABASE_SAMPLE = re.compile(
+    rf"\n({'|'.join(DATABASE_METRICS)}) ([0-9]{{1,20}}(?:\.[0-9]+)?(?:e\+[0-9]{{2}})?)$", re.MULTILINE
+)
 HistogramBuckets = tuple[
     tuple[float, float], ...
 ]  # (bound in seconds, count up to it), rising; the last bound is infinite
+
+
+@dataclass(frozen=True, slots=True)
+class DatabaseFigures:
+    """What the metrics of a member tell about its database; 0 if they do not."""
+
+    quota_bytes: int = 0
+    keys: int = 0
+    compact_revision: int = 0
+
+    def has_few_old_revisions(self, revision: int) -> bool:
+        """Tell whether a compaction would remove fewer records than a tenth of the keys."""
+        return self.compact_revision > 0 and 10 * (revision - self.compact_revision) <= self.keys
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,6 +41,7 @@ class MemberLatencies:
     fsyncs: HistogramBuckets = ()
     commits: HistogramBuckets = ()
     peers: dict[str, HistogramBuckets] = field(default_factory=dict)  # by the peer's member id
+    database: DatabaseFigures = DatabaseFigures()  # from the same answer
 
     @property
     def fsync_p99_s(self) -> float | None:
@@ -55,6 +77,11 @@ class ClusterVitals:
     nodes: int | None = None  # number that have registered with Kubernetes
     silent_apis: tuple[str, ...] = ()  # URLs that did not answer in time
     has_v2_keys: dict[str, bool] = field(default_factory=dict)  # by member
+
+
+def parse_database_figures(text: str) -> DatabaseFigures:
+    samples = dict(DATABASE_SAMPLE.findall(f"\n{text}"))
+    return DatabaseFigures(*(int(float(samples.get(name, 0))) for name in DATABASE_METRICS))
 
 
 def estimate_quantile_s(buckets: HistogramBuckets, part: float) -> float | None:

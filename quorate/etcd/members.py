@@ -106,7 +106,7 @@ class EtcdTarget:
     # (peer URL, name), if a distribution names the members itself.
     member_names: NotApproved[tuple[tuple[str, str], ...]] = ()
     metrics: NotApproved[MetricsEndpoint | None] = None  # if `url` serves none
-    # Without SSH, only its answer shows which member is behind a URL. Empty if any member may answer there.
+    # The peer URLs of the member that has to answer at `url`. Empty if any member may; None for a cluster with SSH.
     expected_peer_urls: NotApproved[tuple[str, ...] | None] = None
 
 

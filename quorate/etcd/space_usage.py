@@ -4,8 +4,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from quorate.etcd.key_differences import KeyRecord, get_resource_kind
+from quorate.etcd.tunable_flags import format_quota_assignment
 
 DEFAULT_QUOTA_BYTES = 2 * 1024**3  # etcd's default without the flag
+TESTED_QUOTA_BYTES = 8 * 1024**3  # the largest that etcd recommends
 SAMPLES = 32  # values that are read of each kind
 KINDS_NAMED = 3
 
@@ -24,6 +26,13 @@ class KeySample:
         self.keys += 1
         if len(self.names) > SAMPLES:
             self.names, self.stride = self.names[::2], 2 * self.stride
+
+
+def choose_larger_quota(used_bytes: int) -> str:
+    """Return the argument of `set-flags` for a quota of about twice this size."""
+    doubled = 2 * used_bytes
+    power_of_two = 1 << max(20, (doubled * 9 // 10).bit_length())  # a full database is a little above its quota
+    return format_quota_assignment(power_of_two if power_of_two <= TESTED_QUOTA_BYTES else used_bytes * 3 // 2)
 
 
 def sample_keys(pages: Iterable[Iterable[KeyRecord]]) -> dict[str, KeySample]:

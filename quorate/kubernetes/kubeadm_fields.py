@@ -9,11 +9,22 @@ from urllib.parse import urlsplit
 import yaml
 
 from quorate.kubernetes.kubeadm_config import has_local_etcd, parse_config, set_etcd_image
-from quorate.kubernetes.kubeadm_record import read_etcd_servers, set_etcd_servers
+from quorate.kubernetes.kubeadm_record import (
+    read_etcd_arguments,
+    read_etcd_servers,
+    set_etcd_arguments,
+    set_etcd_servers,
+)
 
 VERSION_FIELD = "kubernetesVersion"
 TAG_FIELD, REPOSITORY_FIELD = "etcd.local.imageTag", "etcd.local.imageRepository"
+ETCD_ARGUMENTS_FIELD = "etcd.local.extraArgs"
 SERVER_LIST_FIELDS = ("etcd.external.endpoints", "apiServer.extraArgs.etcd-servers")
+KUBEADM_DEFAULTS = (
+    ("snapshot-count", "10000"),
+    ("experimental-initial-corrupt-check", "true"),
+    ("feature-gates", "InitialCorruptCheck=true"),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,9 +33,12 @@ class RunningImages:
 
     etcd: str = ""
     api_server: str = ""
+    etcd_flags: tuple[tuple[str, str], ...] = ()  # those of `set-flags` on which all manifests agree
 
     def get_true_value(self, field: str) -> str:
         """Return the value that a field must have for kubeadm to start these images; "" if that is unknown."""
+        if field.startswith(f"{ETCD_ARGUMENTS_FIELD}."):
+            return dict(self.etcd_flags).get(field.removeprefix(f"{ETCD_ARGUMENTS_FIELD}."), "")
         return get_image_tag({TAG_FIELD: self.etcd, VERSION_FIELD: self.api_server}.get(field, ""))
 
 
@@ -81,6 +95,13 @@ def correct_versions(text: str, running: RunningImages, snapshot_version: str) -
     other_etcd = tagged is not None and snapshot_version not in {"", tagged[1]}
     outdated = fields[TAG_FIELD] != tag if fields[TAG_FIELD] else other_etcd and not upgraded
     return set_etcd_image(text, running.etcd) if outdated else text
+
+
+def correct_etcd_arguments(text: str, running: RunningImages) -> str:
+    """Record the flags that `set-flags` may have changed since a backup, unless kubeadm writes that value anyway."""
+    recorded = read_etcd_arguments(text)
+    flags = (each for each in running.etcd_flags if each[0] in recorded or each not in KUBEADM_DEFAULTS)
+    return set_etcd_arguments(text, dict(flags))
 
 
 def correct_server_list(text: str, member_urls: tuple[str, ...], former_hosts: Collection[str]) -> str:

@@ -1,14 +1,20 @@
 """Read from kubeadm's ClusterConfiguration how a node joins, and which members the API servers list."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Any
 
 import yaml
 
-from quorate.kubernetes.kubeadm_config import parse_config, read_external_endpoints, set_external_endpoints
+from quorate.kubernetes.kubeadm_config import (
+    has_local_etcd,
+    parse_config,
+    read_external_endpoints,
+    set_external_endpoints,
+)
 
 CERTIFICATES_DIR = "/etc/kubernetes/pki"
 SERVERS_FLAG = "etcd-servers"
+MAPPING_VERSIONS = ("v1beta2", "v1beta3")  # their `extraArgs` are a mapping
 
 
 def read_kubernetes_version(text: str) -> str:
@@ -43,6 +49,21 @@ def set_etcd_servers(text: str, urls: tuple[str, ...]) -> str:
     else:
         for each in arguments:
             each.update({"value": ",".join(urls)} if each.get("name") == SERVERS_FLAG else {})
+    return yaml.safe_dump(config)
+
+
+def set_etcd_arguments(text: str, values: Mapping[str, str]) -> str:
+    """Set flags of etcd. A configuration that has them already, or has no local etcd, stays as it is."""
+    config = parse_config(text)
+    if not has_local_etcd(text) or values.items() <= read_etcd_arguments(text).items():
+        return text
+    local = config["etcd"]["local"] = config["etcd"]["local"] or {}
+    arguments = local.get("extraArgs") or ({} if str(config.get("apiVersion")).endswith(MAPPING_VERSIONS) else [])
+    if isinstance(arguments, dict):
+        local["extraArgs"] = {**arguments, **values}
+    else:
+        others = [each for each in arguments if each.get("name") not in values]
+        local["extraArgs"] = [*others, *({"name": name, "value": value} for name, value in values.items())]
     return yaml.safe_dump(config)
 
 

@@ -106,7 +106,7 @@ def get_quota_bytes(cluster: Cluster, seen: ClusterState, name: str, node: NodeS
         return etcd.quota_bytes
     unit = node.units.get(cluster.etcd.process)
     if unit is None or not unit.flags:
-        return 0
+        return seen.get_database_figures(name).quota_bytes
     said = unit.flags.get("quota-backend-bytes", "0")
     return (int(said) or DEFAULT_QUOTA_BYTES) if said.isdigit() else 0
 

@@ -32,6 +32,7 @@ DEFRAGMENT_STEP = Step(
     expected_s=15,
     may_skip=True,
 )
+DISARM_STEP = Step("disarm", "Disarm the NOSPACE alarm", "members.disarm", "cluster", patience_s=60, may_skip=True)
 MAINTAIN_STEPS = (
     CLAIM_STEP,
     BACKUP_STEP,
@@ -46,14 +47,7 @@ MAINTAIN_STEPS = (
         may_skip=True,
     ),
     DEFRAGMENT_STEP,
-    Step(
-        "disarm",
-        "Disarm the NOSPACE alarm",
-        "members.disarm",
-        "cluster",
-        patience_s=60,
-        may_skip=True,
-    ),
+    DISARM_STEP,
     COMPARE_STEP,
     READY_STEP,
     RELEASE_STEP,

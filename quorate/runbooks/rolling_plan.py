@@ -15,7 +15,7 @@ from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.node.facts.running_services import NODE_GRACE_S
 from quorate.node.firewall.client_firewall import ClientFirewall
 from quorate.node.join.kubeadm_settings import API_PORT
-from quorate.node.supervision.supervised_processes import SupervisedProcess, get_process
+from quorate.node.supervision.supervised_processes import SupervisedProcess, get_etcd_process, get_process
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.remote.command import build_node
 from quorate.restore.node_plans import build_component, build_node_plan
@@ -113,7 +113,7 @@ def check_settings_files(steps: tuple[Step, ...]) -> str:
     unknown = dict.fromkeys(
         f"--{flag} on {step.member}"
         for step in steps
-        if step.detail and step.detail.edit and not step.detail.edit.files
+        if step.member and step.detail and step.detail.edit and not step.detail.edit.files
         for flag, _ in step.detail.edit.flags
     )
     return f"no file was found that sets {', '.join(unknown)}" if unknown else ""
@@ -143,6 +143,8 @@ def describe_gaps(case: RollingContext, steps: tuple[Step, ...]) -> Iterator[str
     if any(ETCD_PROGRAM in roles for _, roles in restarts):
         others = "the others serve" if len(case.up) > 2 else "the cluster has no quorum"
         yield f"a member does not answer for about {member_s} s when it restarts; {others} meanwhile"
+        if get_etcd_process(case.settings).runs_control_plane:
+            yield "the API server of each node restarts with its member, and the pods keep running"
     for api in list_api_processes(case):
         needs = {(api.node, API_SERVER_PROGRAM): get_process(api.process).restart_gap_s}
         if len(owners := set(find_owners(api, case.members).values())) == 1:

@@ -42,7 +42,7 @@ SOUND = Observation(
     "authority",
     ("a",),
     {"a": {"latest": "value"}},
-    KubeadmState("3.6.14-0", NAMES, NAMES, NAMES, frozenset({NODE.client_url})),
+    KubeadmState("3.6.14-0", NAMES, NAMES, NAMES, frozenset({NODE.client_url}), 8 << 30),
 )
 LEFT_OUT = {
     "cfssl": {"deletion"},
@@ -52,10 +52,10 @@ LEFT_OUT = {
 
 
 @pytest.mark.parametrize("lab", LABS)
-def test_drawn_sequence_has_seventeen_possible_steps_of_every_kind(lab: str) -> None:
+def test_drawn_sequence_has_eighteen_possible_steps_of_every_kind(lab: str) -> None:
     for seed in range(30):
         steps = draw_sequence(lab, seed)
-        assert len(steps) == 17
+        assert len(steps) == 18
         assert {each.kind for each in steps} == set(KINDS) - LEFT_OUT.get(lab, set()) - (
             set() if lab in {"kubeadm", "k3s"} else {"lose-site"}
         )
@@ -67,7 +67,7 @@ def test_drawn_sequence_has_seventeen_possible_steps_of_every_kind(lab: str) -> 
 def test_year_ends_with_every_incident(lab: str) -> None:
     for seed in range(30):
         steps = draw_year(lab, seed)
-        assert steps[:17] == draw_sequence(lab, seed)
+        assert steps[:18] == draw_sequence(lab, seed)
         assert {each.kind for each in steps[-3:]} == set(INCIDENTS)
         assert parse_sequence(lab, format_sequence(steps)) == steps
 

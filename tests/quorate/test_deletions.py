@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from quorate.continuous.actions import list_actions
 from quorate.continuous.burst_collector import list_bursts
 from quorate.continuous.changes import Change
 from quorate.continuous.object_keys import ObjectKey, parse_object_key
@@ -239,3 +240,21 @@ def test_damaged_value_is_no_object() -> None:
         b'{"metadata":{"deletionTimestamp":null}}',
     ]
     assert {decode_stored_object(each) for each in values} == {None}
+
+
+@pytest.mark.parametrize("pause_s", [0, 60])
+def test_wrong_put_right_after_an_undelete_of_plain_keys_is_an_entry_of_its_own(pause_s):
+    log, keys = WrittenLog(), [b"/app/%d" % number for number in range(10)]
+    log.commit(*(Change(key, b"1", 2, 1) for key in keys), Change(b"/app/lock", b"1", 2, 1, lease=7))
+    log.commit(*map(Change, (*keys, b"/app/lock")))
+    log.now += pause_s
+    log.commit(*(Change(key, b"1", 2, 1) for key in keys))
+    wrong = log.put("/app/7", b"wrong")
+    actions = [each for burst in list_bursts(log.transactions) for each in list_actions(burst)]
+    assert [(each.id, each.burst.is_undone) for each in actions] == [
+        (42, False),
+        (43, True),
+        (44, False),
+        (45, False),
+    ]
+    assert str(actions[-1].advise_undoing("prod")) == f"quorate revert prod --change {wrong}"

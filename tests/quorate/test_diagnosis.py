@@ -11,6 +11,7 @@ from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.member_polls import is_majority_stopped, list_refusing_majority
 from quorate.diagnosis.rules import Finding, collect_findings
+from quorate.etcd.latencies import ClusterVitals, DatabaseFigures, MemberLatencies
 from quorate.etcd.members import ListedMember
 from quorate.inventory.backup_policy import Schedule
 from quorate.inventory.machines import Sandbox
@@ -224,3 +225,17 @@ def test_refused_ports_prove_a_stop_only_with_the_nodes(second, is_stopped, tmp_
     assert list_refusing_majority(dict.fromkeys("abc", NO_ANSWER)) == ["a", "b", "c"]
     nodes = {"a": WIPED_NODE, "b": second, "c": node_with_etcd()}
     assert is_majority_stopped(inventory(tmp_path).clusters["demo"], nodes) == is_stopped
+
+
+@pytest.mark.parametrize("alarms", [(), (("1", "NOSPACE"),)])
+@pytest.mark.parametrize(
+    ("compacted", "command"),
+    [(0, "maintain demo"), (20, "maintain demo"), (40, "set-flags demo quota-backend-bytes=4GiB")],
+)
+def test_larger_quota_is_advised_only_for_live_data(alarms, compacted, command, tmp_path):
+    full = etcd_status("1", alarms=alarms, quota_bytes=2 << 30, db_bytes=2 << 30, db_in_use_bytes=2 << 30)
+    vitals = ClusterVitals({"a": MemberLatencies(database=DatabaseFigures(keys=100, compact_revision=compacted))})
+    findings = found(replace(HEALTHY, etcd={**HEALTHY.etcd, "a": full}, vitals=vitals), tmp_path)
+    assert {each.advice.format_command() for each in findings if each.id in {"quota", "nospace"}} == {
+        f"quorate {command}"
+    }

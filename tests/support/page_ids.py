@@ -16,6 +16,7 @@ from quorate.restore.untried_distributions import UNTRIED_RULE
 from quorate.rolling.address_gates import ADDRESS_GATES
 from quorate.rolling.authority_gates import AUTHORITY_GATES
 from quorate.rolling.certificate_gates import ROTATION_GATES
+from quorate.rolling.flags_gates import FLAGS_GATES
 from quorate.rolling.maintain_gates import MAINTAIN_GATES
 from quorate.rolling.membership_gates import DISK_RULE, MEMBERSHIP_GATES
 from quorate.rolling.preflight import PREFLIGHT_GATES
@@ -39,6 +40,7 @@ GATE_TABLES: dict[str, GateTable[Any]] = {
     "migrate": (*MEMBERSHIP_GATES, DISK_RULE),
     "update-member": (*ADDRESS_GATES, SIGNER_RULE, SETTINGS_RULE),
     "upgrade": UPGRADE_GATES,
+    "set-flags": (*FLAGS_GATES, SETTINGS_RULE),
     "rotate-authority": AUTHORITY_GATES,
     "start-member": START_GATES,
     "undelete": (*UNDELETE_GATES, UNTRIED_RULE),

@@ -25,7 +25,7 @@ COMMANDS = (
     "update-member", "migrate", "upgrade", "start-member", "undelete", "revert", "approve", "watch", "retry", "skip",
     "rollback", "abort", "cancel", "adopt", "accept", "operations", "snapshots", "drill", "keys", "kit", "schedule",
     "audit", "report", "hosts", "config", "page", "doctor", "console", "up", "reload", "down", "help", "version",
-    "fetch-etcd",
+    "fetch-etcd", "set-flags",
 )  # fmt: skip
 TIMEOUT_S_MAX = 120.0  # a node that needs longer fails the steps of every operation
 OUTPUT_PARAMETERS = ("output", "form")  # names of the parameters that select a command's output format

@@ -4,7 +4,7 @@ import json
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 from typing import Any
 from urllib.parse import urlsplit
@@ -16,7 +16,7 @@ from activities.adapters.tls import build_tls_context, open_memory_file
 from activities.links import MeasuredLinks
 from quorate.errors import Denied, Unreachable
 from quorate.etcd.disk_latency import DiskStats
-from quorate.etcd.latencies import FSYNC, MemberLatencies, parse_latencies
+from quorate.etcd.latencies import FSYNC, MemberLatencies, parse_database_figures, parse_latencies
 from quorate.etcd.members import EtcdTarget
 from quorate.etcd.membership import ClusterView
 from quorate.ports import SecretResolver
@@ -49,7 +49,8 @@ class EtcdMetrics:
             yield lambda: parse_disk(read_text(pool, target), f"metrics of {target.name}")
 
     def latencies(self, target: EtcdTarget) -> MemberLatencies:
-        return parse_latencies(self._told(target))
+        text = self._told(target)
+        return replace(parse_latencies(text), database=parse_database_figures(text))
 
     def read_cluster_view(self, target: EtcdTarget) -> ClusterView:
         text = self._told(target)

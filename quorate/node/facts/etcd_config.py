@@ -3,16 +3,22 @@
 from dataclasses import replace
 
 from quorate.inventory.distribution_files import locate_files
+from quorate.inventory.distributions import DISTRIBUTION_BY_ID, Distribution
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState, Probe
 
 
 def build_config_probe(cluster: Cluster) -> Probe:
     """Build the probe that gives the distribution's unit the flags of its etcd; it is empty for other clusters."""
-    files = locate_files(cluster.distribution, cluster.etcd.data_dir)
+    distribution = DISTRIBUTION_BY_ID[cluster.distribution] if cluster.distribution else None
+    return build_etcd_config_probe(cluster.etcd.process, distribution, cluster.etcd.data_dir)
+
+
+def build_etcd_config_probe(unit: str, distribution: Distribution | None, data_dir: str) -> Probe:
+    files = locate_files(distribution.id if distribution else None, data_dir)
     return Probe(
         paths=(files.etcd_program,) if files.etcd_program else (),
-        etcd_configs=((cluster.etcd.process, files.etcd_config),) if files.etcd_config else (),
+        etcd_configs=((unit, files.etcd_config),) if files.etcd_config else (),
     )
 
 

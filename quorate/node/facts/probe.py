@@ -84,8 +84,8 @@ class PathState:
 
     def is_owned_by(self, owner: str) -> bool:
         """Compare with `USER` or `USER:GROUP`. A unit may give either as a name or as a number."""
-        known = zip(self.owner.split(":"), self.owner_ids.split(":"), strict=False)
-        return all(wanted in spellings for wanted, spellings in zip(owner.split(":"), known, strict=False))
+        names_and_ids = zip(self.owner.split(":"), self.owner_ids.split(":"), strict=False)
+        return all(wanted in spellings for wanted, spellings in zip(owner.split(":"), names_and_ids, strict=False))
 
 
 @dataclass(frozen=True, slots=True)

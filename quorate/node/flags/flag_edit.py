@@ -2,18 +2,24 @@
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from quorate.digest_fields import Added
 from quorate.node.facts.effective_flags import CONFIG_FILE_FLAG, ENVIRONMENT_PREFIX
 from quorate.node.facts.file_listing import build_file_listing
+from quorate.node.facts.flag_values import is_same_value
 from quorate.node.facts.probe import UnitState
+from quorate.node.flags.k3s_arguments import add_argument, find_arguments
 from quorate.node.supervision.supervised_processes import get_process
 from quorate.remote.command import Command
 
 ANCHOR_FLAGS = ("data-dir", "name")  # a flag that is set nowhere is written beside one of these
 _PACKAGED_UNIT = re.compile(r"/(usr/)?lib/systemd/")
 _PACKAGE_VARIABLES = re.compile(r"/(default|sysconfig)/etcd[^/]*$")
-_VALUE = r"""(?P<value>[^\s"'\\]+)"""
+_VALUE = r"""(?P<value>(?!--?[a-z])[^\s"'\\]+)"""
+_NO_VALUE = r"""(?P<value>)(?=["']?(?:[\s,\]]|$))"""  # of a switch, or of an empty variable
+_COMPUTED = re.compile(r"\$\(|`|\$\{[^}]*$")  # the shell text goes on after the first word
+TEXT_KEYS = ("auto-compaction-retention",)  # in etcd's configuration file, their numbers need quotes
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,15 +29,71 @@ class SettingsEdit:
     files: tuple[str, ...]
     flags: tuple[tuple[str, str], ...] = ()
     images: tuple[str, ...] = ()  # in a manifest: the present one, and the one that replaces it
+    added_file: Added[str] = ""  # only for the etcd of K3s: the file that gets the flags which are set nowhere
 
     def apply(self, texts: Mapping[str, str]) -> dict[str, str]:
         """Return the new text of each file that changes; none if the edit is done already."""
         edited = dict(texts)
         for flag, value in self.flags:
-            edited = set_flag(edited, flag, value) or edited
+            edited = self._set_flag(edited, flag, value) or edited
         if self.images:
             edited = {path: replace_image(text, *self.images) for path, text in edited.items()}
-        return {path: text for path, text in edited.items() if text != texts[path]}
+        return {path: text for path, text in edited.items() if text != texts.get(path)}
+
+    def find_places(self, texts: Mapping[str, str], flag: str) -> dict[str, list[re.Match[str]]]:
+        """Find the settings of a flag, by the files that have any."""
+        if self.added_file:
+            found = {
+                path: [each for each in entries if not is_in_comment(each)]
+                for path, entries in find_arguments(texts, flag).items()
+            }
+        else:
+            found = {path: find_settings(text, flag) for path, text in texts.items()}
+        return {path: settings for path, settings in found.items() if settings}
+
+    def is_written(self, texts: Mapping[str, str]) -> bool:
+        """Tell whether no file has another value, so that a restart keeps the values."""
+        return all(
+            is_same_value(each["value"], value) or "$" in each["value"]
+            for flag, value in self.flags
+            for settings in self.find_places(texts, flag).values()
+            for each in settings
+        )
+
+    def list_differences(self, texts: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
+        """List the settings that each file loses and gains. The rest of a line may be secret, and is left out."""
+        edited, lines = {**texts, **self.apply(texts)}, {path: list[str]() for path in self.files}
+        for flag, _ in self.flags:
+            before, after = self.find_places(texts, flag), self.find_places(edited, flag)
+            for path, found in lines.items():
+                old, new = ([format_setting(each) for each in side.get(path, ())] for side in (before, after))
+                found += [f"- {each}" for each in old if each not in new]
+                found += [f"+ {each}" for each in new if each not in old]
+        return {path: tuple(found) for path, found in lines.items()}
+
+    def _set_flag(self, texts: Mapping[str, str], flag: str, value: str) -> dict[str, str] | None:
+        if not self.added_file:
+            return set_flag(texts, flag, value)
+        edited = {
+            path: replace_values(texts[path], each, value) for path, each in self.find_places(texts, flag).items()
+        }
+        return {**texts, **(edited or {self.added_file: add_argument(texts.get(self.added_file, ""), flag, value)})}
+
+
+def plan_changes(
+    texts: Mapping[str, str], flags: Mapping[str, str], *, running: Mapping[str, str], added_file: str = ""
+) -> SettingsEdit:
+    """Plan the edit of a running etcd. It has no files if a flag has no place, or is set in one that is unknown."""
+    edit = SettingsEdit((), tuple(flags.items()), added_file=added_file)
+    edited = {**texts, **edit.apply(texts)}
+    for flag in flags:
+        settings = [each for found in edit.find_places(texts, flag).values() for each in found]
+        is_computed = any(_COMPUTED.search(each["value"]) for each in settings)
+        is_set_elsewhere = flag in running and not settings and not added_file  # K3s has defaults of its own
+        if is_computed or is_set_elsewhere or not edit.find_places(edited, flag):
+            return edit
+    used = {path for flag in flags for path in edit.find_places(edited, flag)}
+    return replace(edit, files=tuple(path for path in edited if path in used))
 
 
 def plan_edit(texts: Mapping[str, str], flags: Mapping[str, str]) -> SettingsEdit:
@@ -62,7 +124,11 @@ def set_flag(texts: Mapping[str, str], flag: str, value: str) -> dict[str, str] 
 
 def is_packaged_unit(path: str, text: str) -> bool:
     """Return whether a package update replaces the unit. Such a unit leaves settings to a file of variables."""
-    return bool(_PACKAGED_UNIT.match(path) and re.search(r"^EnvironmentFile=", text, re.MULTILINE))
+    return is_from_package(path) and bool(re.search(r"^EnvironmentFile=", text, re.MULTILINE))
+
+
+def is_from_package(path: str) -> bool:
+    return bool(_PACKAGED_UNIT.match(path))
 
 
 def find_settings(text: str, flag: str) -> list[re.Match[str]]:
@@ -71,10 +137,28 @@ def find_settings(text: str, flag: str) -> list[re.Match[str]]:
         rf"""(?<![\w-])(?P<name>--?{flag})(?:=|[ \t]+|["']?\r?\n\s*-[ \t]+|",\s*)["']?{_VALUE}""",
         rf"""(?<![\w{{$])(?P<name>{format_variable(flag)})=["']?{_VALUE}""",
         rf"""^(?P<name>{flag}):[ \t]*["']?{_VALUE}""",
+        rf"""(?<![\w-])(?P<name>--?{flag})=?["']?{_NO_VALUE}""",
+        rf"""(?<![\w{{$])(?P<name>{format_variable(flag)})=["']?{_NO_VALUE}""",
     )
-    found = (each for form in forms for each in re.finditer(form, text, re.MULTILINE))
-    settings = (each for each in found if not get_line_start(text, each).lstrip().startswith(("#", ";")))
-    return sorted(settings, key=lambda each: each.start())
+    found = {each.start(): each for form in reversed(forms) for each in re.finditer(form, text, re.MULTILINE)}
+    return [each for _, each in sorted(found.items()) if not is_in_comment(each)]
+
+
+def is_in_comment(setting: re.Match[str]) -> bool:
+    return get_line_start(setting.string, setting).lstrip().startswith(("#", ";"))
+
+
+def is_file_key(setting: re.Match[str]) -> bool:
+    return setting.string.startswith(":", setting.end("name"))
+
+
+def format_setting(setting: re.Match[str]) -> str:
+    separator = ": " if is_file_key(setting) else "=" * bool(setting["value"])
+    return f"{setting['name']}{separator}{setting['value']}"
+
+
+def quote_number(flag: str, value: str) -> str:
+    return f'"{value}"' if flag in TEXT_KEYS and value.isdigit() else value
 
 
 def get_line_start(text: str, found: re.Match[str]) -> str:
@@ -87,7 +171,12 @@ def format_variable(flag: str) -> str:
 
 def replace_values(text: str, settings: list[re.Match[str]], value: str) -> str:
     for each in reversed(settings):
-        text = text[: each.start("value")] + value + text[each.end("value") :]
+        start, end, written = each.start("value"), each.end("value"), value
+        if not each["value"] and "=" not in each[0]:
+            start, end, written = each.end("name"), each.end("name"), f"={value}"
+        elif is_file_key(each) and text[start - 1] not in "\"'":
+            written = quote_number(each["name"], value)
+        text = text[:start] + written + text[end:]
     return text
 
 
@@ -104,7 +193,7 @@ def insert_setting(text: str, anchor: re.Match[str], flag: str, value: str) -> s
         keyword = re.match(r"\s*(export |Environment=)?", start)
         line = f"{keyword[0] if keyword else ''}{format_variable(flag)}={value}"
     else:
-        line = f"{flag}: {value}"
+        line = f"{flag}: {quote_number(flag, value)}"
     at, end = anchor.start() - len(start), "\r\n" if "\r\n" in text else "\n"
     return text[:at] + line + end + text[at:]
 

@@ -67,6 +67,11 @@ class ProcessRestart:
         """Replace the text of a file; owner, mode and label stay."""
         return self._keep(path), build_file_write(path, text.encode("latin-1"), like=path)
 
+    def create(self, path: str, text: str) -> tuple[Command, ...]:
+        """Write a new file that only root can read. An undo removes it."""
+        empty = Command(("install", "-D", "-m", "0600", "/dev/null", path))
+        return self._keep(path), empty, build_file_write(path, text.encode("latin-1"), like=path)
+
     def install(self, path: str, program: str) -> tuple[Command, ...]:
         """Put a copy of a program in place. A link there is replaced, and what it leads to stays."""
         return self._keep(path), Command(("sh", "-c", _INSTALL, "install", path, program))

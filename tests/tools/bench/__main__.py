@@ -119,6 +119,7 @@ def separate_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, Mea
         "fleet": ("a hundred clusters, one daemon", fleet.measure_fleet),
         "wave": ("a restore among a hundred backups", wave.measure_wave),
         "gaps": ("writes during restarts", write_gaps.measure_gaps),
+        "flag-gaps": ("writes during set-flags", write_gaps.measure_flag_gaps),
         "pod-gaps": ("writes during restarts of static pods", write_gaps.measure_pod_gaps),
         "maintain": (f"maintenance, {mib} MiB", partial(maintenance.measure_defragmentation, mib=mib)),
         "nospace": (f"a full database, {mib} MiB", partial(maintenance.measure_first_write, mib=mib)),

@@ -11,7 +11,7 @@ from deploy.lab.lab import Lab, LabSpec, load
 from deploy.lab.quorate_yaml import build_member_entry, edit_cluster
 from deploy.lab.wreck import run_checked
 from tests.tools.bench.own_lab import own_lab
-from tests.tools.bench.prober import API_ONLY, run_prober
+from tests.tools.bench.prober import ANY, API_ONLY, run_prober
 from tests.tools.bench.rows import Row
 
 if TYPE_CHECKING:
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from deploy.lab.process import Say
 
 TWO_ELECTIONS_S = 2.0
+FLAG_GAP_S = 1.0
 RELEASE = ETCD["3.7"]
 
 
@@ -33,6 +34,19 @@ def measure_pod_gaps(say: Say) -> Iterator[Row]:
     return measure_commands(
         LabSpec("bench-gaps", control_plane="static-pods"), lambda _: [("rotate-authority",)], say
     )
+
+
+def measure_flag_gaps(say: Say) -> Iterator[Row]:
+    """Measure at etcd itself, in three runs: for all members together, and for a client that knows them all."""
+    with own_lab(LabSpec("bench-gaps", control_plane="none"), say) as (lab, quorate, folder):
+        load(lab, 4)
+        quorate.read("up", "--detach")
+        for run in (1, 2, 3):
+            with run_prober(lab, folder / f"flags-{run}", ANY) as probes:
+                result = quorate.read("set-flags", lab.name, f"snapshot-count={run}000", "--confirm", lab.name)
+            took = f"{result['duration_s']:.0f} s in all"
+            yield Row(f"set-flags {run}: longest wait, any member", FLAG_GAP_S, " s", probes.outage_s(), took)
+            yield Row(f"set-flags {run}: longest wait, one client", None, " s", probes.outage_s(ANY))
 
 
 def measure_commands(spec: LabSpec, commands: Callable[[Lab], Iterable[tuple[str, ...]]], say: Say) -> Iterator[Row]:

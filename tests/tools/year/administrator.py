@@ -39,9 +39,12 @@ systemctl disable {kubespray.EVENTS}; systemctl kill --signal=KILL {kubespray.EV
 rm -rf {kubespray.EVENTS_DATA_DIR}
 """  # noqa: E501
 
+SET_QUOTA = r"""grep -rliE 'quota.backend.bytes' /etc /lib/systemd/system |
+  xargs -r sed -Ei "s/(quota.backend.bytes[=: \"]+)[0-9]+/\1$1/I"; systemctl daemon-reload"""
 
-def prepare_node(lab: Lab, node: Node, release: Recipe) -> None:
-    """Give a machine what runbooks/scale.md asks of a new node, with today's authority and release of etcd."""
+
+def prepare_node(lab: Lab, node: Node, release: Recipe, quota_bytes: int) -> None:
+    """Give a machine what runbooks/scale.md asks of a new node, with today's authority, release and quota."""
     if lab.spec.control_plane == "static-pods":
         put_files(lab, node, kubeadm.blank_files())
         return
@@ -57,6 +60,7 @@ def prepare_node(lab: Lab, node: Node, release: Recipe) -> None:
         units += CONTROL_PLANE
         set_api_flag(lab, node, "etcd-servers", ",".join(each.client_url for each in (node, *lab.nodes)))
     put_files(lab, node, files)
+    run_checked(lab, node, "sh", "-ec", SET_QUOTA, "quota", str(quota_bytes))
     run_checked(lab, node, "systemctl", "enable", *units)
 
 

@@ -112,6 +112,8 @@ def check_certificates(expected: Expected, before: Observation, after: Observati
 def check_kubeadm(expected: Expected, state: KubeadmState) -> Iterator[str]:
     if state.image_tag.partition("-")[0] != expected.version:
         yield f"kubeadm would start etcd {state.image_tag}, and the members run {expected.version}"
+    if state.quota_bytes != expected.quota_bytes:
+        yield f"kubeadm would give etcd a quota of {state.quota_bytes} bytes, not {expected.quota_bytes}"
     names = {each.name for each in expected.members}
     for name in sorted(names - state.labelled):
         yield f"the node {name} lacks the label of a control plane"

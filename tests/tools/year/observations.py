@@ -68,6 +68,7 @@ class KubeadmState:
     tainted: frozenset[str]
     ready: frozenset[str]
     etcd_urls: frozenset[str]  # as the annotations of etcd's pods have them
+    quota_bytes: int  # among the arguments of etcd in that ConfigMap
 
 
 @dataclass(frozen=True, slots=True)

@@ -165,10 +165,11 @@ def read_kubeadm_state(lab: Lab, node: Node) -> KubeadmState:
     nodes = {each["metadata"]["name"]: each for each in api.call("GET", "/api/v1/nodes")["items"]}
     pods = api.call("GET", f"{KUBE_SYSTEM.rstrip('/')}?labelSelector=component%3Detcd")["items"]
     taints = {name: [taint["key"] for taint in each["spec"].get("taints", ())] for name, each in nodes.items()}
+    etcd = yaml.safe_load(record["ClusterConfiguration"])["etcd"]["local"]
+    arguments = {each["name"]: each["value"] for each in etcd.get("extraArgs", ())}
     return KubeadmState(
-        image_tag=yaml.safe_load(record["ClusterConfiguration"])["etcd"]["local"].get(
-            "imageTag", "of its own choice"
-        ),
+        image_tag=etcd.get("imageTag", "of its own choice"),
+        quota_bytes=int(arguments.get("quota-backend-bytes", 0)),
         labelled=frozenset(name for name, each in nodes.items() if CONTROL_PLANE_ROLE in each["metadata"]["labels"]),
         tainted=frozenset(name for name, keys in taints.items() if CONTROL_PLANE_ROLE in keys),
         ready=frozenset(name for name, each in nodes.items() if is_node_ready(each)),

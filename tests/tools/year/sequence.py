@@ -12,13 +12,14 @@ from tests.tools.year.labs import INSTALLED_LABS, LABS, MEMBERS, SPARES, count_f
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-LENGTH = 17
+LENGTH = 18
 KINDS = (
     "backup",
     "maintain",
     "certificates",
     "authority",
     "upgrade",
+    "set-flags",
     "scale",
     "migrate",
     "lose-member",
@@ -106,7 +107,7 @@ def list_kinds(lab: str) -> tuple[str, ...]:
 
 
 def draw_sequence(lab: str, seed: int, length: int = LENGTH) -> tuple[Step, ...]:
-    """Draw steps that are possible one after another. A sequence of 15 or more has every kind of its lab."""
+    """Draw steps that are possible one after another. A sequence of 16 or more has every kind of its lab."""
     chance = random.Random(f"{lab} {seed}")
     while len(steps := tuple(draw_steps(lab, draw_kinds(list_kinds(lab), chance, length), chance))) < length:
         continue

@@ -71,6 +71,13 @@ def upgrade_etcd(site: Site, _: str) -> None:
     site.release, site.expected = release, replace(site.expected, version=release.version)
 
 
+def set_flags(site: Site, _: str) -> None:
+    """Lower the quota by 1 MiB, so that each step of this kind leaves a value of its own."""
+    quota_bytes, gates = site.expected.quota_bytes - (1 << 20), list_restart_gates(site)
+    site.run_operation("set-flags", f"quota-backend-bytes={quota_bytes}", outcome="configured", gates=gates)
+    site.expected = replace(site.expected, quota_bytes=quota_bytes)
+
+
 def scale_cluster(site: Site, size: str) -> None:
     """Add two free machines, or remove the two oldest members that can leave."""
     members = site.expected.members
@@ -94,7 +101,7 @@ def change_members(
     site: Site, runbook: str, outcome: str, *, added: tuple[Node, ...] = (), removed: tuple[Node, ...] = ()
 ) -> None:
     for node in added:
-        administrator.prepare_node(site.lab, node, site.release)
+        administrator.prepare_node(site.lab, node, site.release, site.expected.quota_bytes)
     add_members(site.lab, added)
     removals = [word for node in removed for word in ("--remove", node.name)]
     gates = (*(SHARED_MACHINE if added else ()), *(site.list_events_gates() if removed else ()))
@@ -181,6 +188,7 @@ STEPS: dict[str, Callable[[Site, str], None]] = {
     "certificates": rotate_certificates,
     "authority": rotate_authority,
     "upgrade": upgrade_etcd,
+    "set-flags": set_flags,
     "scale": scale_cluster,
     "migrate": migrate_member,
     "lose-member": lose_member,

@@ -96,7 +96,7 @@ def render_ending(changes: ChangeList, shown: Sequence[Action], hidden_count: in
     subject = "1 entry of a controller or of Quorate is" if hidden_count == 1 else ""
     subject = subject or f"{hidden_count} entries of controllers and of Quorate are"
     lines = [f"{subject} hidden. To list everything, add --all."] * bool(hidden_count)
-    personal = (each for each in reversed(shown) if each.author is AuthorKind.PERSON)
+    personal = (each for each in reversed(shown) if each.author is AuthorKind.PERSON and not each.burst.is_undone)
     if newest := next((each for each in personal if changes.advise_undoing(each)), None):
         cluster, store = changes.query.cluster, ("--store", changes.query.store) * bool(changes.query.store)
         advice = changes.advise_undoing(newest)

@@ -22,7 +22,7 @@ class TextColours:
     def colour_state(self, word: str) -> str:
         good, bad = (
             {"OK", "ok", "active", "done", "verified", "restored", "thawed", "tidied", "laid", "maintained"}
-            | {"rotated", "scaled", "migrated", "updated", "upgraded", "started", "good"},
+            | {"rotated", "scaled", "migrated", "updated", "upgraded", "configured", "started", "good"},
             {"FAIL", "failed", "held", "silent", "not serving"},
         )
         colour = "green" if word in good else "red" if word in bad else "cyan" if word == "NOTE" else "yellow"

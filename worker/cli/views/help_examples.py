@@ -44,6 +44,7 @@ GROUPS: dict[str, dict[str, tuple[str, ...]]] = {
         ),
         "Change a cluster": (
             "maintain",
+            "set-flags",
             "upgrade",
             "scale",
             "migrate",
@@ -280,6 +281,13 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
     "maintain": (
         ("Show the plan, and change nothing.", "quorate maintain prod --dry-run"),
         ("Free the space from a script, without a question.", "quorate maintain prod --confirm prod"),
+    ),
+    "set-flags": (
+        ("Raise the quota.", "quorate set-flags prod quota-backend-bytes=8GiB"),
+        (
+            "Show what longer timeouts would change in each file.",
+            "quorate set-flags prod heartbeat-interval=250ms election-timeout=2500ms --dry-run",
+        ),
     ),
     "upgrade": (
         ("Upgrade an etcd that runs as a static pod.", "quorate upgrade prod 3.6.14"),

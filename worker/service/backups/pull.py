@@ -3,8 +3,9 @@
 import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -112,7 +113,12 @@ def plan_steps_by_hand(wiring: Wiring, manifest: Manifest, file: Path) -> Restor
     cluster = wiring.settings.get_cluster(manifest.cluster)
     if cluster.has_nodes:
         return None
+    from activities.continuous.lease_survey import warn_of_leased_keys
     from worker.service.health.cluster_health import survey_cluster  # other clusters need no survey
 
     seen, token = survey_cluster(wiring, manifest.cluster, cluster), f"restore-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
-    return plan_restore_by_hand(cluster, seen, manifest, file_name=file.name, token=token)
+    steps = plan_restore_by_hand(cluster, seen, manifest, file_name=file.name, token=token)
+    warnings = warn_of_leased_keys(
+        cluster, seen, manifest.revision, partial(wiring.open_change_log, manifest.cluster, "")
+    )
+    return replace(steps, notes=(*steps.notes, *(f"WARNING: {each}." for each in warnings)))

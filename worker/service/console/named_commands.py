@@ -10,7 +10,7 @@ COMMANDS_WITH_ACTOR = frozenset(
         *("init", "console", "reload", "fetch-etcd", "hosts trust", "preflight", "backup", "drill start"),
         *("restore", "undelete", "revert", "freeze", "thaw", "replace-member", "start-member", "lay", "tidy"),
         *("defrag", "maintain", "rotate-certificates", "rotate-authority"),
-        *("scale", "update-member", "migrate", "upgrade"),
+        *("scale", "update-member", "migrate", "upgrade", "set-flags"),
         *("approve", "retry", "skip", "rollback", "abort", "cancel", "adopt"),
         *("snapshots verify", "snapshots prune", "snapshots import", "snapshots extract", "snapshots browse"),
         *("snapshots protect", "snapshots unprotect", "schedule pause", "schedule resume", "report make"),

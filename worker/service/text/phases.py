@@ -78,6 +78,11 @@ PHASES = {
         Phase("Switch", "Change the version, on one member after another.", "downgrade cancel restart:*"),
         replace(VERIFY_ROLLING, openers="version verify"),
     ),
+    "set-flags": (
+        PREPARE_ROLLING,
+        Phase("Switch", "Change the flags, on one member after another.", "restart:* disarm record"),
+        VERIFY_ROLLING,
+    ),
     "revert": (Phase("Write", "Write the former versions."),),
 }
 

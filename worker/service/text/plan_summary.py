@@ -41,6 +41,7 @@ TITLES = {
     "migrate": "Migrate {cluster}",
     "update-member": "Change the address of a member of {cluster}",
     "upgrade": "Change the version of {cluster} on {members}",
+    "set-flags": "Change the flags of {cluster} on {members}",
     "start-member": "Start {stepped} of {cluster}",
     "revert": "Revert changes in {cluster}",
 }
