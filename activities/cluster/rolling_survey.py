@@ -27,7 +27,7 @@ from quorate.node.facts.certificates import normalize_address
 from quorate.node.facts.endpoint_pods import build_endpoint_pod_listing
 from quorate.node.facts.file_listing import parse_file_listing
 from quorate.node.facts.probe import Probe
-from quorate.node.flags.flag_edit import build_settings_listing
+from quorate.node.flags.flag_edit import build_newer_file_query, build_settings_listing
 from quorate.node.flags.k3s_arguments import build_config_listing, find_config_path, get_added_path
 from quorate.node.speed_test import RoundTrips, build_network_test, parse_network_test
 from quorate.node.supervision.supervised_processes import build_process_probe, get_etcd_process
@@ -143,7 +143,10 @@ class RollingSurveyor:
                 texts = parse_file_listing(self._read(case, name, build_settings_listing(case.get_unit(name))))
             files[name, process] = texts
         record = self._read_kubeadm_config(case) if get_etcd_process(request.settings).may_be_from_kubeadm else ""
-        return set_flags.plan_set_flags(replace(case, files=files, added_files=added_files, kubeadm_config=record))
+        queries = {name: build_newer_file_query(case.get_unit(name)) for name, _ in files if name not in added_files}
+        outdated = frozenset(name for name, query in queries.items() if query and self._read(case, name, query))
+        case = replace(case, files=files, added_files=added_files, kubeadm_config=record, outdated=outdated)
+        return set_flags.plan_set_flags(case)
 
     def _plan_authority(self, request: OperationRequest) -> Plan:
         seen = self._survey(request)

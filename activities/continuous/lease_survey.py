@@ -31,8 +31,7 @@ def warn_of_leased_keys(
         read_revision = max(revision, read_log(open_log, tally))
         changes = tally.describe_changes()
     # Without a quorum, writes may have followed the last one that anybody has seen.
-    has_no_locks = prefixes == frozenset() and settings.backup.continuous
-    is_whole = read_revision >= seen.high_water() and revision and (seen.has_quorum or has_no_locks)
+    is_whole = read_revision >= seen.high_water() and revision and seen.has_quorum
     if changes:
         yield changes + ("" if is_whole else f"; changes after revision {read_revision} are unknown")
     elif not is_whole:

@@ -46,7 +46,7 @@ from quorate.restore.environment_gates import (
 
 FIRST_FINDINGS = ("claimed", FROZEN_STATE)
 STOPPED_FINDINGS = ("quorum-lost", "member-lost", "control-plane")
-LIVE_DATA = "the present keys need the space, and few old revisions are left"
+LIVE_DATA = "the present keys need the space, and no old revision is left"
 QUOTA_PART_CRITICAL = 0.95  # above this, the quota is full within hours
 MIB = 1 << 20
 LATE_FACTOR = 2.0  # without an objective, a backup is late after this multiple of its interval
@@ -123,7 +123,7 @@ def advise_quota_for_live_data(case: DiagnosisContext) -> Advice:
         etcd.db_bytes
         for name, etcd in case.seen.answering.items()
         if etcd.db_in_use_bytes > QUOTA_PART_MAX * get_member_quota_bytes(case, name) > 0
-        and case.seen.get_database_figures(name).has_few_old_revisions(etcd.revision)
+        and case.seen.get_database_figures(name).compact_revision == etcd.revision  # one more may delete all
     ]
     return advise_larger_quota(case.settings, case.name, max(filled)) if filled else NO_ADVICE
 

@@ -8,11 +8,7 @@ FSYNC = "etcd_disk_wal_fsync_duration_seconds"
 COMMIT = "etcd_disk_backend_commit_duration_seconds"
 PEER = "etcd_network_peer_round_trip_time_seconds"
 BUCKET = re.compile(rf'^({FSYNC}|{COMMIT}|{PEER})_bucket{{(?:To="([0-9a-f]+)",)?le="([^"]+)"}} (\S+)$', re.MULTILINE)
-DATABASE_METRICS = (
-    "etcd_server_quota_backend_bytes",
-    "etcd_debugging_mvcc_keys_total",
-    "etcd_debugging_mvcc_compact_revision",
-)
+DATABASE_METRICS = ("etcd_server_quota_backend_bytes", "etcd_debugging_mvcc_compact_revision")
 DATABASE_SAMPLE = re.compile(
     rf"\n({'|'.join(DATABASE_METRICS)}) ([0-9]{{1,20}}(?:\.[0-9]+)?(?:e\+[0-9]{{2}})?)$", re.MULTILINE
 )
@@ -26,12 +22,7 @@ class DatabaseFigures:
     """What the metrics of a member tell about its database; 0 if they do not."""
 
     quota_bytes: int = 0
-    keys: int = 0
     compact_revision: int = 0
-
-    def has_few_old_revisions(self, revision: int) -> bool:
-        """Tell whether a compaction would remove fewer records than a tenth of the keys."""
-        return self.compact_revision > 0 and 10 * (revision - self.compact_revision) <= self.keys
 
 
 @dataclass(frozen=True, slots=True)

@@ -97,11 +97,14 @@ def correct_versions(text: str, running: RunningImages, snapshot_version: str) -
     return set_etcd_image(text, running.etcd) if outdated else text
 
 
+def omit_kubeadm_defaults(flags: Iterable[tuple[str, str]], recorded: Collection[str]) -> dict[str, str]:
+    """Omit what kubeadm writes anyway. It chooses the name by etcd's version, and etcd exits with both names."""
+    return dict(each for each in flags if each[0] in recorded or each not in KUBEADM_DEFAULTS)
+
+
 def correct_etcd_arguments(text: str, running: RunningImages) -> str:
-    """Record the flags that `set-flags` may have changed since a backup, unless kubeadm writes that value anyway."""
-    recorded = read_etcd_arguments(text)
-    flags = (each for each in running.etcd_flags if each[0] in recorded or each not in KUBEADM_DEFAULTS)
-    return set_etcd_arguments(text, dict(flags))
+    """Record the flags that `set-flags` may have changed since a backup."""
+    return set_etcd_arguments(text, omit_kubeadm_defaults(running.etcd_flags, read_etcd_arguments(text)))
 
 
 def correct_server_list(text: str, member_urls: tuple[str, ...], former_hosts: Collection[str]) -> str:

@@ -20,6 +20,7 @@ CHECK_VERB = "members.check_flags"
 class FlagsContext(RollingContext):
     request: OperationRequest[FlagOptions]
     added_files: Mapping[str, str] = field(default_factory=dict)  # by server of K3s, the file for new flags
+    outdated: frozenset[str] = frozenset()  # members whose configuration file is newer than their process
 
     @property
     def values(self) -> dict[str, str]:
@@ -72,12 +73,11 @@ class FlagsContext(RollingContext):
     def _plan_edit(self, name: str) -> SettingsEdit:
         """A flag is left out only if both the process and its files have the value."""
         unit, texts, added = self.get_unit(name), self.get_files(name), self.added_files.get(name, "")
-        # Flags that were read from a file show the file, which may be newer than the process.
-        stale = {QUOTA_FLAG} if self.get_future_quota_bytes(name) != self.get_present_quota_bytes(name) else set()
         differing = {
             flag: value
             for flag, value in self.spell_values(name).items()
-            if flag in stale
+            if name in self.outdated
+            or (flag == QUOTA_FLAG and int(value) != self.get_present_quota_bytes(name))
             or self.restarts_at_once  # a server that restarts by itself must not change the plan
             or not is_same_value(unit.flags.get(flag, ""), value)
             or not SettingsEdit((), ((flag, value),), added_file=added).is_written(texts)

@@ -35,7 +35,10 @@ def list_value_problems(case: FlagsContext, name: str) -> Iterator[str]:
     if case.values.keys().isdisjoint({RETENTION_FLAG, MODE_FLAG}):
         return
     retention, counts_revisions = flags.get(RETENTION_FLAG, "0"), flags.get(MODE_FLAG) == "revision"
-    if counts_revisions and not retention.isdigit() and retention.strip("0hms"):
+    had_revisions = case.get_unit(name).flags.get(MODE_FLAG) == "revision"
+    if counts_revisions != had_revisions and RETENTION_FLAG not in case.values and retention.strip("0hms"):
+        yield f"another {MODE_FLAG} changes the meaning of {RETENTION_FLAG}={retention}: set both"
+    elif counts_revisions and not retention.isdigit() and retention.strip("0hms"):
         yield f"with {MODE_FLAG}=revision, {RETENTION_FLAG} is a number of revisions, not {retention}"
     elif not counts_revisions and retention.isdigit() and int(retention):
         yield f"etcd takes {RETENTION_FLAG}={retention} as hours: write {retention}h, or set {MODE_FLAG}=revision"

@@ -12,9 +12,9 @@ from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.engine.step_detail import StepDetail
 from quorate.errors import Refusal
-from quorate.etcd.tunable_flags import QUOTA_FLAG
+from quorate.etcd.tunable_flags import EXPERIMENTAL, QUOTA_FLAG
 from quorate.kubernetes.kubeadm_config import has_local_etcd
-from quorate.kubernetes.kubeadm_fields import ETCD_ARGUMENTS_FIELD
+from quorate.kubernetes.kubeadm_fields import ETCD_ARGUMENTS_FIELD, omit_kubeadm_defaults
 from quorate.kubernetes.kubeadm_record import read_etcd_arguments
 from quorate.node.facts.effective_flags import CONFIG_FILE_FLAG
 from quorate.node.facts.processes import ETCD_PROGRAM
@@ -58,7 +58,7 @@ def plan_set_flags(case: FlagsContext) -> Plan:
         whole,
         changes=(*describe_file_differences(case, edits), *record, *["the alarm NOSPACE is cleared"] * case.nospace),
         losses=AT_ONCE_LOSSES if case.restarts_at_once else whole.losses,
-        afterwards=tuple(list_overwriters(case, edits)),
+        afterwards=(*list_overwriters(case, edits), *warn_of_old_names(recorded)),
     ).with_announcements(announce_values(case, recorded))
 
 
@@ -89,7 +89,8 @@ def list_recorded_flags(case: FlagsContext) -> dict[str, str]:
     if not (case.settings.kubernetes and is_from_kubeadm(case)):
         return {}
     present = read_etcd_arguments(case.kubeadm_config)
-    return {flag: value for flag, value in case.spell_values(min(case.up)).items() if present.get(flag) != value}
+    flags = omit_kubeadm_defaults(case.spell_values(min(case.up)).items(), present)
+    return {flag: value for flag, value in flags.items() if present.get(flag) != value}
 
 
 def describe_file_differences(case: FlagsContext, edits: dict[str, SettingsEdit]) -> Iterator[str]:
@@ -111,6 +112,14 @@ def list_overwriters(case: FlagsContext, edits: dict[str, SettingsEdit]) -> Iter
             yield f"{installer} overwrites {path}: make the same change in what it is written from"
     if edits and not case.settings.kubernetes and is_from_kubeadm(case):
         yield f"if kubeadm has made the manifest, its next upgrade overwrites it: set {ETCD_ARGUMENTS_FIELD} too"
+
+
+def warn_of_old_names(recorded: dict[str, str]) -> Iterator[str]:
+    if names := [each for each in recorded if each.startswith(EXPERIMENTAL)]:
+        yield (
+            f"before kubeadm upgrades etcd to another minor version, remove {', '.join(names)} from "
+            f"{ETCD_ARGUMENTS_FIELD}, and afterwards run `set-flags` again: a newer etcd may exit with such a name"
+        )
 
 
 def announce_values(case: FlagsContext, recorded: dict[str, str]) -> Iterator[Announcement]:

@@ -52,7 +52,7 @@ def test_etcd_starts_with_every_flag(minor, in_file, compaction, tmp_path):
             figures = parse_database_figures(answer.read().decode())
     finally:
         cluster.kill()
-    assert (figures.quota_bytes, figures.keys, figures.compact_revision) == (3 << 29, 1, revision)
+    assert (figures.quota_bytes, figures.compact_revision) == (3 << 29, revision)
     if minor != "3.4":  # its log does not list them
         log = member.log.read_text()
         assert "starting initial corruption check" in log

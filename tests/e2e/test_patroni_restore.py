@@ -30,10 +30,9 @@ def followed():
 
 def read_position(shell, command, node):
     printed = Shell(shell.folder, node.variables).type(command)
-    timeline, high, low = re.search(
-        r"(?s)(?=.*TimeLineID: +(\d+)).*?checkpoint location: +(\w+)/(\w+)", printed
-    ).groups()
-    return int(timeline), int(high, 16), int(low, 16)
+    timelines = re.findall(r"(?:TimeLineID|timeline): +(\d+)", printed)
+    locations = re.findall(r"location: +(\w+)/(\w+)", printed)
+    return max(map(int, timelines)), max((int(high, 16), int(low, 16)) for high, low in locations)
 
 
 def test_procedure_of_the_page_keeps_every_committed_row(followed, tmp_path):

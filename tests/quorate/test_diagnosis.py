@@ -230,11 +230,11 @@ def test_refused_ports_prove_a_stop_only_with_the_nodes(second, is_stopped, tmp_
 @pytest.mark.parametrize("alarms", [(), (("1", "NOSPACE"),)])
 @pytest.mark.parametrize(
     ("compacted", "command"),
-    [(0, "maintain demo"), (20, "maintain demo"), (40, "set-flags demo quota-backend-bytes=4GiB")],
+    [(0, "maintain demo"), (40, "maintain demo"), (41, "set-flags demo quota-backend-bytes=4GiB")],
 )
 def test_larger_quota_is_advised_only_for_live_data(alarms, compacted, command, tmp_path):
     full = etcd_status("1", alarms=alarms, quota_bytes=2 << 30, db_bytes=2 << 30, db_in_use_bytes=2 << 30)
-    vitals = ClusterVitals({"a": MemberLatencies(database=DatabaseFigures(keys=100, compact_revision=compacted))})
+    vitals = ClusterVitals({"a": MemberLatencies(database=DatabaseFigures(compact_revision=compacted))})
     findings = found(replace(HEALTHY, etcd={**HEALTHY.etcd, "a": full}, vitals=vitals), tmp_path)
     assert {each.advice.format_command() for each in findings if each.id in {"quota", "nospace"}} == {
         f"quorate {command}"

@@ -1,5 +1,8 @@
 """What `set-flags` takes, where it writes it, and when it refuses."""
 
+import os
+import subprocess
+import time
 from dataclasses import replace
 
 import pytest
@@ -11,7 +14,8 @@ from quorate.etcd.space_usage import choose_larger_quota
 from quorate.etcd.tunable_flags import parse_assignments
 from quorate.kubernetes.kubeadm_fields import RunningImages, correct_etcd_arguments
 from quorate.kubernetes.kubeadm_record import read_etcd_arguments, set_etcd_arguments
-from quorate.node.flags.flag_edit import plan_changes
+from quorate.node.facts.probe import UnitState
+from quorate.node.flags.flag_edit import build_newer_file_query, plan_changes
 from quorate.node.flags.installers import find_installer
 from quorate.node.flags.k3s_arguments import find_config_path
 from quorate.rolling.flags_context import FlagsContext
@@ -99,6 +103,7 @@ def test_approved_order_stays_when_another_member_leads():
         ("auto-compaction-retention=1000", {}, ["flag-value"]),
         ("auto-compaction-retention=1000 auto-compaction-mode=revision", {}, []),
         ("auto-compaction-mode=revision", {"flags": ("--auto-compaction-retention=1h",)}, ["flag-value"]),
+        ("auto-compaction-mode=revision", {"flags": ("--auto-compaction-retention=8",)}, ["flag-value"]),
         (f"{QUOTA}=1GiB", {"db_bytes": GIB}, ["quota-small"]),
         (f"{QUOTA}=8GiB", {"free_bytes": 7 * GIB}, ["quota-beyond-disk"]),
         (f"{QUOTA}=1GiB", {"free_bytes": 1}, []),
@@ -140,6 +145,12 @@ def test_flag_has_the_name_that_the_member_takes(version, flags, added):
         ("check", "  - --check\n  - --name=a\n", "  - --check=5\n  - --name=a\n"),
         ("check", '["--check", "--name=a"]', '["--check=5", "--name=a"]'),
         ("check", "etcd --check-time=1 --check \\\n --name a", "etcd --check-time=1 --check=5 \\\n --name a"),
+        ("check", "name: a\ncheck:\n", "name: a\ncheck: 5\n"),
+        (
+            "check",
+            "Environment=ETCD_NAME=a \\\n  ETCD_DATA_DIR=/d\n",
+            "Environment=ETCD_NAME=a \\\n  ETCD_CHECK=5 \\\n  ETCD_DATA_DIR=/d\n",
+        ),
         ("check", 'ETCD_CHECK=""\nETCD_NAME=a\n', 'ETCD_CHECK="5"\nETCD_NAME=a\n'),
         ("auto-compaction-retention", "auto-compaction-retention: 1h\n", 'auto-compaction-retention: "5"\n'),
         ("auto-compaction-retention", "auto-compaction-retention: '1h'\n", "auto-compaction-retention: '5'\n"),
@@ -152,6 +163,20 @@ def test_value_is_set_in_the_form_of_its_file(flag, before, after):
 @pytest.mark.parametrize("text", ["etcd --name a", "etcd --name a --check=$((8 * 1024))"])
 def test_flag_from_an_unknown_place_or_from_a_computation_has_no_file(text):
     assert plan_changes({"/f": text}, {"check": "5"}, running={"check": "8192"}).files == ()
+
+
+def test_new_flag_has_no_place_in_a_list_on_one_line():
+    assert (
+        plan_changes({"/f": 'command: ["etcd", "--name=a", "--data-dir=/d"]'}, {"check": "5"}, running={}).files == ()
+    )
+
+
+@pytest.mark.parametrize(("changed_s", "printed"), [(-86400, ""), (60, "newer\n")])
+def test_configuration_file_that_is_newer_than_the_process_is_noticed(changed_s, printed, tmp_path):
+    (tmp_path / "etcd.yaml").touch()
+    os.utime(tmp_path / "etcd.yaml", (time.time() + changed_s,) * 2)
+    query = build_newer_file_query(UnitState("etcd", pid=os.getpid(), told={"config-file": f"{tmp_path}/etcd.yaml"}))
+    assert subprocess.check_output(query.argv, text=True) == printed
 
 
 def test_k3s_gets_only_the_entries_that_reach_its_etcd():

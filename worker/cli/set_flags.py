@@ -25,7 +25,7 @@ def set_flags(ctx: typer.Context, cluster: ClusterName, assignments: Assignments
     requests, the checks for corruption, and the log level. `quorate page set-flags` lists the flags.
 
     Quorate edits the file in which each value is set, and restarts the leader last. If a member does not come back,
-    all get their former flags.
+    all get their former flags. If the quota of K3s is full, all its servers restart at once.
     """
     from quorate.engine.options import FlagOptions
     from quorate.etcd.tunable_flags import parse_assignments

@@ -19,6 +19,10 @@ _PACKAGE_VARIABLES = re.compile(r"/(default|sysconfig)/etcd[^/]*$")
 _VALUE = r"""(?P<value>(?!--?[a-z])[^\s"'\\]+)"""
 _NO_VALUE = r"""(?P<value>)(?=["']?(?:[\s,\]]|$))"""  # of a switch, or of an empty variable
 _COMPUTED = re.compile(r"\$\(|`|\$\{[^}]*$")  # the shell text goes on after the first word
+_FLOW_LIST = re.compile(r"""[\[,]\s*["']?$""")  # before an argument in a list of YAML or JSON
+# Field 22 of /proc/PID/stat is the start in hundredths of a second since the boot. Both ages are cut to seconds.
+_NEWER_FILE = r"""start=$(sed 's/.*) //' "/proc/$2/stat" | cut -d' ' -f20) && changed=$(stat -Lc %Y "$1") &&
+[ $(($(date +%s) - changed + 2)) -lt $(($(cut -d. -f1 /proc/uptime) - ${start:-0} / 100)) ] && echo newer; true"""
 TEXT_KEYS = ("auto-compaction-retention",)  # in etcd's configuration file, their numbers need quotes
 
 
@@ -113,7 +117,7 @@ def set_flag(texts: Mapping[str, str], flag: str, value: str) -> dict[str, str] 
     own = [(path, text) for path, text in reversed(tuple(texts.items())) if not is_packaged_unit(path, text)]
     for anchor in ANCHOR_FLAGS:
         for path, text in own:  # a later file wins
-            if found := find_settings(text, anchor):
+            if (found := find_settings(text, anchor)) and not _FLOW_LIST.search(get_line_start(text, found[-1])):
                 return {**texts, path: insert_setting(text, found[-1], flag, value)}
     for path, text in own:
         if _PACKAGE_VARIABLES.search(path):
@@ -139,6 +143,7 @@ def find_settings(text: str, flag: str) -> list[re.Match[str]]:
         rf"""^(?P<name>{flag}):[ \t]*["']?{_VALUE}""",
         rf"""(?<![\w-])(?P<name>--?{flag})=?["']?{_NO_VALUE}""",
         rf"""(?<![\w{{$])(?P<name>{format_variable(flag)})=["']?{_NO_VALUE}""",
+        rf"""^(?P<name>{flag}):[ \t]*["']?{_NO_VALUE}""",
     )
     found = {each.start(): each for form in reversed(forms) for each in re.finditer(form, text, re.MULTILINE)}
     return [each for _, each in sorted(found.items()) if not is_in_comment(each)]
@@ -172,10 +177,10 @@ def format_variable(flag: str) -> str:
 def replace_values(text: str, settings: list[re.Match[str]], value: str) -> str:
     for each in reversed(settings):
         start, end, written = each.start("value"), each.end("value"), value
-        if not each["value"] and "=" not in each[0]:
+        if is_file_key(each) and text[start - 1] not in "\"'":
+            written = " " * (text[start - 1] == ":") + quote_number(each["name"], value)
+        elif not (each["value"] or is_file_key(each) or "=" in each[0]):
             start, end, written = each.end("name"), each.end("name"), f"={value}"
-        elif is_file_key(each) and text[start - 1] not in "\"'":
-            written = quote_number(each["name"], value)
         text = text[:start] + written + text[end:]
     return text
 
@@ -195,7 +200,8 @@ def insert_setting(text: str, anchor: re.Match[str], flag: str, value: str) -> s
     else:
         line = f"{flag}: {quote_number(flag, value)}"
     at, end = anchor.start() - len(start), "\r\n" if "\r\n" in text else "\n"
-    return text[:at] + line + end + text[at:]
+    continuation = " \\" if text.endswith(f"\\{end}", 0, at) else ""
+    return text[:at] + line + continuation + end + text[at:]
 
 
 def replace_image(text: str, old: str, new: str) -> str:
@@ -207,3 +213,10 @@ def build_settings_listing(unit: UnitState) -> Command:
     if config := unit.flags.get(CONFIG_FILE_FLAG):
         return build_file_listing(unit.directory(config) or config)
     return get_process(unit.unit).build_settings_listing()
+
+
+def build_newer_file_query(unit: UnitState) -> Command | None:
+    """Print a line if etcd's configuration file has changed since its start, so that other flags may be in use."""
+    if not (unit.pid and (config := unit.flags.get(CONFIG_FILE_FLAG))):
+        return None
+    return Command(("sh", "-c", _NEWER_FILE, "newer", unit.directory(config) or config, str(unit.pid)))

@@ -40,7 +40,10 @@ def fill_and_follow_advice(quorate: QuorateCli, before_advice: Callable[[], obje
         if raising in (advice := find_nospace_advice(quorate)):
             break
         result = follow_next(quorate, advice)
-        assert result["outcome"] == "maintained" or raising in result["next"], result
+        if result["outcome"] != "maintained":
+            advice = result["next"] or str(result)
+            assert made.kubeconfig or raising in find_nospace_advice(quorate)  # the leases of Kubernetes go on ending
+            break
     assert raising in advice
     result = follow_next(quorate, advice)
     assert (result["outcome"], result["worse"]) == ("configured", []), result["error"]
