@@ -55,26 +55,28 @@ class LeasedKeyTally:
                 self.changed.discard(key)
             elif change.lease or had_lease:
                 self.changed.add(key)
-            elif change.is_deletion and had_lease is None and self._may_have_had_lease(key):
+            elif change.is_deletion and had_lease is None and self._estimate_lease_chance(key):
                 self.doubtful.add(key)
 
-    def _may_have_had_lease(self, key: str) -> bool:
+    def _estimate_lease_chance(self, key: str) -> float:
+        """Return the share of keys with a lease under the key's prefix in the backup; 1 if that is unknown."""
         live = self.backup.live
         counts = live.get(get_key_prefix(key)) or live.get(OTHER_PREFIXES)
-        return counts is None or counts.leased > 0
+        return counts.leased / max(counts.keys, 1) if counts else 1.0
 
     def describe_changes(self) -> str:
         """Name the keys, and the page about them; "" if none has changed."""
+        likeliest = sorted(self.doubtful - self.changed, key=lambda key: (-self._estimate_lease_chance(key), key))
         groups = (
-            ("keys with a lease have changed since the source", self.changed),
-            ("deleted keys may have had a lease", self.doubtful - self.changed),
+            ("keys with a lease have changed since the source", sorted(self.changed)),
+            ("deleted keys may have had a lease", likeliest),
         )
         found = "; ".join(f"{title}: {name_keys(keys)}" for title, keys in groups if keys)
         return found and f"{found}. A restore gives locks back to their former holders, so {LOCKS_ADVICE}"
 
 
-def name_keys(keys: set[str]) -> str:
-    names = [show_on_one_line(each[:NAME_LENGTH_MAX]) for each in sorted(keys)[:NAMES_MAX]]
+def name_keys(keys: list[str]) -> str:
+    names = [show_on_one_line(each[:NAME_LENGTH_MAX]) for each in keys[:NAMES_MAX]]
     return ", ".join(names) + (f" and {len(keys) - NAMES_MAX} more" if len(keys) > NAMES_MAX else "")
 
 

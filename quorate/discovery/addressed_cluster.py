@@ -47,7 +47,8 @@ class AddressedCluster:
             yield (
                 f"This machine has no address of its own for {', '.join(self.unaddressed)}, so Quorate uses "
                 f"{self.members[0].url} for the whole cluster. It does not notice the loss of one member, and it "
-                "refuses `maintain`. If each member has an address, name them all, with commas between them."
+                "refuses `maintain`. If each member has an address, remove this cluster from the inventory, and "
+                "give `init` all addresses, with commas between them."
             )
         if self.v2_note:
             yield self.v2_note

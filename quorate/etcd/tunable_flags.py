@@ -42,9 +42,9 @@ class ValueKind:
     normalize: Callable[[str], str]
 
 
-def build_number_kind(description: str, units: Mapping[str, int], most: int) -> ValueKind:
+def build_number_kind(description: str, units: Mapping[str, int], most: int, least: int = 1) -> ValueKind:
     def normalize(text: str) -> str:
-        if not 0 < (number := parse_amount(text, {"": 1, **units})) <= most:
+        if not least <= (number := parse_amount(text, {"": 1, **units})) <= most:
             raise ValueError(text)
         return str(number)
 
@@ -72,7 +72,9 @@ def normalize_period(text: str) -> str:
 
 
 QUOTA = build_number_kind("a size above 0, such as 8GiB or 512MiB", BYTES, 1 << 50)
-REQUEST_SIZE = build_number_kind("a size from 1B to 1GiB, such as 10MiB", BYTES, 1 << 30)
+# Clients rely on etcd's defaults for these two limits, and so does an undelete.
+REQUEST_SIZE = build_number_kind("a size from 1.5MiB to 1GiB, such as 10MiB", BYTES, 1 << 30, least=3 << 19)
+OPERATION_COUNT = build_number_kind("a whole number of at least 128", {}, 1 << 31, least=128)
 COUNT = build_number_kind("a whole number above 0", {}, 1 << 31)
 TIMEOUT = build_number_kind("a time from 1ms to 50s, such as 250ms", MILLISECONDS, 50_000)
 DURATION = ValueKind("a duration such as 12h or 1h30m, or 0", normalize_duration)
@@ -107,7 +109,7 @@ TUNABLE_FLAGS = {
         TunableFlag(ELECTION_FLAG, TIMEOUT),
         TunableFlag("snapshot-count", COUNT),
         TunableFlag("max-request-bytes", REQUEST_SIZE),
-        TunableFlag("max-txn-ops", COUNT),
+        TunableFlag("max-txn-ops", OPERATION_COUNT),
         TunableFlag("initial-corrupt-check", SWITCH, True, "InitialCorruptCheck"),
         TunableFlag("corrupt-check-time", DURATION, True),
         TunableFlag("compact-hash-check-enabled", SWITCH, True, "CompactHashCheck", (3, 5, 5)),

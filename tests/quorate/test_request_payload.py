@@ -17,6 +17,7 @@ from quorate.engine.options import (
     NO_OPTIONS,
     OPTIONS_BY_RUNBOOK,
     CertificateOptions,
+    FlagOptions,
     LayOptions,
     MemberOptions,
     MembershipOptions,
@@ -47,7 +48,7 @@ WIRE_FIELDS = (
     "operation cluster settings store snapshot actor overrides reason approved from_member adopted powered_off "
     "without shown incident from_kept older_than_s member backup confirmed remove only_remove upgrade authority "
     "timeout_s undelete moment revert"
-    " endpoint with_old_token"
+    " endpoint with_old_token flags"
 )
 EXAMPLES = (
     NO_OPTIONS,
@@ -58,6 +59,7 @@ EXAMPLES = (
     MembershipOptions(("c",), only_remove=True),
     UpgradeOptions(UpgradeTarget("3.6.14", "/release", soak_s=60.0)),
     CertificateOptions(Authority(cert="file:/ca.crt", key="file:/ca.key")),
+    FlagOptions((("log-level", "warn"),)),
     TidyOptions(3600.0),
     UndeleteOptions(UndeleteChoice("shop", ("deployment/web",), "demo/1")),
     RevertOptions(Reversion("", "/app/", 9, (RevertItem("/app/a", 7, ("value",)),))),

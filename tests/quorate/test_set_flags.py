@@ -65,6 +65,8 @@ def test_value_is_written_as_etcd_takes_it(word, parsed):
         ("quota-backend-bytes=0", "above 0"),
         ("snapshot-count=1.5", "whole number"),
         ("snapshot-count", "write snapshot-count=VALUE"),
+        ("max-request-bytes=10", "from 1.5MiB"),
+        ("max-txn-ops=1", "at least 128"),
         ("election-timeout=51s", "to 50s"),
         ("auto-compaction-retention=1d", "such as 1h"),
         ("compact-hash-check-time=0s", "above 0"),

@@ -18,6 +18,7 @@ from tests.support.cluster_states import QUORUM_LOST
 from tests.support.manifests import manifest
 from tests.support.recorded_plans import find_plan
 from tests.support.released import RELEASED, read_json
+from tests.support.repository import ROOT
 from tests.support.restore_request import restore_request
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.plan import render_plan
@@ -35,6 +36,8 @@ PLANNED = sorted(
 
 def read_plan(runbook: str, ending: str = "") -> Plan:
     path = HISTORIES / runbook / f"{ending or ENDINGS.get(runbook, 'aborted')}.json.gz"
+    if not path.parent.exists():  # not released yet
+        path = min((ROOT / "tests" / "histories" / runbook).glob("*.json.gz"))
     plan = find_plan(json.loads(read_json(path))["events"])
     assert plan
     return plan

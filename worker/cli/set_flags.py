@@ -10,7 +10,7 @@ from worker.cli.common.options import ClusterName
 Assignments = Annotated[
     list[str],
     typer.Argument(
-        metavar="FLAG=VALUE...",
+        metavar="[FLAG=VALUE]...",
         help="Give each flag of etcd without its dashes, such as quota-backend-bytes=8GiB.",
         show_default=False,
     ),

@@ -82,6 +82,8 @@ def map_grpc_error(error: Exception, what: str) -> QuorateError:
     said = getattr(error, "details", lambda: None)() or str(error) or type(error).__name__
     if any(each in said for each in REFUSED_MESSAGES):
         return LoginRefused(f"{what}: {said}")
+    if "too many operations in txn" in said:
+        said += "; raise etcd's flag max-txn-ops to 128, for example with `quorate set-flags`"
     if said.startswith("failed to connect to all addresses"):
         said = said.rpartition(": ")[2]  # "Connection refused (111)", after the list of all attempts
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:
