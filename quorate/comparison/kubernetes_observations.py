@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from urllib.parse import urlsplit
 
 from quorate.comparison.observations import Gap, Kind, Look, Observation
-from quorate.etcd.tunable_flags import GATES_FLAG, find_tunable_flag
+from quorate.etcd.tunable_flags import is_tunable
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.kubeadm_fields import RunningImages, choose_common_image, list_record_fields
 from quorate.node.facts.effective_flags import parse_arguments
@@ -65,7 +65,7 @@ def find_running_images(states: Iterable[NodeState]) -> RunningImages:
     )
     flags = [parse_arguments(each.argv).items() for each in manifests if each.path.endswith(f"/{ETCD_PROGRAM}.yaml")]
     common = (each for each in next(iter(flags), ()) if all(each in other for other in flags))
-    tunable = (each for each in common if find_tunable_flag(each[0]) or each[0] == GATES_FLAG)
+    tunable = (each for each in common if is_tunable(each[0]))
     return RunningImages(etcd, api_server, tuple(tunable))
 
 

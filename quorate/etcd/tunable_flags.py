@@ -125,6 +125,11 @@ def find_tunable_flag(name: str) -> TunableFlag | None:
     return found if found and (found.was_experimental or name == found.name) else None
 
 
+def is_tunable(spelling: str) -> bool:
+    """Tell whether `set-flags` writes this flag."""
+    return spelling == GATES_FLAG or find_tunable_flag(spelling) is not None
+
+
 def parse_assignments(words: Iterable[str]) -> tuple[tuple[str, str], ...]:
     """Parse `FLAG=VALUE` into names without a prefix and values for etcd; BadInput for anything else."""
     values: dict[str, str] = {}

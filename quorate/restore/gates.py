@@ -21,6 +21,7 @@ from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids, l
 from quorate.engine.plan import Gate
 from quorate.errors import LoginRefused
 from quorate.etcd.members import can_bump_revision, get_minor_version, parse_vendor_version
+from quorate.etcd.tunable_flags import is_tunable
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.data.data_directory import is_inside
@@ -151,6 +152,7 @@ def check_causes_removed(case: RestoreCase) -> str:
 def check_configuration(case: RestoreCase) -> str:
     upgraded = bool(find_upgraded_version(case.settings, case.seen, case.origin))
     moved = compare_members(case.origin, case.settings.members).added
+    newest = next((each.flags for each in reversed(case.seen.counting) if each.flags), {})
     found = [
         difference
         for member in case.settings.members
@@ -162,6 +164,7 @@ def check_configuration(case: RestoreCase) -> str:
             case.origin.flags.get(member.name, {}),
             upgraded=upgraded,
             moved=member.name in moved,
+            newest=newest.get(member.name),
         )
     ]
     return "; ".join(found)
@@ -175,8 +178,12 @@ def list_configuration_differences(
     *,
     upgraded: bool = False,
     moved: bool = False,
+    newest: Mapping[str, str] | None = None,
 ) -> Iterator[str]:
-    """Compare the flags of the process, or else of its unit, with the inventory and with those at the backup."""
+    """Compare the flags of the process, or else of its unit, with the inventory and with those at the backup.
+
+    A flag of `set-flags` may also be as at the `newest` backup: the cluster has served with that value.
+    """
     name, unit = member.name, node.units.get(cluster.etcd.process)
     if unit is None or unit.load != "loaded":
         yield f"{name} has no {cluster.etcd.process} (it is {unit.load if unit else 'not found'})"
@@ -186,7 +193,8 @@ def list_configuration_differences(
         now = record_flags(unit)
         changing = list_upgraded_flags({*then, *now}) if upgraded else set()
         changing |= {flag for flag in (*then, *now) if moved and flag.endswith("-urls")}
-        # These had to change with the version or the address, so their present value counts as the recorded one.
+        changing |= {flag for flag in now if is_tunable(flag) and now[flag] == (newest or {}).get(flag)}
+        # These had a reason to change, so their present value counts as the recorded one.
         then = {flag: value for flag, value in then.items() if flag not in changing}
         then = {**then, **{flag: value for flag, value in now.items() if flag in changing}}
         yield from (f"{name}: {each}" for each in list_changed_flags(unit, then))

@@ -26,6 +26,7 @@ from quorate.kubernetes.kubeadm_fields import (
 from quorate.node.facts.flag_values import V2_NOTE
 from quorate.node.flags.unknown_flags import drop_removed_arguments
 from quorate.restore.former_members import MemberChanges, compare_members
+from quorate.restore.gates import list_restore_gates
 from quorate.runbooks.backup import (
     BackupSource,
     BackupStepInput,
@@ -195,3 +196,13 @@ def test_servers_in_a_snapshot_of_k3s_are_the_present_members():
     members = restore_request(Path("/srv")).settings.members
     named = tuple(ManifestMember(name=f"{each.name}-af050bb2", id="a1", peer_urls=each.peer_urls) for each in members)
     assert compare_members(manifest().model_copy(update={"members": named}), members) == MemberChanges()
+
+
+@pytest.mark.parametrize(("flag", "gates"), [("snapshot-count", []), ("max-wals", ["config-differs"])])
+def test_flag_of_set_flags_may_be_as_at_the_newest_backup(flag, gates) -> None:
+    unit = replace(ETCD_UNIT, argv=(*ETCD_UNIT.argv, f"--{flag}=7"))
+    old = manifest().model_copy(update={"flags": {"a": ETCD_UNIT.flags}})
+    newest = manifest(revision=50).model_copy(update={"flags": {"a": unit.flags}})
+    nodes = CLUSTER_DOWN.nodes | {"a": replace(RESTORABLE_NODE, units={unit.unit: unit})}
+    seen = change_state(replace(CLUSTER_DOWN, nodes=nodes), manifests=(old, newest))
+    assert [gate.id for gate in list_restore_gates(REQUEST.settings, seen, old)] == gates
