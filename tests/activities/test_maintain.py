@@ -405,7 +405,7 @@ class TestAlarm:
 
     def test_without_the_alarm_a_file_that_stays_full_is_only_reported(self) -> None:
         bench = Bench()
-        assert (list(bench.run("disarm")), bench.acts) == (["tight"], [])
+        assert (list(bench.run("disarm")), bench.acts) == (["tight", "db_bytes"], [])
 
 
 def test_members_that_differ_afterwards_are_told() -> None:
