@@ -46,6 +46,8 @@ def test_etcd_starts_with_every_flag(minor, in_file, compaction, tmp_path):
         member.argv = edit.apply({"line": " ".join(member.argv)})["line"].split()
     try:
         cluster.start()
+        cluster.kill()
+        cluster.start()  # a member checks its data only if it has some
         with member.at() as etcd:
             etcd.compact(revision := max(etcd.put("key", b"1"), etcd.put("key", b"2")))
         with urllib.request.urlopen(f"{member.target.url}/metrics") as answer:
