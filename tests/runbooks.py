@@ -1,8 +1,11 @@
 """Write the console blocks of runbooks/ anew: `python -m tests.runbooks`."""
 
-from tests.support.runbook_commands import RUNBOOKS, make_console_blocks, rewrite_page
+from tests.support.runbook_commands import RUNBOOKS, make_console_blocks, rewrite_file, rewrite_page
 
 if __name__ == "__main__":
-    for name, lines in make_console_blocks().items():
-        page = RUNBOOKS / name
-        page.write_text(rewrite_page(page.read_text(), lines))
+    blocks = make_console_blocks()
+    for file in RUNBOOKS.rglob("*.md"):
+        text = file.read_text()
+        for name, lines in blocks.items():
+            text = rewrite_page(text, lines) if file == RUNBOOKS / f"{name}.md" else rewrite_file(text, name, lines)
+        file.write_text(text)

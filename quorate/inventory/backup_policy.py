@@ -197,7 +197,7 @@ class Backup(StrictModel):
     the store has none of this cluster."""
     default_source: Literal["moment", "backup"] | None = Field(default=None, exclude_if=is_unset)
     """With `moment` and `continuous`, a restore that names no source takes [the newest
-    moment](runbooks/variants/restore-moment.md#a-restore-without-a-source). Otherwise it takes the newest backup."""
+    moment](runbooks/variants/restore-sources.md#a-restore-without-a-source). Otherwise it takes the newest backup."""
     restore_from: ResourceName | None = Field(default=None, exclude_if=not_)
     """It names the lost cluster that this one replaces; `quorate init --from` writes it. While the machines are blank
     and the cluster has no backup of its own, `quorate`, `quorate inspect` and `quorate up --detach` advise [the

@@ -116,5 +116,5 @@ class Records(StrictModel):
     """The retention of the records of backups, verifications and prunes."""
 
     keep_routine: Annotated[Period, AfterValidator(check_keep_routine)]
-    """The daemon removes [records of routine runs](docs/reference/records.md#retention) that are older than this. The
+    """The daemon removes [records of routine runs](docs/reference/formats.md#retention) that are older than this. The
     minimum is one hour."""

@@ -37,7 +37,8 @@ class Drills(StrictModel):
     allowed: bool = False
     """With `true`, a drill may cause faults in this cluster."""
     kit: AbsolutePath | None = Field(default=None, exclude_if=is_unset)
-    """It is the path of the offline kit that the drill [`site-loss`](runbooks/variants/site-loss-drill.md) uses, on
+    """It is the path of the offline kit that the drill
+    [`site-loss`](runbooks/variants/restore-lost-site.md#the-drill-site-loss) uses, on
     the daemon's machine."""
     scenarios: dict[ResourceName, Annotated[DrillPolicy, BeforeValidator(expand_drill_age)]] = Field(default={})
     """It says for each scenario, by its name, how often you have to run it."""

@@ -241,7 +241,7 @@ class EtcdSettings(StrictModel):
     """It is the path of `etcdutl`. Before etcd 3.5, give the path of `etcdctl`."""
     programs: AbsolutePath | None = Field(default=None, exclude_if=is_unset)
     """It is a directory or a release archive of etcd on Quorate's machine. If no node has `etcdutl`, a backup [copies
-    it from there into the store](runbooks/variants/restore-tool.md#from-the-release-of-etcd). A
+    it from there into the store](runbooks/variants/restore-sources.md#from-the-release-of-etcd). A
     [sandbox](docs/operate/sandbox.md#on-k3s) gets `etcd` and `kube-apiserver` from there."""
     tls: Tls | None = None
     """It names the certificates with which Quorate connects to etcd."""
@@ -411,12 +411,12 @@ class Kubernetes(StrictModel):
     """It holds the kubeconfig of an administrator of the cluster."""
     api_urls: tuple[OriginUrl, ...] = Field(min_length=1)
     """It lists the URL of each API server, including those on [other
-    machines](docs/reference/kubernetes.md#api-servers-on-other-machines)."""
+    machines](docs/reference/init.md#api-servers-on-other-machines)."""
     api_servers: tuple[ApiServer, ...] = Field(default=(), exclude_if=is_unset)
     """It describes the API servers on machines without a member, so that Quorate can update their flags and
     certificates."""
     drain_members: bool = Field(default=True, exclude_if=bool)
-    """With `true`, `quorate maintain` [disconnects the API servers](runbooks/steps/maintain.md#the-drain) from a
+    """With `true`, `quorate maintain` [disconnects the API servers](runbooks/maintain.md#the-drain) from a
     member before it defragments that member."""
     undelete: Literal["exact", "through-api"] | None = Field(default=None, exclude_if=is_unset)
     """This is [the way](runbooks/undelete.md#the-two-ways) that `quorate undelete` takes by default. Without the

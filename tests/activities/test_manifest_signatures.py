@@ -18,7 +18,7 @@ from quorate.errors import BadInput, Denied
 from quorate.ssh_signatures import format_fingerprint, parse_signature
 from tests.support.demo_cluster import inventory
 from tests.support.manifests import manifest
-from tests.support.repository import ROOT
+from tests.support.pages import read_page
 from tests.support.signing import SIGNING_KEY
 from tests.support.surveyed_cluster import SurveyedCluster
 
@@ -59,7 +59,7 @@ def test_manifest_signature_can_be_verified_with_ssh_keygen(tmp_path: Path) -> N
     """With the commands that the runbook gives for it."""
     (tmp_path / "manifest.json").write_bytes(sign_manifest(manifest(), SIGNING_KEY).encode())
     (tmp_path / "trust").write_text(f"quorate {SIGNING_KEY.public_key}\n")
-    page = (ROOT / "runbooks/variants/restore-cases.md").read_text()
+    page = read_page("restore-cases")
     lines = re.findall(r"^(?:sed|printf) .+$", page, re.MULTILINE)
     assert len(lines) == 2
     by_hand = ["bash", "-ec", "\n".join(lines)]

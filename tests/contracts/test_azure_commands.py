@@ -21,7 +21,7 @@ from tests.support.azurite import ACCOUNT, CONTAINER, Azurite, confine_to_loopba
 from tests.support.etcd_processes import run_etcd, run_restored_etcd
 from tests.support.fast_command import QUORATE
 from tests.support.in_process_cli import Capture, InProcessCli
-from tests.support.repository import ROOT
+from tests.support.pages import read_page
 from tests.support.waiting import wait_until
 from worker.runtime.temporal_server import find_free_port
 from worker.service.doctor.check import WarningText
@@ -221,7 +221,7 @@ def test_daemon_backs_up_copies_logs_and_prunes_and_the_kit_reads_the_store(azur
 
 @pytest.mark.long
 def test_functions_of_the_page_put_list_get_and_remove(azurite: Azurite, tmp_path: Path) -> None:
-    page = (ROOT / "runbooks/guides/azure.md").read_text()
+    page = read_page("azure")
     (functions,) = re.findall(r"```sh\n(blob_request.*?)```", page, re.DOTALL)
     (tmp_path / "sas").write_text(f"?{azurite.make_sas()}\n")
     script = (

@@ -54,11 +54,10 @@ from tests.support.etcd_processes import (
     read_restored_revision,
     run_etcd,
 )
-from tests.support.repository import ROOT
+from tests.support.pages import read_page
 from tests.support.waiting import wait_until
 
 T = TypeVar("T")
-MANIFEST_PAGE = ROOT / "runbooks" / "guides" / "manifest.md"
 
 server = pytest.mark.server
 REAL = [*MINORS, pytest.param("3.6 tls", marks=server)]
@@ -299,10 +298,8 @@ def test_snapshot_taken_under_load_restores_to_its_revision(minor: str, tmp_path
 
 
 def read_at_once(db: Path) -> str:
-    """The content digest as runbooks/guides/manifest.md has it computed by hand."""
-    (script,) = re.findall(
-        r"cat > content.py <<'EOF'\n(.*?)^EOF$", MANIFEST_PAGE.read_text(), re.DOTALL | re.MULTILINE
-    )
+    """The content digest as `quorate page manifest` has it computed by hand."""
+    (script,) = re.findall(r"cat > content.py <<'EOF'\n(.*?)^EOF$", read_page("manifest"), re.DOTALL | re.MULTILINE)
     completed = subprocess.run([sys.executable, "-c", script, str(db)], capture_output=True, check=True, text=True)
     return completed.stdout.split()[0]
 

@@ -189,7 +189,7 @@ def test_runbook_makes_the_snapshot_of_a_moment_with_the_offline_kit(
     shutil.unpack_archive(cli.root / "kit.zip", home)
     shutil.rmtree(cli.root / "state")
     installation = (home / "README.md").read_text().partition("## 2. Install")[2].split("\n\n")[1]
-    section = (home / "runbooks/variants/restore-moment.md").read_text().partition("## With the offline kit")[2]
+    section = (home / "runbooks/variants/restore-sources.md").read_text().partition("## With the offline kit")[2]
     commands = section.partition("```sh\n")[2].partition("```")[0].replace("CLUSTER", "demo")
     path = os.pathsep.join((str(make_programs("3.6")), str(Path(sys.executable).resolve().parent), os.defpath))
     environment = {"PATH": path, "HOME": str(cli.root), "HOSTS": "", "PIP_DISABLE_PIP_VERSION_CHECK": "1"}

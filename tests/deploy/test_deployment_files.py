@@ -38,7 +38,7 @@ def test_chart_names_the_version_of_the_project() -> None:
 
 
 @pytest.mark.parametrize(
-    "path", [CHART / "Chart.yaml", CHART / "templates/NOTES.txt", ROOT / "docs/reference/helm.md"], ids=str
+    "path", [CHART / "Chart.yaml", CHART / "templates/NOTES.txt", ROOT / "docs/reference/container.md"], ids=str
 )
 def test_chart_says_not_to_run_in_the_protected_cluster(path: Path) -> None:
     assert "in the cluster that it protects" in " ".join(path.read_text().split())

@@ -18,11 +18,11 @@ from deploy.lab.s3 import connect_store
 from tests.support.e2e.inventory_edits import temporary_fields, write_fields
 from tests.support.e2e.journey import begin_journey
 from tests.support.e2e.labs import run_lab
-from tests.support.repository import ROOT
+from tests.support.pages import read_page
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
-PAGE = (ROOT / "runbooks/guides/stores.md").read_text()
+PAGE = read_page("stores")
 POLICIES = dict(zip(("smallest", "one prefix"), re.findall(r"```json\n(.*?)```", PAGE, re.DOTALL), strict=True))
 ROWS = [re.findall(r"s3:\w+", row) for row in re.findall(r"^\| (`s3:.*?) \|", PAGE, re.MULTILINE)]
 DELETE, LOCK = (next(row for row in ROWS if right in row) for right in ("s3:DeleteObject", "s3:PutObjectRetention"))

@@ -23,6 +23,7 @@ from tests.support.cluster_states import HEALTHY, NO_ANSWER, node_with_etcd
 from tests.support.command_lines import API_SERVER_UNIT, cluster_with_api_servers, node_with_flags
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.manifests import BACKUP_TIME
+from tests.support.pages import get_page_index
 from tests.support.repository import ROOT
 
 GIB = 2**30
@@ -207,7 +208,7 @@ def test_advice_names_existing_commands_and_pages(tmp_path: Path) -> None:
     assert pages
     pages |= {str(limit.page) for limit in FLAG_LIMITS if limit.page}
     names = {page.removeprefix("quorate page ").split()[0] for page in pages}
-    assert names - {each.id for each in found} <= {path.stem for path in (ROOT / "runbooks").rglob("*.md")}
+    assert names - {each.id for each in found} <= set(get_page_index().pages)
     assert all((ROOT / f"runbooks/alerts/{mark.alert}.md").exists() for mark in LATENCY_LIMITS)
     assert all(re.match(r"(quorate|ssh)", str(each.advice)) for each in found)
     assert len(ADVICE_RULES) == len(set(ADVICE_RULES))

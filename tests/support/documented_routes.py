@@ -1,11 +1,11 @@
-"""The routes that docs/reference/console-routes.md promises."""
+"""The routes that docs/reference/console.md promises."""
 
 import re
 from dataclasses import dataclass
 
 from tests.support.repository import ROOT
 
-ROUTES_PAGE = (ROOT / "docs/reference/console-routes.md").read_text()
+ROUTES_PAGE = (ROOT / "docs/reference/console.md").read_text().partition("\n## Routes of the console\n")[2]
 ROUTE_ROW = re.compile(r"^\| `(/\S*)` \|(.*?)\| (\w+) \| (?:\[`quorate (.*?)`\])?", re.MULTILINE)
 
 
@@ -20,6 +20,6 @@ class DocumentedRoute:
 
 DOCUMENTED_ROUTES = [
     DocumentedRoute(method, path, re.findall(r"`(\w+)`", names), right, command)
-    for method, text in zip(("GET", "POST"), ROUTES_PAGE.split("\n## Actions\n"), strict=True)
+    for method, text in zip(("GET", "POST"), ROUTES_PAGE.split("\n### Actions\n"), strict=True)
     for path, names, right, command in ROUTE_ROW.findall(text)
 ]

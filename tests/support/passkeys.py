@@ -70,5 +70,5 @@ def run_shell(script: str, directory: Path) -> subprocess.CompletedProcess:
 
 def read_auditor_commands() -> str:
     """Return the commands that the manual gives to an auditor."""
-    section = (ROOT / "docs/reference/signatures.md").read_text().partition("## Check the signature later")[2]
+    section = (ROOT / "docs/reference/formats.md").read_text().partition("## Check the signature later")[2]
     return re.search(r"```sh\n(.*?)```", section, re.DOTALL)[1]

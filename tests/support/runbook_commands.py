@@ -59,6 +59,7 @@ from tests.support.demo_plans import (
 from tests.support.repository import ROOT
 from tests.support.restore_on_fakes import ReadOnlyStore, healthy_machine
 from tests.support.services import memory_services
+from worker.service.page_files import MARKED_SECTION
 
 RUNBOOKS = ROOT / "runbooks"
 
@@ -97,12 +98,12 @@ MEMBER_DATA_HEADING = "From a member that does not run"
 
 
 VARIANT_PAGES = {
-    MEMBER_DATA_HEADING: "variants/restore-from-member.md",
-    REMOVED_NODE_HEADING: "variants/restore-without-node.md",
-    ABORTED_HEADING: "variants/restore-after-abort.md",
-    AUTHENTICATION_HEADING: "variants/restore-with-authentication.md",
-    IMAGE_TOOL_HEADING: "variants/restore-tool.md",
-    STORED_TOOL_HEADING: "variants/restore-tool.md",
+    MEMBER_DATA_HEADING: "restore-from-member",
+    REMOVED_NODE_HEADING: "restore-without-node",
+    ABORTED_HEADING: "restore-after-abort",
+    AUTHENTICATION_HEADING: "restore-with-authentication",
+    IMAGE_TOOL_HEADING: "restore-tool",
+    STORED_TOOL_HEADING: "restore-tool",
 }
 
 
@@ -272,13 +273,13 @@ def get_step_title(step: Step) -> str:
     return reword_step_title(step.title)
 
 
-def split_sections(page: str) -> list[str]:
-    """The page, cut before every `## `; joined they are the page again."""
-    return re.split(r"^(?=## )", page, flags=re.MULTILINE)
+def split_sections(page: str, mark: str = "##") -> list[str]:
+    """The page, cut before every heading with this mark; joined they are the page again."""
+    return re.split(f"^(?={mark} )", page, flags=re.MULTILINE)
 
 
 def get_title(section: str) -> str:
-    return section.partition("\n")[0].removeprefix("## ")
+    return section.partition("\n")[0].lstrip("#").strip()
 
 
 def list_console_lines(section: str) -> list[str]:
@@ -337,16 +338,23 @@ def make_blocks(rehearsal: StepRunner, steps: tuple[Step, ...]) -> dict[str, lis
 
 
 def make_console_blocks() -> dict[str, dict[str, list[str]]]:
-    """By path of a page below runbooks/, then by heading: the commands that Quorate runs there."""
-    blocks = {f"steps/{name}.md": lines for name, lines in make_page_blocks().items()}
+    """By name of a page, then by heading: the commands that Quorate runs there."""
+    blocks = {f"steps/{name}": lines for name, lines in make_page_blocks().items()}
     for heading, lines in make_restore_blocks().items():
-        blocks.setdefault(VARIANT_PAGES.get(heading, "steps/restore.md"), {})[heading] = lines
+        blocks.setdefault(VARIANT_PAGES.get(heading, "steps/restore"), {})[heading] = lines
     return blocks
 
 
-def rewrite_page(page: str, lines: dict[str, list[str]]) -> str:
+def rewrite_page(page: str, lines: dict[str, list[str]], mark: str = "##") -> str:
     """The same page with its console blocks made anew; a section that needs one and has none gets it at its end."""
-    return "".join(rewrite_section(section, lines.get(get_title(section), [])) for section in split_sections(page))
+    return "".join(rewrite_section(each, lines.get(get_title(each), [])) for each in split_sections(page, mark))
+
+
+def rewrite_file(text: str, name: str, lines: dict[str, list[str]]) -> str:
+    """The same file, in which the section that is marked as this page has its console blocks made anew."""
+    return MARKED_SECTION.sub(
+        lambda found: rewrite_page(found[0], lines, "###") if found[2] == name else found[0], text
+    )
 
 
 def rewrite_section(section: str, lines: list[str]) -> str:

@@ -11,6 +11,7 @@ from tests.support.page_ids import list_findings, list_gates
 from tests.support.repository import ROOT
 from worker.__main__ import run_command_line
 from worker.service.kit.wheels import list_pages
+from worker.service.page_files import LINK, split_pages
 from worker.service.page_index import read_page_index
 
 pytestmark = pytest.mark.slow
@@ -22,16 +23,39 @@ pytestmark = pytest.mark.slow
         ("EtcdFsyncSlow", "alerts/EtcdFsyncSlow.md"),
         ("etcdfsyncslow", "alerts/EtcdFsyncSlow.md"),
         ("runbooks/alerts/EtcdFsyncSlow.md", "alerts/EtcdFsyncSlow.md"),
-        ("replace-member", "replace-member.md"),
         ("restore", "restore.md"),
         ("steps/restore", "steps/restore.md"),
         ("../gates/restore.md", "gates/restore.md"),
-        ("variants/restore-cases.md", "variants/restore-cases.md"),
+        ("guides/needs.md", "guides/needs.md"),
     ],
 )
 def test_page_is_printed_by_name_or_path(capsys: pytest.CaptureFixture[str], name: str, file: str) -> None:
     assert run_command_line(["page", name]) == 0
-    assert capsys.readouterr().out == (ROOT / "runbooks" / file).read_text().rstrip() + "\n"
+    printed, text = capsys.readouterr().out, (ROOT / "runbooks" / file).read_text()
+    assert LINK.sub("", printed) == LINK.sub("", text).rstrip() + "\n"
+
+
+def test_marked_section_is_a_page_of_its_own_and_links_lead_to_it() -> None:
+    steps = "## The steps\n<!-- page: steps/tidy -->\n\nSee [why](#why) and [one](#1-claim).\n\n### 1. Claim\n"
+    files = {"tidy.md": f"# Tidy\n\n## Why\n\n{steps}", "guides/a.md": "# A\n[one](../tidy.md#1-claim)\n"}
+    further = "## Further pages\n\n- The steps: [`quorate page steps/tidy`](steps/tidy.md)\n"
+    assert split_pages(files) == {
+        "tidy.md": f"# Tidy\n\n## Why\n\n{further}",
+        "steps/tidy.md": "# The steps\n\nSee [why](../tidy.md#why) and [one](#1-claim).\n\n## 1. Claim\n",
+        "guides/a.md": "# A\n[one](../steps/tidy.md#1-claim)\n",
+    }
+
+
+def test_case_of_a_restore_is_printed_without_the_other_cases(capsys: pytest.CaptureFixture[str]) -> None:
+    assert run_command_line(["page", "restore-from-member"]) == 0
+    text = capsys.readouterr().out
+    assert ("--from-member" in text, "<!-- page" in text, "With the offline kit" in text) == (True, False, False)
+
+
+def test_no_two_pages_have_the_same_name() -> None:
+    files = {path: file.read_text() for path, file in list_pages().items()}
+    marks = sum(text.count("<!-- page") for text in files.values())
+    assert len(read_page_index(list_pages()).pages) == len(files) + marks
 
 
 def test_distributions_page_names_backup_commands_for_talos(capsys: pytest.CaptureFixture[str]) -> None:
@@ -43,8 +67,8 @@ def test_distributions_page_names_backup_commands_for_talos(capsys: pytest.Captu
 def test_json_lists_every_page_gate_and_finding(capsys: pytest.CaptureFixture[str]) -> None:
     assert run_command_line(["page", "-o", "json"]) == 0
     listed = json.loads(capsys.readouterr().out)
-    stems = sorted(path.stem for path in (ROOT / "runbooks").rglob("*.md"))
-    assert sorted(name.rpartition("/")[2] for name in listed["pages"]) == stems
+    stems = {path.stem for path in (ROOT / "runbooks").rglob("*.md")}
+    assert {name.rpartition("/")[2] for name in listed["pages"]} >= {*stems, "restore-moment"}
     assert (listed["gates"], listed["findings"]) == (sorted(list_gates()), sorted(list_findings()))
 
 

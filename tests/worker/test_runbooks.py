@@ -1,7 +1,7 @@
 """The pages in runbooks/ say what the code does, or one of these fails.
 
 - `NAME.md` says when to use a runbook, then "With Quorate", "By hand" and "When it stops".
-- `steps/NAME.md` has a heading for each step of the plan, and the commands that Quorate runs.
+- The page `steps/NAME` has a heading for each step of the plan, and the commands that Quorate runs.
 - `gates/*.md` and `findings/*.md` have one section for each gate and finding, headed by its id in backticks.
 """
 
@@ -19,6 +19,7 @@ from quorate.runbooks import backup, list_runbooks, restore
 from tests.support.demo_cluster import LIVE
 from tests.support.demo_plans import plan
 from tests.support.page_ids import list_findings, list_gates
+from tests.support.pages import read_page
 from tests.support.repository import ROOT
 from tests.support.restore_on_fakes import healthy_machine
 from tests.support.runbook_commands import (
@@ -32,6 +33,7 @@ from tests.support.runbook_commands import (
     list_console_lines,
     make_console_blocks,
     make_restore_blocks,
+    rewrite_file,
     rewrite_page,
     split_sections,
     step_heading,
@@ -41,12 +43,8 @@ from worker.daemon.temporal.registry import WORKFLOWS
 STEPS = {each.name: each.steps for each in list_runbooks()}
 OTHER_PAGES = {"restore-kubeadm", "restore-systemd", "errors"}
 MAIN_HEADINGS = ["With Quorate", "By hand", "When it stops"]
-RESTORE_STEPS_PAGE = "steps/restore.md"
+RESTORE_STEPS_PAGE = "steps/restore"
 RECORDED_SCREEN = re.compile(r"^<!-- screen: [\w-]+ -->\n```console$", re.MULTILINE)
-
-
-def read_page(name: str) -> str:
-    return (RUNBOOKS / name).read_text()
 
 
 def list_sections(pattern: str) -> list[tuple[str, str]]:
@@ -92,27 +90,27 @@ def test_scheduled_runbook_pages_describe_the_schedule() -> None:
     names = [each.__temporal_workflow_definition.name for each in WORKFLOWS]
     due = [name.removesuffix(".due") for name in names if name.endswith(".due")]
     assert due
-    assert [name for name in due if "## On a schedule" not in read_page(f"{name}.md")] == []
+    assert [name for name in due if "## On a schedule" not in read_page(name)] == []
 
 
 @pytest.mark.parametrize("name", sorted(STEPS))
 class TestPage:
     def test_runbook_begins_with_when_and_losses(self, name: str) -> None:
-        bold = re.findall(r"^(?:- )?\*\*(.+?)\.?\*\*", split_sections(read_page(f"{name}.md"))[0], re.MULTILINE)
+        bold = re.findall(r"^(?:- )?\*\*(.+?)\.?\*\*", split_sections(read_page(name))[0], re.MULTILINE)
         assert bold[:4] == ["When", "Not when", "You lose", "You keep"]
 
     def test_runbook_has_commands_with_quorate_then_by_hand_then_stops(self, name: str) -> None:
-        headings = re.findall(r"^## (.+)$", read_page(f"{name}.md"), re.MULTILINE)
+        headings = re.findall(r"^## (.+)$", read_page(name), re.MULTILINE)
         assert [each for each in headings if each in MAIN_HEADINGS] == MAIN_HEADINGS
         assert headings[0] == MAIN_HEADINGS[0]
 
     def test_runbook_leaves_guarded_commands_to_its_page_of_steps(self, name: str) -> None:
-        page = read_page(f"{name}.md")
+        page = read_page(name)
         assert "```console" not in RECORDED_SCREEN.sub("", page)
         assert f"](steps/{name}.md" in page
 
     def test_headings_of_steps_are_the_printed_titles(self, name: str) -> None:
-        headings = re.findall(r"^## (\d+)\. (.+)$", read_page(f"steps/{name}.md"), re.MULTILINE)
+        headings = re.findall(r"^## (\d+)\. (.+)$", read_page(f"steps/{name}"), re.MULTILINE)
         assert headings == [(str(number), get_step_title(step)) for number, step in enumerate(STEPS[name], 1)]
 
 
@@ -130,6 +128,12 @@ class TestConsole:
         spoilt = page.replace(" --bump-revision 1000000000", "").replace("$ sync -d /var/lib/etcd\n", "")
         assert spoilt != page
         assert rewrite_page(spoilt, make_console_blocks()[RESTORE_STEPS_PAGE]) == page
+
+    def test_make_runbooks_changes_only_the_marked_section_of_a_file(self) -> None:
+        text = (RUNBOOKS / "tidy.md").read_text().replace("## By hand\n", "## By hand\n```console\n$ kept\n```\n")
+        spoilt = text.replace("$ sync -d /var/lib/etcd\n", "")
+        assert spoilt != text
+        assert rewrite_file(spoilt, "steps/tidy", make_console_blocks()["steps/tidy"]) == text
 
     def test_recorded_commands_equal_commands_run_on_machine(self, tmp_path: Path) -> None:
         whole = StepRunner(tmp_path)
@@ -185,7 +189,7 @@ class TestConsole:
 
     def test_backup_page_has_no_commands_for_nodes(self) -> None:
         assert {step.place for step in backup.BACKUP_STEPS} == {"cluster"}
-        assert "```console" not in read_page("steps/backup.md")
+        assert "```console" not in read_page("steps/backup")
 
 
 class TestManualSteps:
@@ -248,7 +252,7 @@ class TestFindings:
         assert [id_ for id_, text in list_sections("findings/*.md") if not all(each in text for each in labels)] == []
 
 
-@pytest.mark.parametrize("name", ["restore-systemd.md", "restore-kubeadm.md"])
+@pytest.mark.parametrize("name", ["restore-systemd", "restore-kubeadm"])
 def test_restore_by_hand_fits_two_screens(name: str) -> None:
     lines = read_page(name).splitlines()
     assert len(lines) <= 120
@@ -257,7 +261,7 @@ def test_restore_by_hand_fits_two_screens(name: str) -> None:
 
 @pytest.mark.parametrize("name", ["restore-systemd", "restore-kubeadm"])
 def test_restore_page_leads_to_restore_by_hand_at_its_top_and_under_by_hand(name: str) -> None:
-    top, *sections = split_sections(read_page("restore.md"))
+    top, *sections = split_sections(read_page("restore"))
     (by_hand,) = (each for each in sections if get_title(each) == "By hand")
     for text in (top, by_hand):
         assert f"]({name}.md)" in text

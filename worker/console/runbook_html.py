@@ -1,6 +1,5 @@
 """Render the Markdown of a runbook as HTML. HTML in the source stays text, and no image is loaded."""
 
-import re
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -9,6 +8,7 @@ from itertools import pairwise
 from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
+from worker.service.page_files import make_anchor
 from worker.service.page_index import PageIndex, get_page_name
 
 MARKDOWN = MarkdownIt("commonmark", {"html": False, "breaks": True}).enable("table").disable("image")
@@ -49,7 +49,7 @@ def add_anchors(tokens: Sequence[Token]) -> list[tuple[str, str, str]]:
     for opening, inline in pairwise(tokens):
         if opening.type == "heading_open":
             text = "".join(each.content for each in inline.children or ())
-            stem = re.sub(r"[^\w -]", "", text.lower()).replace(" ", "-")
+            stem = make_anchor(text)
             opening.attrs["id"] = anchor = f"{stem}-{counts[stem]}" if counts[stem] else stem
             counts[stem] += 1
             headings.append((opening.tag, anchor, text))

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from quorate.advice import advise
 from quorate.errors import BadInput
+from worker.service.page_files import split_pages
 
 # Their pages are named with the folder, because `steps/restore` and `gates/restore` stand beside `restore`.
 NAMED_FOLDERS = ("steps", "gates", "findings", "checks")
@@ -16,6 +17,15 @@ SECTION_KINDS = ("findings", "gates", "errors", "checks")
 # The words that describe a backup lead to one page, unless a gate, a finding or an error has that id.
 OUTCOMES_PAGE = "backup-outcomes"
 BACKUP_OUTCOMES = ("verified", "degraded", "suspect", "failed", "proved", "unsound", "quarantined", "usable")
+# Released versions accept these names, whose pages are now parts of others.
+FORMER_NAMES_BY_PAGE = {
+    "findings/backups": ("findings/change-log",),
+    "gates/cluster": ("gates/preflight",),
+    "gates/members": ("gates/replace-member", "gates/scale", "gates/start-member", "gates/update-member"),
+    "gates/restore": ("gates/lost-site",),
+    "gates/rolling": ("gates/maintain", "gates/rotate-authority", "gates/rotate-certificates", "gates/upgrade"),
+    "gates/servers": ("gates/stand-ins",),
+}
 FOLDER_TITLES = {
     "": "Runbooks",
     "variants": "Special cases of a restore",
@@ -94,7 +104,9 @@ class PageIndex:
             name: [PagePart(name, text), *by_kind.get(f"checks/{name}", ())] for name, text in self.pages.items()
         }
         outcomes = dict.fromkeys(BACKUP_OUTCOMES, pages[OUTCOMES_PAGE]) if OUTCOMES_PAGE in pages else {}
-        return {**outcomes, **{id_: self.list_sections(id_) for id_ in self.list_ids()}, **by_kind, **pages}
+        former = {name: parts for page, parts in pages.items() for name in FORMER_NAMES_BY_PAGE.get(page, ())}
+        by_id = {id_: self.list_sections(id_) for id_ in self.list_ids()}
+        return {**former, **outcomes, **by_id, **by_kind, **pages}
 
     def get_section(self, kind: str, id_: str) -> PagePart:
         return PagePart(self.section_pages[kind, id_], self.sections[kind][id_])
@@ -130,10 +142,10 @@ def join_parts(parts: list[PagePart]) -> str:
 
 
 def read_page_index(files: dict[str, Path]) -> PageIndex:
-    """Read the pages, which are given by their paths below runbooks/."""
+    """Read the pages from the files, which are given by their paths below runbooks/."""
     index = PageIndex({}, {}, {kind: {} for kind in SECTION_KINDS}, {})
-    for path, file in files.items():
-        name, text = get_page_name(path), file.read_text(encoding="utf-8")
+    for path, text in split_pages({path: file.read_text(encoding="utf-8") for path, file in files.items()}).items():
+        name = get_page_name(path)
         index.pages[name], index.folders[name] = text, path.rpartition("/")[0]
         if (kind := name.partition("/")[0]) in SECTION_KINDS:
             for each in SECTION.finditer(text):

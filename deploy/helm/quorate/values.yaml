@@ -1,4 +1,4 @@
-# Do not install this chart in the cluster that Quorate protects. docs/reference/helm.md explains the values.
+# Do not install this chart in the cluster that Quorate protects. docs/reference/container.md explains the values.
 
 # No image is published. Build deploy/container/Dockerfile, and push it to a registry of your own.
 image:

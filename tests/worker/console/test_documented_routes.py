@@ -1,4 +1,4 @@
-"""docs/reference/console-routes.md says what the console serves."""
+"""docs/reference/console.md says what the console serves."""
 
 import inspect
 import re

@@ -1,0 +1,15 @@
+"""The pages of runbooks/, as `quorate page` prints them."""
+
+from functools import cache
+
+from worker.service.kit.wheels import list_pages
+from worker.service.page_index import PageIndex, read_page_index
+
+
+@cache
+def get_page_index() -> PageIndex:
+    return read_page_index(list_pages())
+
+
+def read_page(name: str) -> str:
+    return get_page_index().pages[name]
