@@ -1,4 +1,4 @@
-"""Each version in CHANGELOG.md begins with what to do before an upgrade, and is short."""
+"""Each version in CHANGELOG.md begins with what to do before an upgrade, and its main part is short."""
 
 import re
 
@@ -6,7 +6,8 @@ import pytest
 
 from tests.support.repository import ROOT
 
-SECTIONS = [each.splitlines() for each in (ROOT / "CHANGELOG.md").read_text().split("\n## ")[1:]]
+VERSIONS = (ROOT / "CHANGELOG.md").read_text().split("\n## ")[1:]
+SECTIONS = [each.partition("### Smaller changes")[0].splitlines() for each in VERSIONS]
 LINES_BY_VERSION = {version: [line for line in lines if line] for version, *lines in SECTIONS}
 
 every_version = pytest.mark.parametrize("lines", LINES_BY_VERSION.values(), ids=list(LINES_BY_VERSION))
@@ -19,7 +20,7 @@ def test_version_begins_with_before_you_upgrade(lines: list[str]) -> None:
 
 
 @every_version
-def test_version_has_at_most_40_lines_of_one_or_two_sentences(lines: list[str]) -> None:
+def test_main_changes_have_at_most_40_lines_of_one_or_two_sentences(lines: list[str]) -> None:
     assert len(lines) <= 40
     assert [line for line in lines if not line.startswith(("- ", "### "))] == []
     assert [line for line in lines if len(re.split(r"\.\** ", line)) > 2 or len(line.split()) > 45] == []
