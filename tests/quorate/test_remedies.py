@@ -125,7 +125,7 @@ def test_window_may_span_midnight() -> None:
 
 
 def test_page_names_every_fault_and_guard() -> None:
-    page = (ROOT / "docs/reference/daemon.md").read_text()
+    page = (ROOT / "docs/operate/remedies.md").read_text()
     assert [name for name in (*FaultKind, *(each.id for each in REMEDY_GUARDS)) if f"| `{name}`" not in page] == []
 
 
