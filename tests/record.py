@@ -1,6 +1,6 @@
 """Record the histories that `test_replay` replays: `python -m tests.record DIRECTORY [KIND/ENDING...]`.
 
-Every ending of every runbook, from the real workflows on the real server against machines of memory.
+Every ending of every runbook, from the real workflows on the real server against in-memory machines.
 """
 
 import asyncio

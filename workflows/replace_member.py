@@ -39,5 +39,7 @@ class ReplaceMember(PlannedOperation):
         if self.plan is None or self.plan.chosen.replaced is None:
             return ()
         chosen = self.plan.chosen
-        shares = tuple(each for each in chosen.shares if chosen.replaced and each.member == chosen.replaced.member)
-        return describe_data_locations(replace(self.plan, chosen=replace(chosen, shares=shares)), self.all_steps)
+        node_plans = tuple(
+            each for each in chosen.shares if chosen.replaced and each.member == chosen.replaced.member
+        )
+        return describe_data_locations(replace(self.plan, chosen=replace(chosen, shares=node_plans)), self.all_steps)

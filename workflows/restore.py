@@ -110,7 +110,7 @@ class Restore(PlannedOperation):
     def list_hold_notes(self, note: str) -> tuple[str, ...]:
         """Add that started members look dead from outside, which would make a rollback seem right."""
         started = [each.host for each in self.steps if (each.id, each.state) == ("start", "done")]
-        has_firewall = self.plan and all(share.clients.firewall for share in self.plan.chosen.shares)
+        has_firewall = self.plan and all(node_plan.clients.firewall for node_plan in self.plan.chosen.shares)
         if not started or not has_firewall or any(each.id in {"admit", "undo-start"} for each in self.steps):
             return super().list_hold_notes(note)
         closed = f"the restored etcd has started on {', '.join(sorted(started))}; clients stay out until `admit`"

@@ -76,12 +76,12 @@ class PruneActivities:
     ) -> tuple[tuple[RetentionDecision, ...], tuple[StrayDirectory, ...], tuple[str, ...]]:
         """Return the decision for every snapshot, stray directories, and keys that only have hidden versions."""
         index = self.services.read_backup_index(store, request.store, request.cluster)
-        hidden = self._hidden(store, request.cluster)
+        hidden = self._list_hidden_keys(store, request.cluster)
         now = datetime.fromtimestamp(self.services.clock.time(), UTC)
         doubted = find_untrusted_backups(index.manifests, request.trust, self.services.signatures)
         around = RetentionContext(
             doubted=doubted,
-            used=self._used(store, request.cluster),
+            used=self._find_backups_in_use(store, request.cluster),
             now=now,
             needed=self._find_backups_for_moments(store, request, index.sound(doubted)),
         )
@@ -138,21 +138,23 @@ class PruneActivities:
             **find_backups_for_moments(index, signed, request.keep_s, now),
         }
 
-    def _hidden(self, store: ObjectStore, cluster: str) -> tuple[str, ...]:
+    def _list_hidden_keys(self, store: ObjectStore, cluster: str) -> tuple[str, ...]:
         """List keys with hidden versions; empty if the store lists no versions, which prevents no removal."""
         try:
             return list_hidden_objects(store, cluster)
         except QuorateError:
             return ()
 
-    def _used(self, store: ObjectStore, cluster: str) -> Mapping[str, str]:
+    def _find_backups_in_use(self, store: ObjectStore, cluster: str) -> Mapping[str, str]:
         return {**find_used_snapshots(store, cluster), **find_snapshots_in_use(self.operations, cluster)}
 
     def _in_use(self, store: ObjectStore, cluster: str, directory: str) -> str:
         """Return the restore that has been planned with this snapshot since the decision, or an empty text."""
         mine = strip_revision(get_snapshot_id(directory))
         uses = (
-            (id_, operation) for id_, operation in self._used(store, cluster).items() if strip_revision(id_) == mine
+            (id_, operation)
+            for id_, operation in self._find_backups_in_use(store, cluster).items()
+            if strip_revision(id_) == mine
         )
         return next((f"{operation} uses {id_}" for id_, operation in uses), "")
 

@@ -71,7 +71,9 @@ class VerifyActivities:
     def _due(self, store: ObjectStore, request: VerifyRequest) -> DueVerifications:
         index = self.services.read_backup_index(store, request.store, request.cluster)
         now = datetime.fromtimestamp(self.services.clock.time(), UTC)
-        return find_due_verifications(index, request.verify_within_s, self._doubted(index.manifests, request), now)
+        return find_due_verifications(
+            index, request.verify_within_s, self._find_untrusted(index.manifests, request), now
+        )
 
     def _verify(self, task: VerifyStepInput, ticket: Ticket, tick: Heartbeat) -> VerifyResult:
         request = task.request
@@ -99,7 +101,7 @@ class VerifyActivities:
                 unread[id_] = str(error)
         if task.due.snapshots:  # they have new marks
             index = self.services.read_backup_index(store, request.store, request.cluster)
-        good = get_newest_counting_id(index, self._doubted(index.manifests, request))
+        good = get_newest_counting_id(index, self._find_untrusted(index.manifests, request))
         result = build_verify_result(task, sound, broken, unread, good, bundles)
         if not request.proves_log:
             return result
@@ -109,7 +111,7 @@ class VerifyActivities:
             result, LogProver(self.services, log, tick).prove_due_parts(include_proved=include_proved)
         )
 
-    def _doubted(self, manifests: tuple[Manifest, ...], request: VerifyRequest) -> Mapping[str, str]:
+    def _find_untrusted(self, manifests: tuple[Manifest, ...], request: VerifyRequest) -> Mapping[str, str]:
         return find_untrusted_backups(manifests, request.trust, self.services.signatures)
 
     def _mark(self, store: ObjectStore, manifest: Manifest, kind: MarkKind, ticket: Ticket, reason: str = "") -> None:

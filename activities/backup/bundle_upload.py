@@ -53,7 +53,7 @@ class BundleActivities:
             if not nodes:
                 return StoredBundle(findings=(f"no bundle was stored: {'; '.join(silent)}; {BUNDLE_OFF_HINT}",))
             tick("storing the bundle")
-            stored = self._stored(task, ticket, nodes, tick)
+            stored = self._store_bundle(task, ticket, nodes, tick)
         except QuorateError as error:
             return StoredBundle(findings=(f"no bundle was stored: {error}",))
         found = tuple(f"the bundle has no files of {each}" for each in silent)
@@ -73,7 +73,7 @@ class BundleActivities:
             ),
         )
 
-    def _stored(
+    def _store_bundle(
         self, task: BackupStepInput, ticket: Ticket, nodes: tuple[NodeBundle, ...], tick: Heartbeat
     ) -> StoredBundle:
         """Store the bundle. Every attempt has its own key, so that objects of a failed attempt have no effect."""
@@ -121,9 +121,9 @@ class NodeFileReader:
 
         seen = self.services.hosts.survey(node, self.wanted.look)
         units = bundle.parse_unit_blocks(printed(bundle.build_unit_query(self.wanted, seen)).decode(errors="replace"))
-        return self._fetched(node, seen, units, printed)
+        return self._fetch_node_bundle(node, seen, units, printed)
 
-    def _fetched(
+    def _fetch_node_bundle(
         self, node: Node, seen: NodeState, units: dict[str, dict[str, str]], printed: Callable[[Command], bytes]
     ) -> NodeBundle:
         flags = bundle.collect_program_flags(seen, self.wanted.etcd)
@@ -143,7 +143,7 @@ class NodeFileReader:
         files, users, groups = bundle.parse_file_listing(printed(command).decode(errors="replace"))
         kept = tuple(each for each in files if self.wanted.ca_keys or not bundle.is_ca_key(each.path, signing))
         fit, large = bundle.select_files_by_size(bundle.order_by_need(self.wanted, kept))
-        packed = self._packed([each.path for each in fit], printed)
+        packed = self._read_files([each.path for each in fit], printed)
         # A file that an argument names may name others, as the kubeconfig of a webhook does.
         for find_paths in (partial(bundle.find_argument_paths, self.wanted), bundle.find_referenced_paths):
             settings = (each for each in packed if not bundle.is_workload(self.wanted, each.path))
@@ -159,10 +159,12 @@ class NodeFileReader:
             kept_too = (each for each in named if self.wanted.ca_keys or not bundle.is_ca_key(each.path, signing))
             fit, large_too = bundle.select_files_by_size(bundle.order_by_need(self.wanted, (*fit, *kept_too)))
             files, large = (*files, *named), (*large, *large_too)
-            packed = self._packed([each.path for each in fit], printed)
-        return self._told(node, seen, units, self._without_authorities(packed), flags, users, groups, large)
+            packed = self._read_files([each.path for each in fit], printed)
+        return self._build_node_bundle(
+            node, seen, units, self._without_authorities(packed), flags, users, groups, large
+        )
 
-    def _packed(self, files: list[str], printed: Callable[[Command], bytes]) -> tuple[PackedFile, ...]:
+    def _read_files(self, files: list[str], printed: Callable[[Command], bytes]) -> tuple[PackedFile, ...]:
         return unpack_tar(printed(build_tar_command(files, self.wanted.directories)))
 
     def _without_authorities(self, packed: tuple[PackedFile, ...]) -> tuple[PackedFile, ...]:
@@ -174,7 +176,7 @@ class NodeFileReader:
             each for each in packed if not each.data or not self.services.certificates.signs(each.data, pems)
         )
 
-    def _told(
+    def _build_node_bundle(
         self,
         node: Node,
         seen: NodeState,
@@ -195,7 +197,7 @@ class NodeFileReader:
             "machine": seen.machine,
             "architecture": seen.architecture,
             "flags": {
-                name: {k: mask_flag_value(k, v) for k, v in told.items()} for name, told in sorted(flags.items())
+                name: {k: mask_flag_value(k, v) for k, v in values.items()} for name, values in sorted(flags.items())
             },
             "programs": locate_programs(seen),
             "units": units,

@@ -77,12 +77,12 @@ class PrefixCounter:
         self.keys += len(page)
 
     def live(self) -> dict[str, LiveKeys]:
-        told = {
+        largest = {
             name: LiveKeys(self.by_prefix[name], self.leased_by_prefix[name])
             for name in select_largest_prefixes(self.by_prefix)
         }
         rest = LiveKeys(
-            self.keys - sum(each.keys for each in told.values()),
-            self.leased - sum(each.leased for each in told.values()),
+            self.keys - sum(each.keys for each in largest.values()),
+            self.leased - sum(each.leased for each in largest.values()),
         )
-        return told | ({OTHER_PREFIXES: rest} if rest.keys else {})
+        return largest | ({OTHER_PREFIXES: rest} if rest.keys else {})

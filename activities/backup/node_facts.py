@@ -60,7 +60,7 @@ class PendingNodeFacts:
             if any(each.exception() is None for each in done):
                 limit_s = min(self.longest_s, 2 * (time.monotonic() - self.began) + ANSWER_MARGIN_S)
 
-    def told(self) -> NodeInformation:
+    def collect_answers(self) -> NodeInformation:
         """Return the answers. A node that has not answered after a short wait counts as silent."""
         self.wait_for_answers()
         heard = {name: get_node_answer(future) for name, future in self.answers.items()}

@@ -31,9 +31,9 @@ class CopyActivities:
     def copy(self, task: BackupStepInput) -> BackupResult:
         """Copy to every store. A refusal is a finding, because the backup and the other copies exist."""
         ticket = build_ticket(task)
-        return self._copied(task, ticket, self.services.tick)
+        return self._copy_backup(task, ticket, self.services.tick)
 
-    def _copied(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> BackupResult:
+    def _copy_backup(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> BackupResult:
         assert task.result, "copied before it was published"
         assert task.streamed, "published before it was streamed"
         source = self.services.stores.at(task.request.store, ticket)

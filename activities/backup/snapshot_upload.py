@@ -124,7 +124,7 @@ class SnapshotActivities:
         put, (index, before) = run_both(
             lambda: self._for_attempt(ticket).upload(task, ticket, self.services.tick), read_earlier_backups
         )
-        nodes = asked.told()
+        nodes = asked.collect_answers()
         dating = list_time_corrections(index.manifests, put.started, nodes.clock_error_s)
         return replace(put, nodes=nodes, before=before, unchecked=(*put.unchecked, *dating))
 
@@ -172,7 +172,7 @@ class SnapshotActivities:
             dating = list_time_corrections(tuple(earlier), streamed.started, 0.0)
             return replace(streamed, unchecked=(*streamed.unchecked, *dating))
 
-        return self._proved(task, put, self._proof, ticket, tick)
+        return self._store_and_read_back(task, put, self._proof, ticket, tick)
 
     def imported(
         self,
@@ -188,9 +188,9 @@ class SnapshotActivities:
             stored = self._put(task, source.chunks, source.taken, source.revision, ticket, tick)
             return replace(stored, unchecked=(*stored.unchecked, STATED_TIME)) if source.is_time_stated else stored
 
-        return self._proved(task, put, self._read_back, ticket, tick, track_step=track_step)
+        return self._store_and_read_back(task, put, self._read_back, ticket, tick, track_step=track_step)
 
-    def _proved(
+    def _store_and_read_back(
         self,
         task: BackupStepInput,
         put: Callable[[], StreamedSnapshot],
@@ -313,7 +313,7 @@ class SnapshotActivities:
         request, choice = task.request, get_choice(task)
         store = self.services.stores.at(request.store, ticket)
         place = request.store.place
-        name, sealed = self._sealed(request.recipients)
+        name, sealed = self._choose_encryption(request.recipients)
         where = format_snapshot_directory(
             request.cluster, choice.cluster_id, datetime.fromtimestamp(started, UTC), floor
         )
@@ -350,7 +350,9 @@ class SnapshotActivities:
             unchecked=stored.unchecked,
         )
 
-    def _sealed(self, recipients: tuple[str, ...]) -> tuple[str, Callable[[Iterator[bytes]], Iterator[bytes]]]:
+    def _choose_encryption(
+        self, recipients: tuple[str, ...]
+    ) -> tuple[str, Callable[[Iterator[bytes]], Iterator[bytes]]]:
         """Return the suffix of the object and the function that encrypts it. Keys are tested before etcd is asked."""
         if not recipients:
             return SNAPSHOT_FILE, lambda chunks: chunks

@@ -100,14 +100,14 @@ def read_disks(
         return dict(zip((each.name for each in targets), pool.map(partial(read_disk, disks), targets), strict=True))
 
 
-def note_unwatched_disk(told: Mapping[str, DiskStats | NoAnswer | None], name: str) -> tuple[str, ...]:
+def note_unwatched_disk(disks: Mapping[str, DiskStats | NoAnswer | None], name: str) -> tuple[str, ...]:
     """Note that the disk is not watched; the backup is valid all the same."""
-    why = told[name]
+    why = disks[name]
     return (
         (f"the disk latency of {name} is not measured during the stream: {why}",) if isinstance(why, NoAnswer) else ()
     )
 
 
-def find_defragmenting(told: Mapping[str, DiskStats | NoAnswer | None]) -> frozenset[str]:
+def find_defragmenting(disks: Mapping[str, DiskStats | NoAnswer | None]) -> frozenset[str]:
     """Return the members that report a running defragmentation."""
-    return frozenset(name for name, said in told.items() if isinstance(said, DiskStats) and said.defragmenting)
+    return frozenset(name for name, said in disks.items() if isinstance(said, DiskStats) and said.defragmenting)

@@ -181,7 +181,10 @@ class ProgramUpload:
         sent, packed = StreamChecksum(), StreamChecksum()
         self.store.put(key, packed.of(compress_zstd(sent.of(self._program()))), self.tick)
         laid = self._laid(key)
-        if (laid.program.told, laid.packed.told) != (sent.told, packed.told):
+        if (laid.program.size_and_sha256, laid.packed.size_and_sha256) != (
+            sent.size_and_sha256,
+            packed.size_and_sha256,
+        ):
             raise Corrupt(f"the store returned other data than was written to {key}")
         return laid
 
@@ -195,7 +198,7 @@ class ProgramUpload:
             laid = self._laid(key)
         except (Corrupt, Missing):
             return None
-        return laid if laid.program.told == here.told else None
+        return laid if laid.program.size_and_sha256 == here.size_and_sha256 else None
 
     def _laid(self, key: str) -> StoredProgram:
         laid = StoredProgram(key, StreamChecksum(), StreamChecksum())

@@ -104,12 +104,12 @@ class CachedBackupIndex:
         self.manifests_by_key = load_cached_manifests(found)
         if {each.key for each in select_manifests(found.listing)} != self.manifests_by_key.keys():
             return None  # only the store can tell why a manifest is not trusted
-        shelf = build_backup_index(found.listing, {key: each.manifest for key, each in self.manifests_by_key.items()})
-        if found.older and any(age(each)[0] > self.clock() for each in shelf.manifests[-1:]):
+        index = build_backup_index(found.listing, {key: each.manifest for key, each in self.manifests_by_key.items()})
+        if found.older and any(age(each)[0] > self.clock() for each in index.manifests[-1:]):
             return None  # they were selected by the times in their names, and a clock was wrong
         restores = sum(is_restore_outcome(each.key) for each in found.listing)
         return ComparedIndex(
-            replace(shelf, strays={}) if found.older else shelf, found.compared, found.older, restores
+            replace(index, strays={}) if found.older else index, found.compared, found.older, restores
         )
 
     @property
@@ -118,14 +118,14 @@ class CachedBackupIndex:
         return bool(self._recall(1).listing)
 
     def find_distrust_reasons(
-        self, shelf: BackupIndex, trusted: tuple[str, ...], why_not: Callable[[Manifest], str]
+        self, index: BackupIndex, trusted: tuple[str, ...], why_not: Callable[[Manifest], str]
     ) -> Mapping[str, str]:
         """Return the same as `find_untrusted_backups`. The result for a manifest and these keys is cached."""
         if not trusted:
             return {}
         trust, known = digest_trusted_keys(trusted), self.manifests_by_key or {}
-        said = {each.manifest_key: self._get_cached_verdict(each, trust) for each in shelf.manifests}
-        new = {each.manifest_key: why_not(each) for each in shelf.manifests if said[each.manifest_key] is None}
+        said = {each.manifest_key: self._get_cached_verdict(each, trust) for each in index.manifests}
+        new = {each.manifest_key: why_not(each) for each in index.manifests if said[each.manifest_key] is None}
         for key in new.keys() & known.keys():
             old = known[key]
             known[key] = CachedManifest(
@@ -134,7 +134,7 @@ class CachedBackupIndex:
         if new:
             self._try_cache(lambda: self.cache.judge(self.place, self.cluster, trust, new), None)
         both = {**said, **new}
-        return {each.id: why for each in shelf.manifests if (why := both[each.manifest_key])}
+        return {each.id: why for each in index.manifests if (why := both[each.manifest_key])}
 
     def forget(self) -> None:
         self.manifests_by_key = None

@@ -38,7 +38,7 @@ class DatabaseSpace:
     def look(self) -> dict[str, EtcdStatus]:
         """Return the status of every member that answers. Refusal if a change would be dangerous."""
         with ThreadPoolExecutor(len(self.targets)) as pool:
-            found = dict(zip(self.targets, pool.map(self._seen, self.targets), strict=True))
+            found = dict(zip(self.targets, pool.map(self._read_status, self.targets), strict=True))
         seen = {name: each for name, each in found.items() if isinstance(each, EtcdStatus)}
         check_defragmentation(
             seen, {name: str(each) for name, each in found.items() if isinstance(each, QuorateError)}
@@ -63,7 +63,7 @@ class DatabaseSpace:
         )
         return SpaceResult(revision, freed, disarmed, (*left, *list_tight_members(after)))
 
-    def _seen(self, name: str) -> EtcdStatus | QuorateError:
+    def _read_status(self, name: str) -> EtcdStatus | QuorateError:
         try:
             with self.etcds.at(self.targets[name]) as etcd:
                 return etcd.look()

@@ -99,7 +99,7 @@ class ClusterDiscovery:
         `chosen` is the unit or manifest of this cluster's etcd, if nodes run several.
         """
         trust({first: ""})
-        met = self._visit_known((self._introduced(first, "", None, chosen),), elsewhere, trust, chosen)
+        met = self._visit_known((self._visit_node(first, "", None, chosen),), elsewhere, trust, chosen)
         if not may_lack_members(met):
             return met
         hosts = () if elsewhere else ask_for_hosts(tuple(each.name for each in met))
@@ -107,7 +107,7 @@ class ClusterDiscovery:
             return met
         if new_hosts := dict.fromkeys((host for host in hosts if host not in {each.host for each in met}), ""):
             trust(new_hosts)
-            named = (self._introduced(host, "", None, chosen) for host in new_hosts)
+            named = (self._visit_node(host, "", None, chosen) for host in new_hosts)
             met += tuple(replace(each, expected=each.name) for each in named)
         return list_servers_as_members(self._visit_known(met, elsewhere, trust, chosen))
 
@@ -123,17 +123,17 @@ class ClusterDiscovery:
         return met
 
     def _met(self, host: str, expected: str, opened: ClientCredential | None, chosen: str) -> VisitedNode:
-        found = try_asking(self._introduced, host, expected, opened, chosen)
+        found = try_asking(self._visit_node, host, expected, opened, chosen)
         return VisitedNode(host, found, expected=expected) if isinstance(found, NoAnswer) else found
 
-    def _introduced(self, host: str, expected: str, opened: ClientCredential | None, chosen: str) -> VisitedNode:
+    def _visit_node(self, host: str, expected: str, opened: ClientCredential | None, chosen: str) -> VisitedNode:
         node = self.node(host)
         seen = self.hosts.survey(node, FIRST_PROBE)
         met = VisitedNode(host, seen, expected=expected, chosen=chosen, shell=format_root_ssh(node))
         if installation.may_have_distribution(seen):
             met = replace(met, installed=self._read_installation(node, chosen))
         met = replace(met, seen=self.hosts.survey(node, build_second_probe(met)))
-        met = self._asked(node, met, opened)
+        met = self._ask_member(node, met, opened)
         return met if isinstance(met.etcd, EtcdStatus) else self._add_recorded_members(node, met)
 
     def _read_installation(self, node: Node, chosen: str) -> installation.Installation | None:
@@ -170,7 +170,7 @@ class ClusterDiscovery:
         found = try_asking(read_stored_members, build_file_reader(self.hosts, node, db))
         return None if isinstance(found, NoAnswer) else replace(found, members=name_members(met, found.members))
 
-    def _asked(self, node: Node, met: VisitedNode, opened: ClientCredential | None) -> VisitedNode:
+    def _ask_member(self, node: Node, met: VisitedNode, opened: ClientCredential | None) -> VisitedNode:
         """Add the member's own list, the certificate that it accepted, and whether it answers from here too."""
         own = find_distribution(met)
         if not is_etcd_running(met) and not own:

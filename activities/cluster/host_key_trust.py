@@ -55,12 +55,12 @@ class HostKeyTrust:
         pinned = self._pins(node)
         try:
             rows = compare_host_keys(pinned, self._shown(node))
-            vouched = self._vouched(node, pinned) if pinned.authorities else ()
+            vouched = self._list_certificate_rows(node, pinned) if pinned.authorities else ()
         except QuorateError as error:
             return HostKeyComparison(node, compare_host_keys(pinned, ()), str(error))
         return HostKeyComparison(node, (*vouched, *rows))
 
-    def _vouched(self, node: Node, pinned: PinnedKeys) -> tuple[HostKeyRow, ...]:
+    def _list_certificate_rows(self, node: Node, pinned: PinnedKeys) -> tuple[HostKeyRow, ...]:
         """Return the certificate's rows. A machine whose own key is pinned needs none."""
         try:
             found = self.keys.authority(node)
@@ -81,9 +81,11 @@ class HostKeyTrust:
         was = tuple(each for each in pinned.keys if each.type == key.type)
         if was == (key,) and pinned.accept(key):
             return PinnedHostKeys(key, was, changed=False)
-        return PinnedHostKeys(key, was, self._rewritten(node, key, was, ticket, reason))
+        return PinnedHostKeys(key, was, self._replace_pinned_key(node, key, was, ticket, reason))
 
-    def _rewritten(self, node: Node, key: HostKey, was: tuple[HostKey, ...], ticket: Ticket, reason: str) -> str:
+    def _replace_pinned_key(
+        self, node: Node, key: HostKey, was: tuple[HostKey, ...], ticket: Ticket, reason: str
+    ) -> str:
         name, path = node.known_host_name, node.ssh.known_hosts
 
         def change(text: str) -> str:

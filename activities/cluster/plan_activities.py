@@ -117,10 +117,10 @@ class PlanActivities:
         return self.surveyor.plan(request)
 
     def freeze(self, request: OperationRequest) -> Plan:
-        return self._planned(request, freeze.plan_freeze)
+        return self._survey_and_plan(request, freeze.plan_freeze)
 
     def thaw(self, request: OperationRequest) -> Plan:
-        return self._planned(request, thaw.plan_thaw)
+        return self._survey_and_plan(request, thaw.plan_thaw)
 
     def tidy(self, request: OperationRequest[TidyOptions]) -> TidySurvey:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
@@ -162,10 +162,10 @@ class PlanActivities:
         seen, manifest = self.surveyor.survey_bundle(request)
         there = self.hosts.survey(node, replace(lay.build_lay_probe(request, manifest), texts=(HOSTNAME_FILE,)))
         plan = lay.plan_lay(request, seen, manifest, there)
-        if manifest.bundle and list_kubelet_credentials(share := plan.chosen.shares[0]):
+        if manifest.bundle and list_kubelet_credentials(node_plan := plan.chosen.shares[0]):
             store = self.surveyor.stores.at(request.store)
             bundle = open_bundle(store, self.surveyor.cipher, manifest.bundle, plan.chosen.snapshot)
-            require_old_hostname(bundle, share, there.texts.get(HOSTNAME_FILE, ""), self.surveyor.certificates)
+            require_old_hostname(bundle, node_plan, there.texts.get(HOSTNAME_FILE, ""), self.surveyor.certificates)
         return plan
 
     def rotate_certificates(self, request: OperationRequest) -> Plan:
@@ -200,7 +200,7 @@ class PlanActivities:
     def _read(self, node: Node, command: Command) -> str:
         return b"".join(self.hosts.read(node, command)).decode(errors="replace")
 
-    def _planned(self, request: OperationRequest, planner: Planner) -> Plan:
+    def _survey_and_plan(self, request: OperationRequest, planner: Planner) -> Plan:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
         return planner(request, seen, self._notes(request.cluster, request.settings, seen))
 

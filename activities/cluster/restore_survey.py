@@ -175,14 +175,14 @@ class RestoreSurveyor(ClusterSurveyor):
         ask_all(nodes, lambda name: list(self.hosts.read(nodes[name], Command(("true",)))), within_s=0)
 
     def _add_estimate(self, plan: Plan, size_bytes: int, stored_bytes: int) -> Plan:
-        shares = plan.chosen.shares
+        node_plans = plan.chosen.shares
         if not (size_bytes and self.link_surveyor):
             return plan
-        self.link_surveyor.renew_rate([] if plan.refusals else [each.node for each in shares])
-        program_bytes = sum(each.pushed.size_bytes for each in shares if each.pushed)
+        self.link_surveyor.renew_rate([] if plan.refusals else [each.node for each in node_plans])
+        program_bytes = sum(each.pushed.size_bytes for each in node_plans if each.pushed)
         canary_writes = max(0, plan.mark - (plan.snapshot.revision or plan.high_water))
-        volume = RestoreVolume(size_bytes, stored_bytes, len(shares), program_bytes, canary_writes)
-        link = self.links.find_farthest(each.node.host for each in shares)
+        volume = RestoreVolume(size_bytes, stored_bytes, len(node_plans), program_bytes, canary_writes)
+        link = self.links.find_farthest(each.node.host for each in node_plans)
         store = self.links.get_link(plan.chosen.store.place)
         return replace(plan, estimate=estimate_restore(plan.chosen.steps, volume, link, store))
 

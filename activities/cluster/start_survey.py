@@ -76,7 +76,7 @@ def survey_start(surveyor: ClusterSurveyor, context: RestoreContext, directory: 
             surveyor.stores.at(context.request.store), surveyor.cipher, bundle, context.snapshot
         )
         states = {name: assume_token(state, token) for name, state in states.items()}
-    etcd_dirs = {name: node.lies(settings.etcd.data_dir).real for name, node in nodes.items()}
+    etcd_dirs = {name: node.get_directory_state(settings.etcd.data_dir).real for name, node in nodes.items()}
     findings = examine_start(settings.distribution or "", states, etcd_dirs, data)
     if (text := findings.evidence.get("token-differs")) and not (bundle or context.source or context.file):
         text += "; if the token was rotated after the backup, add --with-old-token"

@@ -89,7 +89,7 @@ class DrillActivities:
 
     @activity.defn(name="drill.lay", no_thread_cancel_exception=True)
     def lay(self, task: FaultInput) -> Receipt:
-        return self._converged(task, task.laid.lay, LAY_S)
+        return self._converge_node(task, task.laid.lay, LAY_S)
 
     @activity.defn(name="drill.watch", no_thread_cancel_exception=True)
     def watch(self, task: WatchInput) -> WatchResult:
@@ -99,7 +99,7 @@ class DrillActivities:
     def lift(self, task: FaultInput) -> Receipt:
         """Lift the fault, check that it is gone, then release the claim."""
         claim = NodeClaim(task.node.lock_dir, DRILL_OPERATION, task.holder)
-        receipt = self._converged(task, task.laid.lift, LIFT_S)
+        receipt = self._converge_node(task, task.laid.lift, LIFT_S)
         host = self.services.hosts.at(task.node, claim.look(), build_claim_ticket(task))
         released = converge(host, claim.release, RELEASE_S, self.services.clock, self.services.tick)
         return Receipt(
@@ -121,7 +121,7 @@ class DrillActivities:
         ticket = build_ticket(task)
         return self._lost(task, ticket)
 
-    def _converged(self, task: FaultInput, decide: Decide[NodeState, Command], budget_s: float) -> Receipt:
+    def _converge_node(self, task: FaultInput, decide: Decide[NodeState, Command], budget_s: float) -> Receipt:
         host = self.services.hosts.at(task.node, task.laid.look(), build_claim_ticket(task))
         return converge(host, decide, budget_s, self.services.clock, self.services.tick).receipt
 
@@ -142,7 +142,9 @@ class DrillActivities:
                 for name, each in there.items()
             },
             firewalls=tuple(name for name, each in there.items() if NFT_PATH in each.paths),
-            mounted=tuple(name for name, each in there.items() if each.lies(settings.etcd.data_dir).mounted),
+            mounted=tuple(
+                name for name, each in there.items() if each.get_directory_state(settings.etcd.data_dir).mounted
+            ),
             holders={name: who for name, each in there.items() if (who := read_claim_owner(each, claims))},
             silent={name: each.reason for name, each in seen.items() if isinstance(each, NoAnswer)},
         )
@@ -150,13 +152,13 @@ class DrillActivities:
     def _steady(self, task: DrillStepInput, ticket: Ticket, tick: Heartbeat) -> tuple[Check, ...]:
         deadline = self.services.clock.monotonic() + task.patience_s
         while True:
-            found = steady_state.run_steady_checks(task.wanted, self._told(task, ticket), task.when)
+            found = steady_state.run_steady_checks(task.wanted, self._read_cluster(task, ticket), task.when)
             if all(each.passed is not False for each in found) or self.services.clock.monotonic() >= deadline:
                 return found
             tick("; ".join(f"{each.id}: {each.observed}" for each in found if each.passed is False))
             self.services.clock.sleep(POLL_S)
 
-    def _told(self, task: DrillStepInput, ticket: Ticket) -> ClusterReadings:
+    def _read_cluster(self, task: DrillStepInput, ticket: Ticket) -> ClusterReadings:
         request = task.request
         members, reads = self._members(request), self._reads(request)
         hashes, uncompared = self._hashes(task, ticket, members) if "same-data" in task.wanted else ({}, "")
@@ -225,11 +227,11 @@ class DrillActivities:
         with AttemptThreads(4) as pool:
             members = pool.submit(self._members, task.request)
             reads = pool.submit(self._reads, task.request)
-            refused = pool.submit(self._refused, task)
+            refused = pool.submit(self._try_write_on_victim, task)
             wrote = pool.submit(self._wrote, task)
             return FaultObservation(at, members.result(), reads.result(), refused.result(), wrote.result())
 
-    def _refused(self, task: WatchInput) -> str | None:
+    def _try_write_on_victim(self, task: WatchInput) -> str | None:
         """Return how the victim refuses a write.
 
         It has its own key, because the probe's key shows the acknowledged writes.

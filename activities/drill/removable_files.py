@@ -29,9 +29,9 @@ class RemovableFilesActivities:
     def exposed(self, task: DrillStepInput) -> ApiServerFiles:
         """Return the files. Refusal, before any fault, if no backup that counts has a bundle."""
         ticket = build_ticket(task)
-        return self._exposed(task, ticket)
+        return self._find_api_server_files(task, ticket)
 
-    def _exposed(self, task: DrillStepInput, ticket: Ticket) -> ApiServerFiles:
+    def _find_api_server_files(self, task: DrillStepInput, ticket: Ticket) -> ApiServerFiles:
         request, settings = task.request, task.request.settings
         manifest = self._newest(task, ticket)
         api = next((each for each in settings.control_plane if each.role == targets.API_PROGRAM), None)

@@ -215,7 +215,7 @@ class ApiServerActivities:
         facts, notes = dict[str, str](), list[str]()
         for kind in COUNTED_KINDS:
             try:
-                found = self._counted(task, api, kind, manifest.revision, ticket)
+                found = self._count_objects(task, api, kind, manifest.revision, ticket)
             except CommandFailed as error:
                 return ApiServerResult(f"its {kind} cannot be read: {error}", tuple(notes), facts)
             facts[kind] = str(found)
@@ -228,7 +228,9 @@ class ApiServerActivities:
                 notes.append(f"the manifest has no number of {kind}, so the API server's was not compared")
         return ApiServerResult("", tuple(notes), facts)
 
-    def _counted(self, task: ProveStepInput, api: SandboxApiServer, kind: str, revision: int, ticket: Ticket) -> int:
+    def _count_objects(
+        self, task: ProveStepInput, api: SandboxApiServer, kind: str, revision: int, ticket: Ticket
+    ) -> int:
         """Count the objects page by page, each recorded. Their values never leave the machine."""
         found, more = 0, ""
         while True:

@@ -137,7 +137,7 @@ class SandboxActivities:
             return ProofBackup(
                 note=f"nothing was due: a backup was proved in the last {request.within_s / 86400:g} days"
             )
-        doubts = self._doubted(index.manifests, request)
+        doubts = self._find_untrusted(index.manifests, request)
         found = choose_proof_backup(index, request, doubts)
         if why := doubts.get(found.id):
             raise Refusal(f"{found.id}: {why}", next=advise("snapshots ls", request.cluster))
@@ -379,7 +379,7 @@ class SandboxActivities:
         mark = Mark(manifest.directory, kind, self._now(), ticket.actor, ticket.operation, task.differs)
         write_mark(store, date_after_overruled(store, mark), self.services.load_key())
         index = self.services.read_backup_index(store, request.store, request.cluster)
-        return build_prove_result(task, get_newest_counting_id(index, self._doubted(index.manifests, request)))
+        return build_prove_result(task, get_newest_counting_id(index, self._find_untrusted(index.manifests, request)))
 
     def _look(self, task: ProveStepInput) -> Probe:
         request = task.request
@@ -402,7 +402,7 @@ class SandboxActivities:
     def _manifest(self, task: ProveStepInput, ticket: Ticket) -> Manifest:
         return read_chosen_manifest(self.services.stores, task, ticket)
 
-    def _doubted(self, manifests: tuple[Manifest, ...], request: ProveRequest) -> Mapping[str, str]:
+    def _find_untrusted(self, manifests: tuple[Manifest, ...], request: ProveRequest) -> Mapping[str, str]:
         return find_untrusted_backups(manifests, request.trust, self.services.signatures)
 
     def _now(self) -> datetime:

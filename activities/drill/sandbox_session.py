@@ -146,7 +146,7 @@ class SandboxSession:
         try:
             with self.track_step("claim"):
                 self._claim(task)
-            with self._watched(task):
+            with self._keep_sandbox_alive(task):
                 self._start(task)
                 reading = self._next("read", task)
                 guard = MemberGuard(SandboxMembers(self.services, task.request, build_session_ticket(reading)))
@@ -200,7 +200,7 @@ class SandboxSession:
             self.say(note)
 
     @contextmanager
-    def _watched(self, task: ProveStepInput) -> Iterator[None]:
+    def _keep_sandbox_alive(self, task: ProveStepInput) -> Iterator[None]:
         """Send signs of life to the sandbox, which removes everything by itself when they stop."""
         if task.request.placement:  # the claim has started the watch, and the guard of the member sends the signs
             yield

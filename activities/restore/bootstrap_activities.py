@@ -111,7 +111,9 @@ class BootstrapActivities:
         distribution = task.shares[0].etcd.distribution
         assert distribution, "only the plan of a distribution has this step"
         data = self._read_data(task, ticket, tick)
-        states = {share.member: self._read_server(share, distribution.id, ticket) for share in task.shares}
+        states = {
+            node_plan.member: self._read_server(node_plan, distribution.id, ticket) for node_plan in task.shares
+        }
         token = self._read_token(task, ticket) if task.bundle and not task.shares[0].site else ""
         if token:
             states = {name: assume_token(state, token) for name, state in states.items()}
@@ -119,13 +121,13 @@ class BootstrapActivities:
         if refusals := {gate: text for gate, text in findings.evidence.items() if gate not in task.detail.accepted}:
             reasons = "; ".join(f"gate {gate}: {text}" for gate, text in refusals.items())
             raise Refusal(f"{reasons}; nothing was stopped", next=advise("page", next(iter(refusals))))
-        for share in task.shares:
-            host = self.services.hosts.at(share.node, Probe(), ticket)
+        for node_plan in task.shares:
+            host = self.services.hosts.at(node_plan.node, Probe(), ticket)
             host.look()  # raises the claim, without which the node accepts no command
-            commands = findings.differing[share.member].build_list_commands(task.get_claim(share).home)
+            commands = findings.differing[node_plan.member].build_list_commands(task.get_claim(node_plan).home)
             require_success(host.do(commands, tick))
             if content := token.encode():
-                path = TokenFiles(task.get_claim(share).home).backup_token
+                path = TokenFiles(task.get_claim(node_plan).home).backup_token
                 send_to_node(host, build_secret_write(path, len(content)), (content,), path, tick)
 
     def _read_data(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> StoredData:
@@ -136,10 +138,12 @@ class BootstrapActivities:
         chunks = decompress_zstd(compressed, key)
         return parse_stored_data(read_database_keys(chunks, STORED_PREFIXES, self.services.fold_directory, tick))
 
-    def _read_server(self, share: NodePlan, program: str, ticket: Ticket) -> ServerState:
+    def _read_server(self, node_plan: NodePlan, program: str, ticket: Ticket) -> ServerState:
         """Read a server. The audit trail gets the commands, and never their output."""
         hosts = self.services.hosts
-        return read_server_state(lambda each: hosts.read_output(share.node, each, ticket), share.etcd.name, program)
+        return read_server_state(
+            lambda each: hosts.read_output(node_plan.node, each, ticket), node_plan.etcd.name, program
+        )
 
     def _rename_files(self, task: NodeStepInput, decide: DecideRenames) -> Receipt:
         services, ticket = self.services, build_node_ticket(task)

@@ -56,7 +56,7 @@ class ClusterActivities:
         started, began = self.services.clock.time(), self.services.clock.monotonic()
         with AttemptThreads(len(task.shares)) as pool:
             digests = pool.map(partial(self._read_digest, build_node_ticket(task)), task.shares)
-        staged = {share.node.name: digest for share, digest in zip(task.shares, digests, strict=True)}
+        staged = {node_plan.node.name: digest for node_plan, digest in zip(task.shares, digests, strict=True)}
         if wrong := find_content_mismatch(staged):
             raise Corrupt(f"the nodes staged different content: {wrong}; nothing was stopped")
         if task.mark and (late := find_overtaken_mark(task.mark, self._highest(task))):
@@ -72,9 +72,9 @@ class ClusterActivities:
             facts = ClusterVerification(task, etcds, self, began + task.patience_s).verify().encode()
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
-    def _read_digest(self, ticket: Ticket, share: NodePlan) -> str:
-        data = share.get_data_dir(ticket.operation)
-        seen = self.services.hosts.at(share.node, data.look(), ticket).look()
+    def _read_digest(self, ticket: Ticket, node_plan: NodePlan) -> str:
+        data = node_plan.get_data_dir(ticket.operation)
+        seen = self.services.hosts.at(node_plan.node, data.look(), ticket).look()
         return seen.texts.get(data.digest, "")
 
     def _highest(self, task: ClusterStepInput) -> int:
@@ -124,7 +124,10 @@ class ClusterVerification:
         return build_canary_key(self.task.operation)
 
     def verify(self) -> EtcdVerification:
-        ids = {share.member: compute_member_id(share.peer_urls, self.task.token) for share in self.task.shares}
+        ids = {
+            node_plan.member: compute_member_id(node_plan.peer_urls, self.task.token)
+            for node_plan in self.task.shares
+        }
         with AttemptThreads(1, "revision") as pool:
             served = pool.submit(try_asking, self._any().linearizable_revision)
             seen = self.members.until(self.deadline, lambda: run_for_each(self.etcds, self._read_status))
@@ -157,14 +160,14 @@ class ClusterVerification:
     @property
     def has_writers(self) -> bool:
         """Tell whether a control plane has started together with etcd, and writes during these checks."""
-        return any(share.etcd.runs_control_plane for share in self.task.shares)
+        return any(node_plan.etcd.runs_control_plane for node_plan in self.task.shares)
 
     def _check_keys(self, served: int | NoAnswer) -> str:
         """Compare the numbers of keys with the snapshot's. Return why they cannot be counted any more, or "".
 
         An API server compacts the restored revision some minutes after its start, so during a long hold.
         """
-        restored = self._restored(served)
+        restored = self._choose_count_revision(served)
         try:
             keys = run_for_each(self.task.snapshot.keys, lambda prefix: self._count(prefix, restored))
         except Failed as error:
@@ -180,7 +183,7 @@ class ClusterVerification:
     def _any(self) -> EtcdClient:
         return next(iter(self.etcds.values()))
 
-    def _restored(self, served: int | NoAnswer) -> int:
+    def _choose_count_revision(self, served: int | NoAnswer) -> int:
         """Return the revision at which keys are counted: the restored one, so that later writes do not count.
 
         A keyspace without any write has no revision to which the bump could be added, and serves one less. Above the
@@ -226,7 +229,7 @@ class ClusterVerification:
     def _hashes(self, order: tuple[str, ...], revision: int) -> dict[str, HashKV]:
         """Request the hashes at once if clients are blocked, else in turn: each blocks its member's writes."""
         self.members.services.tick("comparing hashes")
-        shut = all(share.clients.firewall for share in self.task.shares)
+        shut = all(node_plan.clients.firewall for node_plan in self.task.shares)
         with AttemptThreads(len(order) if shut else 1, "hash") as pool:
             asked = {name: pool.submit(self.etcds[name].hash_kv, revision) for name in order}
         return {name: replace(each.result(), revision=revision) for name, each in asked.items()}
@@ -240,19 +243,19 @@ def run_for_each(names: Iterable[str], ask: Callable[[str], T]) -> dict[str, T]:
 
 
 def read_member_states(
-    etcds: AuditedEtcds, shares: tuple[NodePlan, ...], ticket: Ticket
+    etcds: AuditedEtcds, node_plans: tuple[NodePlan, ...], ticket: Ticket
 ) -> tuple[tuple[NodePlan, EtcdStatus | QuorateError], ...]:
     """Return the status or the error of every member; all are asked at the same time."""
 
-    def look(share: NodePlan) -> EtcdStatus | QuorateError:
+    def look(node_plan: NodePlan) -> EtcdStatus | QuorateError:
         try:
-            with etcds.at(share.target, ticket) as etcd:
+            with etcds.at(node_plan.target, ticket) as etcd:
                 return etcd.look()
         except QuorateError as error:
             return error
 
-    with AttemptThreads(len(shares)) as pool:
-        return tuple(zip(shares, pool.map(look, shares), strict=True))
+    with AttemptThreads(len(node_plans)) as pool:
+        return tuple(zip(node_plans, pool.map(look, node_plans), strict=True))
 
 
 def require_condition(what: str, wrong: str) -> None:

@@ -53,7 +53,7 @@ class ControlPlaneActivities:
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
 
     def _at(self, task: ClusterStepInput, stack: ExitStack) -> dict[str, ApiServerClient]:
-        nodes = [share.node for share in task.shares]
+        nodes = [node_plan.node for node_plan in task.shares]
         return {url: stack.enter_context(self.apis.at(task.kubeconfig, url, nodes)) for url in task.api_urls}
 
     def _verify(self, task: ClusterStepInput, apis: dict[str, ApiServerClient], deadline: float) -> ApiVerification:
@@ -125,19 +125,19 @@ class ControlPlaneActivities:
             raise DidNotConverge(f"{error}{said}") from error
 
     def _complaint(self, task: ClusterStepInput, role: str, host: str) -> str:
-        share = next((each for each in task.shares if each.node.host == host), task.shares[0])
-        shared_unit = share.etcd if share.etcd.runs_control_plane else None
-        unit = next((each for each in share.control if each.role == role), shared_unit)
+        node_plan = next((each for each in task.shares if each.node.host == host), task.shares[0])
+        shared_unit = node_plan.etcd if node_plan.etcd.runs_control_plane else None
+        unit = next((each for each in node_plan.control if each.role == role), shared_unit)
         if unit is None:
             return ""
         try:
             said = self.services.hosts.process_output(
-                share.node, build_error_query(unit), build_node_ticket(task), b"".join
+                node_plan.node, build_error_query(unit), build_node_ticket(task), b"".join
             )
         except QuorateError:
             return ""  # the error is still useful without the log
         line = choose_cause_line(said.decode(errors="replace"))
-        return f"; the log of {role} on {share.node.name} says: {line}" if line else ""
+        return f"; the log of {role} on {node_plan.node.name} says: {line}" if line else ""
 
     def _write(self, task: ClusterStepInput, url: str, api: ApiServerClient) -> None:
         pen = AuditWriter(self.services.journals(task.operation), build_node_ticket(task), url, self.services.clock)
@@ -169,9 +169,11 @@ class ControlPlaneActivities:
 
 def list_leases(task: ClusterStepInput) -> tuple[LeaderElection, ...]:
     """List the leases of the plan's controllers; none for a controller without leader election."""
-    told = {each.role: each for share in task.shares for each in share.elections}
-    roles = sorted(LEASE_CONTROLLERS & {*told, *(unit.role for share in task.shares for unit in share.control)})
-    return tuple(each for role in roles if (each := told.get(role, LeaderElection(role, role))).lease)
+    elections = {each.role: each for node_plan in task.shares for each in node_plan.elections}
+    roles = sorted(
+        LEASE_CONTROLLERS & {*elections, *(unit.role for node_plan in task.shares for unit in node_plan.control)}
+    )
+    return tuple(each for role in roles if (each := elections.get(role, LeaderElection(role, role))).lease)
 
 
 def explain_forbidden(error: Unreachable) -> str:
@@ -199,8 +201,10 @@ def check_readable_secrets(api: ApiServerClient) -> None:
 
 def list_other_nodes(task: ClusterStepInput, nodes: tuple[KubeNode, ...]) -> list[KubeNode]:
     """List nodes that are no members' machines: their kubelets are not restarted."""
-    hosts = {each for share in task.shares for each in (share.node.host, share.node.name)}
-    hosts |= list_url_hosts(url for share in task.shares if share.etcd.runs_control_plane for url in share.peer_urls)
+    hosts = {each for node_plan in task.shares for each in (node_plan.node.host, node_plan.node.name)}
+    hosts |= list_url_hosts(
+        url for node_plan in task.shares if node_plan.etcd.runs_control_plane for url in node_plan.peer_urls
+    )
     return [node for node in nodes if not hosts & {node.name, *node.addresses}]
 
 

@@ -48,15 +48,15 @@ class NodeFeed:
 
 @contextmanager
 def send_while_read(
-    services: Services, shares: tuple[NodePlan, ...], ticket: Ticket, size_bytes: int
+    services: Services, node_plans: tuple[NodePlan, ...], ticket: Ticket, size_bytes: int
 ) -> Iterator[StreamFilter]:
     """Yield a filter through which all compressed chunks have to pass. At the end, wait until the nodes have them."""
-    feeds, stall_s = [NodeFeed() for _ in shares], services.links.extend_wait(STALL_S, SURVEY_ROUND_TRIPS)
+    feeds, stall_s = [NodeFeed() for _ in node_plans], services.links.extend_wait(STALL_S, SURVEY_ROUND_TRIPS)
 
-    def send_to_share(share: NodePlan, feed: NodeFeed) -> None:
+    def send_to_node_plan(node_plan: NodePlan, feed: NodeFeed) -> None:
         try:
-            file = share.get_data_dir(ticket.operation).get_incoming(size_bytes)
-            host = services.hosts.at(share.node, file.look(), ticket)
+            file = node_plan.get_data_dir(ticket.operation).get_incoming(size_bytes)
+            host = services.hosts.at(node_plan.node, file.look(), ticket)
             seen = host.look()
             # An earlier attempt has sent another snapshot.
             blank = replace(seen, paths={path: each for path, each in seen.paths.items() if path != file.path})
@@ -72,8 +72,10 @@ def send_while_read(
         for feed in feeds:
             feed.add_chunk(b"", stall_s)
 
-    pool = AttemptThreads(len(shares), "early-staging")
-    senders: list[Future[None]] = [pool.submit(send_to_share, *each) for each in zip(shares, feeds, strict=True)]
+    pool = AttemptThreads(len(node_plans), "early-staging")
+    senders: list[Future[None]] = [
+        pool.submit(send_to_node_plan, *each) for each in zip(node_plans, feeds, strict=True)
+    ]
     pool.shutdown(wait=False)
     try:
         yield copy_to_nodes

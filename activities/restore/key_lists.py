@@ -144,9 +144,9 @@ class KeyListActivities:
     def _furthest(self, task: ClusterStepInput, ticket: Ticket) -> tuple[EtcdTarget, EtcdStatus]:
         """Return the member with the highest revision. Unreachable quotes all members if none answers."""
         seen = read_member_states(self.services.etcds, task.shares, ticket)
-        answers = [(share.target, each) for share, each in seen if isinstance(each, EtcdStatus)]
+        answers = [(node_plan.target, each) for node_plan, each in seen if isinstance(each, EtcdStatus)]
         if not answers:
-            stopped = all(share.etcd.before not in {"active", "activating"} for share in task.shares)
+            stopped = all(node_plan.etcd.before not in {"active", "activating"} for node_plan in task.shares)
             errors = "; ".join(str(error) for _, error in seen)
             raise Unreachable(STOPPED_BEFORE if stopped else f"no member answered before the restore: {errors}")
         return max(answers, key=lambda each: each[1].revision)

@@ -74,7 +74,7 @@ class CorrectionActivities:
 
     def _correct_record(self, attempt: Attempt) -> list[str]:
         task = attempt.task
-        nodes = {share.member: share.node for share in task.shares}
+        nodes = {node_plan.member: node_plan.node for node_plan in task.shares}
         states = ask_all(nodes, lambda name: self.services.hosts.survey(nodes[name], Probe(running=True)), SURVEY_S)
         images = find_running_images(each for each in states.values() if isinstance(each, NodeState))
         version, unknown = task.snapshot.etcd_version, ""
@@ -85,7 +85,9 @@ class CorrectionActivities:
             new = correct_etcd_arguments(correct_versions(old, images, version), images)
             new = drop_removed_arguments(new, recorded_for=version, running=parse_image_version(images.etcd))
             if task.added_members or task.former_hosts:
-                urls = tuple(share.target.url for share in task.shares if not is_loopback_url(share.target.url))
+                urls = tuple(
+                    node_plan.target.url for node_plan in task.shares if not is_loopback_url(node_plan.target.url)
+                )
                 new = correct_server_list(new, urls, task.former_hosts)
             if edits := list_record_edits(old, new):
                 audit.record_call(
@@ -103,19 +105,19 @@ class CorrectionActivities:
         return []
 
     def _restore_roles(self, attempt: Attempt) -> list[str]:
-        added = (share for share in attempt.task.shares if share.member in attempt.task.added_members)
-        return [finding for share in added if (finding := self._restore_role(attempt, share))]
+        added = (node_plan for node_plan in attempt.task.shares if node_plan.member in attempt.task.added_members)
+        return [finding for node_plan in added if (finding := self._restore_role(attempt, node_plan))]
 
-    def _restore_role(self, attempt: Attempt, share: NodePlan) -> str:
+    def _restore_role(self, attempt: Attempt, node_plan: NodePlan) -> str:
         commands = "kubeadm init phase mark-control-plane"
 
         def mark(api: ApiServerClient, audit: AuditWriter) -> None:
             nonlocal commands
             nodes = api.nodes()
-            role, node = find_control_plane_role(nodes), find_kube_node(nodes, list_node_hosts(share))
+            role, node = find_control_plane_role(nodes), find_kube_node(nodes, list_node_hosts(node_plan))
             if role is None or (node and has_control_plane_role(node)):
                 return
-            commands = role.format_commands(node.name if node else share.member)
+            commands = role.format_commands(node.name if node else node_plan.member)
             if node is None:
                 raise Unreachable("its kubelet has not registered it")
             argv = ("node", node.name, *map("=".join, role.labels.items()), *role.taints)
@@ -123,14 +125,14 @@ class CorrectionActivities:
 
         error = self._insist(attempt, mark)
         return error and (
-            f"the Node of {share.member} has not got the role of the control plane, so any pod may be scheduled "
+            f"the Node of {node_plan.member} has not got the role of the control plane, so any pod may be scheduled "
             f"there: {error}; give it the role: `{commands}`"
         )
 
     def _insist(self, attempt: Attempt, correction: Correction) -> str:
         """Try one API server after another until the deadline. Return the last error, or "" after a success."""
         task, clock = attempt.task, self.services.clock
-        nodes = [share.node for share in task.shares]
+        nodes = [node_plan.node for node_plan in task.shares]
         journal, urls = self.services.journals(task.operation), cycle(task.api_urls)
         while True:
             url = next(urls)
@@ -145,7 +147,7 @@ class CorrectionActivities:
                 return ""
 
 
-def list_node_hosts(share: NodePlan) -> frozenset[str]:
+def list_node_hosts(node_plan: NodePlan) -> frozenset[str]:
     """List the names and addresses by which Kubernetes may know a member's machine."""
-    client_urls = () if is_loopback_url(share.target.url) else (share.target.url,)
-    return frozenset({share.member, share.node.host, *list_url_hosts((*share.peer_urls, *client_urls))})
+    client_urls = () if is_loopback_url(node_plan.target.url) else (node_plan.target.url,)
+    return frozenset({node_plan.member, node_plan.node.host, *list_url_hosts((*node_plan.peer_urls, *client_urls))})

@@ -25,19 +25,21 @@ class MemberRejoinActivities:
     def prepare(self, task: NodeStepInput) -> Receipt:
         """Write the address to join. Then read the settings again, because other settings may overrule it."""
         receipt = self._converge(task, build_rejoin(task).prepare)
-        hosts, share = self.services.hosts, task.share
-        distribution = share.etcd.distribution
+        hosts, node_plan = self.services.hosts, task.share
+        distribution = node_plan.etcd.distribution
         assert distribution, "only the plan for a distribution has this step"
-        read = partial(hosts.read_output, share.node, ticket=build_node_ticket(task))
-        url = read_server_state(read, share.etcd.name, distribution.id).settings.get_value("server")
-        own_hosts = (share.node.host, *(urlsplit(each).hostname or "" for each in share.peer_urls))
+        read = partial(hosts.read_output, node_plan.node, ticket=build_node_ticket(task))
+        url = read_server_state(read, node_plan.etcd.name, distribution.id).settings.get_value("server")
+        own_hosts = (node_plan.node.host, *(urlsplit(each).hostname or "" for each in node_plan.peer_urls))
         problem = find_join_url_problem(url, own_hosts)
         if not problem:
             address = format_dial_address(url)
-            state = hosts.survey(share.node, Probe(dials=(address,))).dials.get(address, "untried")
+            state = hosts.survey(node_plan.node, Probe(dials=(address,))).dials.get(address, "untried")
             problem = "" if state in {"open", "untried"} else f"it cannot connect to {url} ({state})"
         if problem:
-            raise Refusal(f"{share.member} could not join the cluster: {problem}; no member was stopped or removed")
+            raise Refusal(
+                f"{node_plan.member} could not join the cluster: {problem}; no member was stopped or removed"
+            )
         return receipt
 
     @define_activity("nodes.undo_rejoin")

@@ -40,21 +40,21 @@ class MemberReplacementActivities:
 
         Otherwise everything is undone.
         """
-        return self._insisting(task, lambda: self._weighed(task))
+        return self._insisting(task, lambda: self._check_quorum_without_member(task))
 
     @activity.defn(name="members.remove", no_thread_cancel_exception=True)
     def remove(self, task: ClusterStepInput) -> Receipt:
-        return self._insisting(task, lambda: self._removed(task))
+        return self._insisting(task, lambda: self._remove_member(task))
 
     @activity.defn(name="members.add", no_thread_cancel_exception=True)
     def add(self, task: ClusterStepInput) -> Receipt:
         """Add the member. Retry, because etcd first requires some seconds with all members healthy."""
-        return self._insisting(task, lambda: self._added(task))
+        return self._insisting(task, lambda: self._add_learner(task))
 
     @activity.defn(name="members.promote", no_thread_cancel_exception=True)
     def promote(self, task: ClusterStepInput) -> Receipt:
         """Promote the learner. Retry, because it has to catch up first."""
-        return self._insisting(task, lambda: self._promoted(task))
+        return self._insisting(task, lambda: self._promote_learner(task))
 
     @activity.defn(name="members.await_vote", no_thread_cancel_exception=True)
     def await_vote(self, task: ClusterStepInput) -> Receipt:
@@ -64,16 +64,16 @@ class MemberReplacementActivities:
     @activity.defn(name="members.agree", no_thread_cancel_exception=True)
     def agree(self, task: ClusterStepInput) -> Receipt:
         """Verify that the cluster has exactly these members, all with a vote, one hash, and a write through each."""
-        return self._insisting(task, lambda: self._agreed(task))
+        return self._insisting(task, lambda: self._verify_members(task))
 
-    def _weighed(self, task: ClusterStepInput) -> MemberChange:
+    def _check_quorum_without_member(self, task: ClusterStepInput) -> MemberChange:
         seen = self._others(task)
         left = count_votes_without(get_member_list(seen), get_replaced(task).former, seen)
         if not left.holds:
             raise Unreachable(f"without {get_replaced(task).member} the quorum would be lost: {left}")
         return MemberChange(votes=str(left))
 
-    def _removed(self, task: ClusterStepInput) -> MemberChange:
+    def _remove_member(self, task: ClusterStepInput) -> MemberChange:
         """Remove the member. If it is missing, an earlier attempt without an answer has removed it."""
         former = get_replaced(task).former
         with self._other(task) as etcd:
@@ -82,13 +82,13 @@ class MemberReplacementActivities:
                     etcd.remove(former)
         return MemberChange(removed=former)
 
-    def _added(self, task: ClusterStepInput) -> MemberChange:
+    def _add_learner(self, task: ClusterStepInput) -> MemberChange:
         """Add the member, unless its URLs and a new id show that an earlier attempt has added it."""
         with self._other(task) as etcd:
             there = self._newcomer(task, etcd)
             return MemberChange(member_id=there.id if there else etcd.add_learner(find_replaced_node(task).peer_urls))
 
-    def _promoted(self, task: ClusterStepInput) -> MemberChange:
+    def _promote_learner(self, task: ClusterStepInput) -> MemberChange:
         with self._other(task) as etcd:
             there = self._newcomer(task, etcd)
             if there is None:
@@ -107,7 +107,7 @@ class MemberReplacementActivities:
             raise Failed(f"{name} {state}; its log says why: `{process.format_log_command()}`")
         return MemberChange(member_id=row.id)
 
-    def _agreed(self, task: ClusterStepInput) -> MemberChange:
+    def _verify_members(self, task: ClusterStepInput) -> MemberChange:
         seen, silent = self._look(task, task.shares)
         if silent:
             raise Unreachable(silent)
@@ -116,9 +116,9 @@ class MemberReplacementActivities:
         hashes = self._hashes(task, seen)
         if wrong := find_hash_mismatch(hashes):
             raise Failed(f"the members differ: {wrong}")
-        cleared = self._cleared(task, seen)
-        for share in task.shares:
-            self._written(task, share)
+        cleared = self._disarm_former_alarms(task, seen)
+        for node_plan in task.shares:
+            self._write_canary(task, node_plan)
         mine = seen[get_replaced(task).member]
         return MemberChange(member_id=mine.member_id, hash_kv=next(iter(hashes.values())).hash, cleared=cleared)
 
@@ -132,7 +132,7 @@ class MemberReplacementActivities:
                 hashes[name] = etcd.hash_kv(revision)
         return hashes
 
-    def _cleared(self, task: ClusterStepInput, seen: dict[str, EtcdStatus]) -> str:
+    def _disarm_former_alarms(self, task: ClusterStepInput, seen: dict[str, EtcdStatus]) -> str:
         """Disarm the alarms of the removed member, because etcd never does."""
         whose = (get_replaced(task).former, UNKNOWN_MEMBER_ID)
         if not any(member in whose for each in seen.values() for member, _ in each.alarms):
@@ -140,12 +140,12 @@ class MemberReplacementActivities:
         with self._other(task) as etcd:
             return ", ".join(etcd.disarm(whose))
 
-    def _written(self, task: ClusterStepInput, share: NodePlan) -> None:
+    def _write_canary(self, task: ClusterStepInput, node_plan: NodePlan) -> None:
         canary = build_canary_key(task.operation)
-        with self.services.etcds.at(share.target, build_node_ticket(task)) as etcd:
-            etcd.put(canary, share.member.encode())
-            if etcd.get(canary) != share.member.encode():
-                raise Failed(f"a read through {share.member} did not return the value written through it")
+        with self.services.etcds.at(node_plan.target, build_node_ticket(task)) as etcd:
+            etcd.put(canary, node_plan.member.encode())
+            if etcd.get(canary) != node_plan.member.encode():
+                raise Failed(f"a read through {node_plan.member} did not return the value written through it")
             etcd.delete(canary)
 
     def _newcomer(self, task: ClusterStepInput, etcd: EtcdClient) -> ListedMember | None:
@@ -154,11 +154,13 @@ class MemberReplacementActivities:
     def _others(self, task: ClusterStepInput) -> dict[str, EtcdStatus]:
         return self._look(task, tuple(each for each in task.shares if each.member != get_replaced(task).member))[0]
 
-    def _look(self, task: ClusterStepInput, shares: tuple[NodePlan, ...]) -> tuple[dict[str, EtcdStatus], str]:
+    def _look(self, task: ClusterStepInput, node_plans: tuple[NodePlan, ...]) -> tuple[dict[str, EtcdStatus], str]:
         """Return the members that answer, and the errors of the others."""
-        found = read_member_states(self.services.etcds, shares, build_node_ticket(task))
-        silent = "; ".join(f"{share.member}: {each}" for share, each in found if not isinstance(each, EtcdStatus))
-        return {share.member: each for share, each in found if isinstance(each, EtcdStatus)}, silent
+        found = read_member_states(self.services.etcds, node_plans, build_node_ticket(task))
+        silent = "; ".join(
+            f"{node_plan.member}: {each}" for node_plan, each in found if not isinstance(each, EtcdStatus)
+        )
+        return {node_plan.member: each for node_plan, each in found if isinstance(each, EtcdStatus)}, silent
 
     @contextmanager
     def _other(self, task: ClusterStepInput) -> Iterator[EtcdClient]:
@@ -167,7 +169,7 @@ class MemberReplacementActivities:
         best = max(seen, key=lambda name: (seen[name].leads, bool(seen[name].leader), name), default="")
         if not best:
             raise Unreachable("no other member answers")
-        target = next(share.target for share in task.shares if share.member == best)
+        target = next(node_plan.target for node_plan in task.shares if node_plan.member == best)
         with self.services.etcds.at(target, build_node_ticket(task)) as etcd:
             yield etcd
 

@@ -94,17 +94,17 @@ class MemberSnapshotActivities:
         """Yield the member's address through its own node."""
         source = task.source or task.rehearsal
         assert source, "this step exists only in a plan with a source or a rehearsal"
-        share = next(share for share in task.shares if share.member == source.member)
+        node_plan = next(node_plan for node_plan in task.shares if node_plan.member == source.member)
         if scratch := source.scratch:
-            copy = target_temporary_etcd(share, scratch.port, tls=bool(scratch.tls))
-            reached = tunnel_to_member(self.tunnels, share.node, copy, "127.0.0.1")
+            copy = target_temporary_etcd(node_plan, scratch.port, tls=bool(scratch.tls))
+            reached = tunnel_to_member(self.tunnels, node_plan.node, copy, "127.0.0.1")
         else:
-            reached = tunnel_or_connect(self.tunnels, share.node, share.target)
+            reached = tunnel_or_connect(self.tunnels, node_plan.node, node_plan.target)
         with reached as dialled:
             yield dialled
 
 
-def target_temporary_etcd(share: NodePlan, port: int, *, tls: bool) -> EtcdTarget:
+def target_temporary_etcd(node_plan: NodePlan, port: int, *, tls: bool) -> EtcdTarget:
     """Return the address of the temporary etcd. It keeps the member's name, which its certificate requires."""
-    host = urlsplit(share.target.url).netloc.rpartition(":")[0]
-    return replace(share.target, url=f"{'https' if tls else 'http'}://{host}:{port}")
+    host = urlsplit(node_plan.target.url).netloc.rpartition(":")[0]
+    return replace(node_plan.target, url=f"{'https' if tls else 'http'}://{host}:{port}")

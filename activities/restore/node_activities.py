@@ -212,9 +212,11 @@ class NodeActivities:
         if not task.undoes_restore:
             return
         if needs_start(task, self._host(task, build_exit_probe(task)).look(), has_own_bar=has_own_bar):
-            share = replace(task.share, peers=None)  # after a slow start, no later step would open the peer ports
+            node_plan = replace(task.share, peers=None)  # after a slow start, no later step would open the peer ports
             with suppress(CommandFailed, DidNotConverge, Refusal):
-                self.resume(replace(task, share=share, control=False, patience_s=min(task.patience_s, START_WAIT_S)))
+                self.resume(
+                    replace(task, share=node_plan, control=False, patience_s=min(task.patience_s, START_WAIT_S))
+                )
 
     def _resume_etcd(self, task: NodeStepInput) -> Receipt:
         """Admit clients first: an API server that resumes next may use another node's etcd."""
@@ -452,10 +454,10 @@ def load_client_block(task: NodeStepInput, seen: NodeState) -> tuple[Command, ..
 
 def closes_peers_for_unit(task: NodeStepInput) -> bool:
     """Tell whether the step starts etcd's unit behind closed peer ports."""
-    share = task.share
-    if share.peers is None or share.etcd.is_run_by_kubelet:
+    node_plan = task.share
+    if node_plan.peers is None or node_plan.etcd.is_run_by_kubelet:
         return False
-    return share.etcd.runs_control_plane or not task.control
+    return node_plan.etcd.runs_control_plane or not task.control
 
 
 def close_peers_first(task: NodeStepInput, seen: NodeState, starts: RemainingActs[Command]) -> RemainingActs[Command]:
@@ -482,19 +484,19 @@ def open_peers(task: NodeStepInput, seen: NodeState) -> tuple[Command, ...]:
 
 
 def build_restored(task: NodeStepInput) -> RestoreCommand:
-    share, data = task.share, task.data_dir
+    node_plan, data = task.share, task.data_dir
     return RestoreCommand(
         tool=task.restore_tool_path,
-        name=share.member,
-        peer_urls=share.peer_urls,
+        name=node_plan.member,
+        peer_urls=node_plan.peer_urls,
         initial_cluster=task.initial_cluster,
         token=task.token,
         bump=task.bump,
         size_bytes=task.snapshot.size_bytes,
         db_sha256=task.snapshot.db_sha256,
-        db=DirectoryOwnership(share.owner, share.mode),
-        wal=DirectoryOwnership(share.wal_owner, share.wal_mode) if data.wal else None,
-        additions=() if data.mounted else share.etcd.build_staging_commands(data.live, data.part),
+        db=DirectoryOwnership(node_plan.owner, node_plan.mode),
+        wal=DirectoryOwnership(node_plan.wal_owner, node_plan.wal_mode) if data.wal else None,
+        additions=() if data.mounted else node_plan.etcd.build_staging_commands(data.live, data.part),
     )
 
 

@@ -96,9 +96,10 @@ class AuthorityActivities:
         if not former:
             raise Refusal(f"{holders[0].cert} no longer has the authority that was planned")
         key, pem = self.leaves.composer.make_authority(former, cluster.services.clock.time())
-        for share in task.shares:
+        for node_plan in task.shares:
             cluster.run_commands(
-                share.member, *build_write_commands(f"{cluster.get_home(share.member)}/{NEW_CERTIFICATE}", pem)
+                node_plan.member,
+                *build_write_commands(f"{cluster.get_home(node_plan.member)}/{NEW_CERTIFICATE}", pem),
             )
         for holder in holders:
             path = holder.key if holder.member else get_reference_path(holder.key)
@@ -178,8 +179,8 @@ def use_new_key(task: ClusterStepInput) -> ClusterStepInput:
     def redirect(each: LeafRenewal) -> LeafRenewal:
         return replace(each, signer=replace(each.signer, key=format_staged_key(each.signer.key, task.operation)))
 
-    shares = tuple(replace(share, renews=tuple(map(redirect, share.renews))) for share in task.shares)
-    return replace(task, shares=shares, kubeconfig="")
+    node_plans = tuple(replace(node_plan, renews=tuple(map(redirect, node_plan.renews))) for node_plan in task.shares)
+    return replace(task, shares=node_plans, kubeconfig="")
 
 
 def is_former(cluster: RollingCluster, pem: str) -> bool:
@@ -205,19 +206,19 @@ def change_trust(
 
 def list_ports(cluster: RollingCluster) -> Iterator[tuple[str, str, RenewedPair]]:
     """List every port with TLS: its member, its address, and a pair on that node which is valid for a client."""
-    for name, share in cluster.shares.items():
-        client = choose_pair(share, CLIENT, PEER_CLIENT, PEER, SERVER)
-        ports = [(share.target.url, client), (share.peer_urls[0], choose_pair(share, PEER_CLIENT, PEER))]
+    for name, node_plan in cluster.node_plans.items():
+        client = choose_pair(node_plan, CLIENT, PEER_CLIENT, PEER, SERVER)
+        ports = [(node_plan.target.url, client), (node_plan.peer_urls[0], choose_pair(node_plan, PEER_CLIENT, PEER))]
         for other in (each for each in cluster.task.detail.other_etcds if each.node == name):
-            peer = next((each for each in share.renews if each.cert == other.peer_cert), None)
+            peer = next((each for each in node_plan.renews if each.cert == other.peer_cert), None)
             ports += [(other.client_url, client), (other.peer_url, peer)]
         for url, pair in ports:
             if pair and url.startswith("https:"):
                 yield name, urlsplit(url).netloc, RenewedPair(pair, cluster.task.operation)
 
 
-def choose_pair(share: NodePlan, *uses: str) -> LeafRenewal | None:
-    return next((each for use in uses for each in share.renews if use in each.uses), None)
+def choose_pair(node_plan: NodePlan, *uses: str) -> LeafRenewal | None:
+    return next((each for use in uses for each in node_plan.renews if use in each.uses), None)
 
 
 def is_accepted(cluster: RollingCluster, name: str, address: str, *pair: str) -> bool:

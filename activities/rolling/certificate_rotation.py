@@ -58,9 +58,9 @@ class CertificateActivities:
     def discard(self, task: ClusterStepInput) -> Receipt:
         """Remove the pairs that are not in place."""
         started, began = self.services.clock.time(), self.services.clock.monotonic()
-        for share in task.shares:
-            left = NodeRenewals(share.renews, task.operation)
-            host = self.services.hosts.at(share.node, left.look(), build_node_ticket(task))
+        for node_plan in task.shares:
+            left = NodeRenewals(node_plan.renews, task.operation)
+            host = self.services.hosts.at(node_plan.node, left.look(), build_node_ticket(task))
             converge(host, left.discard, task.patience_s, self.services.clock, self.services.tick)
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
 
@@ -107,8 +107,8 @@ class CertificateActivities:
 
     def _issue(self, task: ClusterStepInput, old: str, public: bytes, ticket: Ticket, *, kubeadm: bool) -> str:
         """Let the authority on a node sign that has signed the old certificate."""
-        nodes = {share.member: share.node for share in task.shares}
-        known = (*(each for share in task.shares for each in share.authorities), *list_signers(task))
+        nodes = {node_plan.member: node_plan.node for node_plan in task.shares}
+        known = (*(each for node_plan in task.shares for each in node_plan.authorities), *list_signers(task))
         now = self.services.clock.time()
         for signer in dict.fromkeys(known):
             authorities = self.read_authorities(nodes, signer)
@@ -142,14 +142,14 @@ class CertificateActivities:
             self.services.clock.sleep(POLL_S)
 
     def sign_all(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> None:
-        for share in task.shares:
-            for renewal in share.renews:
-                tick(f"{share.member}: {renewal.cert}")
-                self._renew(task, share.node, RenewedPair(renewal, task.operation), ticket, tick)
+        for node_plan in task.shares:
+            for renewal in node_plan.renews:
+                tick(f"{node_plan.member}: {renewal.cert}")
+                self._renew(task, node_plan.node, RenewedPair(renewal, task.operation), ticket, tick)
 
     def _renew(self, task: ClusterStepInput, node: Node, pair: RenewedPair, ticket: Ticket, tick: Heartbeat) -> None:
         """Make one new pair. Its key stays on the node; Quorate reads the public half."""
-        renewal, nodes = pair.renewal, {share.member: share.node for share in task.shares}
+        renewal, nodes = pair.renewal, {node_plan.member: node_plan.node for node_plan in task.shares}
         host = self.services.hosts.at(node, pair.look(), ticket)
         old = self._read_certificates(node, renewal.cert)
         found = self.services.certificates.read(old)
@@ -196,11 +196,13 @@ class CertificateActivities:
             why = str(error).rpartition(" exited ")[2]
             raise Refusal(f"{signer.key} on {node.name} does not sign: {why}") from error
 
-    def _find_defect(self, share: NodePlan, query: Command, ticket: Ticket) -> str:
-        if wrong := describe_unserved(b"".join(self.services.hosts.read(share.node, query)).decode(errors="replace")):
+    def _find_defect(self, node_plan: NodePlan, query: Command, ticket: Ticket) -> str:
+        if wrong := describe_unserved(
+            b"".join(self.services.hosts.read(node_plan.node, query)).decode(errors="replace")
+        ):
             return wrong
         try:
-            with self.services.etcds.at(share.target, ticket) as etcd:
+            with self.services.etcds.at(node_plan.target, ticket) as etcd:
                 etcd.linearizable_revision()
         except QuorateError as error:
             return str(error)
@@ -211,16 +213,16 @@ class CertificateActivities:
         return converge(host, decide, task.patience_s, self.services.clock, self.services.tick).receipt
 
 
-def list_served_pairs(share: NodePlan) -> tuple[ServedPair, ...]:
+def list_served_pairs(node_plan: NodePlan) -> tuple[ServedPair, ...]:
     """List the ports of a member with the certificates that they have to show.
 
     A client's pair is used to connect, if there is one: a server's may not be valid for that.
     """
-    client = next((each for each in share.renews if CLIENT in each.uses), None)
-    urls = {SERVER: share.target.url, PEER: share.peer_urls[0]}
+    client = next((each for each in node_plan.renews if CLIENT in each.uses), None)
+    urls = {SERVER: node_plan.target.url, PEER: node_plan.peer_urls[0]}
     return tuple(
         ServedPair(urlsplit(urls[use]).netloc, each.cert, shown.cert, shown.key)
-        for each in share.renews
+        for each in node_plan.renews
         for use in each.uses
         if urls.get(use, "").startswith("https:")
         for shown in [client if client and use == SERVER else each]
@@ -229,16 +231,16 @@ def list_served_pairs(share: NodePlan) -> tuple[ServedPair, ...]:
 
 def is_kubeadm(task: ClusterStepInput, old: Certificate) -> bool:
     """Tell whether kubeadm may have made this certificate."""
-    apis = (each for share in task.shares for each in share.control if each.role == API_SERVER_PROGRAM)
+    apis = (each for node_plan in task.shares for each in node_plan.control if each.role == API_SERVER_PROGRAM)
     return is_from_kubeadm(
         old,
-        static_etcd=any(share.etcd.may_be_from_kubeadm for share in task.shares),
+        static_etcd=any(node_plan.etcd.may_be_from_kubeadm for node_plan in task.shares),
         static_api=any(each.may_be_from_kubeadm for each in apis),
     )
 
 
 def list_signers(task: ClusterStepInput) -> tuple[AuthorityKey, ...]:
-    return tuple(each.signer for share in task.shares for each in share.renews)
+    return tuple(each.signer for node_plan in task.shares for each in node_plan.renews)
 
 
 def list_own_credentials(task: ClusterStepInput) -> tuple[tuple[str, ...], ...]:

@@ -49,7 +49,7 @@ class KubeadmActivities:
     def _record(self, cluster: RollingCluster) -> None:
         task, services = cluster.task, cluster.services
         url, image = task.api_urls[0], task.detail.release.image if task.detail.release else ""
-        with self.apis.at(task.kubeconfig, url, [share.node for share in task.shares]) as api:
+        with self.apis.at(task.kubeconfig, url, [node_plan.node for node_plan in task.shares]) as api:
             old = api.read_kubeadm_config()
             if edit := task.detail.edit:
                 new, what = set_etcd_arguments(old, dict(edit.flags)), " ".join(map("=".join, edit.flags))
@@ -79,26 +79,28 @@ def join_node(cluster: RollingCluster) -> None:
 
 def invite_node(cluster: RollingCluster, join: KubeadmJoin) -> str:
     """Let a present node make the secrets for a join, and return the new node's configuration."""
-    present, share = cluster.task.members[-1], cluster.task.get_share()
+    present, node_plan = cluster.task.members[-1], cluster.task.get_node_plan()
     config, path = cluster.read_output(present, CONFIG_QUERY), f"{cluster.get_home(present)}/kubeadm.yaml"
     cluster.run_commands(present, *build_write_commands(path, config))
-    cluster.run_commands(share.member, *join.begin([each.unit for each in (share.etcd, *share.control)]))
+    cluster.run_commands(node_plan.member, *join.begin([each.unit for each in (node_plan.etcd, *node_plan.control)]))
     invitation, settings = cluster.read_output(present, join.invite(path)), cluster.task.detail.join or JoinSettings()
-    return format_join_config(config, invitation, settings, name=share.member, host=get_host(share.peer_urls[0]))
+    return format_join_config(
+        config, invitation, settings, name=node_plan.member, host=get_host(node_plan.peer_urls[0])
+    )
 
 
 def quote_logs(cluster: RollingCluster, join: KubeadmJoin) -> Iterator[str]:
     """Quote etcd unless it votes, and else the API server: kubeadm only says that it has waited in vain."""
-    share = cluster.task.get_share()
-    status = cluster.including(share.member).statuses().get(share.member)
+    node_plan = cluster.task.get_node_plan()
+    status = cluster.including(node_plan.member).statuses().get(node_plan.member)
     if status is None or status.learner:
-        lines = cluster.read_output(share.member, build_error_query(share.etcd)).splitlines()
+        lines = cluster.read_output(node_plan.member, build_error_query(node_plan.etcd)).splitlines()
         yield f"the log of etcd says: {find_exit_reason(lines) or 'nothing'}"
     else:
-        for process in (each for each in share.control if each.role == API_SERVER_PROGRAM):
-            line = choose_cause_line(cluster.read_output(share.member, build_error_query(process)))
+        for process in (each for each in node_plan.control if each.role == API_SERVER_PROGRAM):
+            line = choose_cause_line(cluster.read_output(node_plan.member, build_error_query(process)))
             yield f"the log of {process.role} says: {line or 'nothing'}"
-    journal = cluster.read_output(share.member, join.build_log_query())
+    journal = cluster.read_output(node_plan.member, join.build_log_query())
     yield f"the journal of kubeadm ends: {' '.join(journal.split())}"
 
 
@@ -109,18 +111,18 @@ def reset_node(cluster: RollingCluster) -> None:
     if join.begun in cluster.claim(name, join.look()).paths:
         cluster.run_commands(name, join.stop())
         remove_joined_member(cluster)
-        cluster.run_commands(name, *join.reset(task.get_share().data_dir, task.detail.join or JoinSettings()))
+        cluster.run_commands(name, *join.reset(task.get_node_plan().data_dir, task.detail.join or JoinSettings()))
         run_on_present_node(cluster, build_node_deletion(name), join.revoke())
         cluster.run_commands(name, join.end())
 
 
 def remove_joined_member(cluster: RollingCluster) -> None:
     """Remove the member that kubeadm has added, whichever URL it has. A voter that stayed would be dead."""
-    share, others = cluster.task.get_share(), [each.peer_urls for each in cluster.shares.values()]
+    node_plan, others = cluster.task.get_node_plan(), [each.peer_urls for each in cluster.node_plans.values()]
     with cluster.leader() as etcd:
-        row = find_joined_member(etcd.look().members, share.member, share.peer_urls, others)
+        row = find_joined_member(etcd.look().members, node_plan.member, node_plan.peer_urls, others)
     if row:
-        remove_member(cluster if row.learner else cluster.including(share.member), row.id)
+        remove_member(cluster if row.learner else cluster.including(node_plan.member), row.id)
 
 
 def run_on_present_node(cluster: RollingCluster, *commands: Command) -> None:

@@ -49,12 +49,12 @@ class MaintenanceActivities:
     @activity.defn(name="members.compact", no_thread_cancel_exception=True)
     def compact(self, task: ClusterStepInput) -> Receipt:
         """Remove old revisions, and wait until every member has done it."""
-        return self.rolling.run(task, self._compacted)
+        return self.rolling.run(task, self._compact_history)
 
     @activity.defn(name="members.defragment", no_thread_cancel_exception=True)
     def defragment(self, task: ClusterStepInput) -> Receipt:
         """Defragment one member while another one leads. One that has no free pages left is not blocked again."""
-        return self.rolling.run(task, self._defragmented)
+        return self.rolling.run(task, self._defragment_member)
 
     @activity.defn(name="members.disarm", no_thread_cancel_exception=True)
     def disarm(self, task: ClusterStepInput) -> Receipt:
@@ -62,14 +62,14 @@ class MaintenanceActivities:
 
         Otherwise the fact `full` says what fills it. The fact `tight` does so if it will soon be full again.
         """
-        return self.rolling.run(task, self._disarmed)
+        return self.rolling.run(task, self._disarm_nospace)
 
     @activity.defn(name="members.compare", no_thread_cancel_exception=True)
     def compare(self, task: ClusterStepInput) -> Receipt:
         """Write through every member, and compare what they hold."""
-        return self.rolling.run(task, self._compared)
+        return self.rolling.run(task, self._compare_hashes)
 
-    def _compacted(self, cluster: RollingCluster) -> dict[str, str]:
+    def _compact_history(self, cluster: RollingCluster) -> dict[str, str]:
         readings = cluster.look()
         seen = get_statuses(readings)
         if not seen:
@@ -106,9 +106,9 @@ class MaintenanceActivities:
                 near_quota=near_quota,
             )
 
-    def _defragmented(self, cluster: RollingCluster) -> dict[str, str]:
+    def _defragment_member(self, cluster: RollingCluster) -> dict[str, str]:
         name = cluster.task.member
-        node = cluster.claim(name, Probe(spaces=(cluster.shares[name].data_dir,)))
+        node = cluster.claim(name, Probe(spaces=(cluster.node_plans[name].data_dir,)))
         end_drain(cluster)  # of an attempt that was cut off
         # Under NOSPACE no client can write, so a pause between two members would only make the outage longer.
         pauses = bool(cluster.done) and not list_nospace_members(cluster.statuses())
@@ -116,7 +116,7 @@ class MaintenanceActivities:
         before, quota_bytes = get_statuses(readings)[name], readings[name].quota_bytes
         if not has_free_pages(before) and not (quota_bytes and before.db_bytes > QUOTA_PART_TIGHT * quota_bytes):
             return Defragmentation(before.db_bytes, before.db_bytes).encode()
-        needed, free = int(COPY_FACTOR * before.db_in_use_bytes), node.spaces.get(cluster.shares[name].data_dir)
+        needed, free = int(COPY_FACTOR * before.db_in_use_bytes), node.spaces.get(cluster.node_plans[name].data_dir)
         if free is not None and free < needed:
             raise NoSpace(f"{name} has {format_mib(free)} free, and its defragmentation needs {format_mib(needed)}")
         cluster.hand_over(name)
@@ -129,7 +129,7 @@ class MaintenanceActivities:
         after = get_statuses(cluster.settle(0.0))[name]
         return Defragmentation(before.db_bytes, after.db_bytes, undrained or None).encode()
 
-    def _disarmed(self, cluster: RollingCluster) -> dict[str, str]:
+    def _disarm_nospace(self, cluster: RollingCluster) -> dict[str, str]:
         readings = cluster.look()
         seen = get_statuses(readings)
         raised = list_nospace_members(seen)
@@ -150,7 +150,7 @@ class MaintenanceActivities:
         contents = describe_contents(cluster, readings, tight[0]) if tight else None
         return replace(state, disarmed=", ".join(disarmed), tight=contents).encode()
 
-    def _compared(self, cluster: RollingCluster) -> dict[str, str]:
+    def _compare_hashes(self, cluster: RollingCluster) -> dict[str, str]:
         """Try again while a compaction is under way: hashes are comparable only at one compact revision."""
         clock = self.rolling.services.clock
         until = clock.monotonic() + cluster.task.patience_s
@@ -171,12 +171,12 @@ def preload_databases(cluster: RollingCluster) -> None:
     """
 
     def preload(name: str) -> None:
-        database = f"{cluster.shares[name].data_dir}/member/snap/db"
+        database = f"{cluster.node_plans[name].data_dir}/member/snap/db"
         with suppress(CommandFailed, Unreachable):
             cluster.read_output(name, Command(("dd", f"if={database}", "of=/dev/null", "bs=1048576")))
 
-    with AttemptThreads(len(cluster.shares)) as pool:
-        list(pool.map(preload, (name for name, share in cluster.shares.items() if share.node.host)))
+    with AttemptThreads(len(cluster.node_plans)) as pool:
+        list(pool.map(preload, (name for name, node_plan in cluster.node_plans.items() if node_plan.node.host)))
 
 
 def get_quotas(readings: dict[str, MemberReading]) -> dict[str, int]:

@@ -80,7 +80,7 @@ class RestartActivities:
         if not cluster.task.members:  # it did not serve with the former files either
             begin_restart(cluster, begun[0], begun[0].put_back)
             return
-        if len(cluster.shares) > 2:  # with fewer the others have no quorum without it
+        if len(cluster.node_plans) > 2:  # with fewer the others have no quorum without it
             cluster.without(name).settle(0.0)
         for restart in begun:
             restart_process(cluster, restart, restart.put_back)
@@ -90,15 +90,15 @@ class RestartActivities:
 
     def _await_serving(self, cluster: RollingCluster) -> None:
         """Wait for all members, and for the node's API server if it ran: the next node may have the only other."""
-        task, share = cluster.task, cluster.task.get_share()
+        task, node_plan = cluster.task, cluster.task.get_node_plan()
         (cluster.including(task.member) if ETCD_PROGRAM in task.detail.restarts else cluster).settle(0.0)
         if task.member not in task.members and ETCD_PROGRAM in task.detail.restarts:
             return  # it has moved, and its API server follows in a later step
-        if task.detail.restarts == (ETCD_PROGRAM,) and any(each.before != "active" for each in share.control):
+        if task.detail.restarts == (ETCD_PROGRAM,) and any(each.before != "active" for each in node_plan.control):
             return
         for url in task.api_urls:
-            if get_host(url) in {share.node.host, get_host(share.target.url)}:
-                with self.apis.at(task.kubeconfig, url, [share.node]) as api:
+            if get_host(url) in {node_plan.node.host, get_host(node_plan.target.url)}:
+                with self.apis.at(task.kubeconfig, url, [node_plan.node]) as api:
                     cluster.insist(lambda: None if is_full(cluster) else api.ready())
 
 
@@ -108,8 +108,8 @@ def is_full(cluster: RollingCluster) -> bool:
 
 
 def list_restarts(cluster: RollingCluster, *, undoes: bool) -> tuple[ProcessRestart, ...]:
-    task, share = cluster.task, cluster.task.get_share()
-    processes = {each.role: each for each in (share.etcd, *share.control)}
+    task, node_plan = cluster.task, cluster.task.get_node_plan()
+    processes = {each.role: each for each in (node_plan.etcd, *node_plan.control)}
     folder = f"{cluster.get_home()}/{task.step}"
     return tuple(ProcessRestart(processes[role], f"{folder}/{role}", undoes) for role in task.detail.restarts)
 
@@ -133,7 +133,7 @@ def begin_restart(cluster: RollingCluster, restart: ProcessRestart, files: Calla
 
 def restart_other_etcd(other: RollingCluster, *, undoes: bool) -> None:
     """Restart the node's member of a second cluster with the files as they are now, while its other members serve."""
-    name, process = other.task.member, other.task.get_share().etcd
+    name, process = other.task.member, other.task.get_node_plan().etcd
     restart = ProcessRestart(process, f"{other.get_home()}/{other.task.step}/{process.unit}", undoes)
     begun = restart.folder in other.claim(name, restart.look()).paths
     if undoes and not begun:
@@ -175,7 +175,7 @@ def check_effect(cluster: RollingCluster, restart: ProcessRestart) -> None:
     detail, name = cluster.task.detail, cluster.task.member
     if detail.edit and detail.edit.flags:
         process = restart.process
-        config = build_etcd_config_probe(process.name, process.distribution, cluster.task.get_share().data_dir)
+        config = build_etcd_config_probe(process.name, process.distribution, cluster.task.get_node_plan().data_dir)
         flags = process.seen(cluster.claim(name, restart.look() | config | Probe(spaces=("/",)))).flags
         if QUOTA_FLAG in dict(detail.edit.flags) and (quota_bytes := cluster.look()[name].quota_bytes):
             flags = {**flags, QUOTA_FLAG: str(quota_bytes)}  # etcd itself reports only this value

@@ -51,7 +51,7 @@ class MembershipActivities:
 
     @define_activity("members.update")
     def update(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, lambda cluster: update_member(cluster, task.get_share().peer_urls))
+        return self.rolling.run(task, lambda cluster: update_member(cluster, task.get_node_plan().peer_urls))
 
     @define_activity("members.update_back")
     def update_back(self, task: ClusterStepInput) -> Receipt:
@@ -62,13 +62,13 @@ class MembershipActivities:
 
 def measure_disk(cluster: RollingCluster) -> dict[str, str]:
     """Refuse a node whose disk would cost elections."""
-    share, joiner = cluster.task.get_share(), cluster.task.detail.joiner
+    node_plan, joiner = cluster.task.get_node_plan(), cluster.task.detail.joiner
     program = joiner.binary if joiner and joiner.binary.startswith("/") else ""
     printed = cluster.read_output(
-        share.member, build_disk_test(share.wal_dir or share.data_dir, DISK_TEST_S, program)
+        node_plan.member, build_disk_test(node_plan.wal_dir or node_plan.data_dir, DISK_TEST_S, program)
     )
     figure, override = (
-        judge_sync(share.member, parse_disk_test(printed)),
+        judge_sync(node_plan.member, parse_disk_test(printed)),
         f"--override-gate {DISK_RULE.id} leaves out this step",
     )
     if figure.p99_s is None:
@@ -76,20 +76,20 @@ def measure_disk(cluster: RollingCluster) -> dict[str, str]:
     if evidence := DISK_RULE.check(figure):
         raise Refusal(
             f"{DISK_RULE.id}: {evidence}; {override}",
-            next=advise("preflight", cluster.task.cluster, share.member),
+            next=advise("preflight", cluster.task.cluster, node_plan.member),
         )
     return {"sync_p99_s": f"{figure.p99_s:.4f}"}
 
 
 def find_new_row(cluster: RollingCluster, etcd: EtcdClient) -> ListedMember | None:
-    return find_new_member(etcd.look().members, cluster.task.get_share().peer_urls, former="")
+    return find_new_member(etcd.look().members, cluster.task.get_node_plan().peer_urls, former="")
 
 
 def add_learner(cluster: RollingCluster) -> dict[str, str]:
     def add() -> str:
         with cluster.leader() as etcd:
             row = find_new_row(cluster, etcd)
-            return row.id if row else etcd.add_learner(cluster.task.get_share().peer_urls)
+            return row.id if row else etcd.add_learner(cluster.task.get_node_plan().peer_urls)
 
     cluster.settle(0.0)
     member_id = cluster.insist(add)

@@ -35,13 +35,13 @@ class NewNodeActivities:
         return self.rolling.run(task, self._prove)
 
     def _prove(self, cluster: RollingCluster) -> None:
-        share = cluster.task.get_share()
+        node_plan = cluster.task.get_node_plan()
         require_same_setup(cluster)
-        for process in share.control:
+        for process in node_plan.control:
             with quote_log(cluster, process):
                 if process.role == API_SERVER_PROGRAM:
                     self._await_serving(cluster, process.ports[0])
-                cluster.converge(share.member, process.look(), partial(wait_until_up, process))
+                cluster.converge(node_plan.member, process.look(), partial(wait_until_up, process))
 
     def _await_serving(self, cluster: RollingCluster, port: int) -> None:
         """Wait until the node's own API server decrypts every Secret, is ready, and takes a write."""
@@ -65,11 +65,11 @@ class NewNodeActivities:
     @contextmanager
     def _connect(self, task: ClusterStepInput, url: str, port: int) -> Iterator[ApiServerClient]:
         """Connect to the server on the new node, also if the URL is that of a load balancer."""
-        share = task.get_share()
-        host = get_host(url) if get_host(url) in list_hosts(share) else get_host(share.peer_urls[0])
+        node_plan = task.get_node_plan()
+        host = get_host(url) if get_host(url) in list_hosts(node_plan) else get_host(node_plan.peer_urls[0])
         with ExitStack() as stack:
             try:
-                dial = stack.enter_context(self.apis.tunnels.tunnel(share.node, host, port))
+                dial = stack.enter_context(self.apis.tunnels.tunnel(node_plan.node, host, port))
             except NotForwarded:
                 dial = format_host_port(host, port)
             yield self.apis.apis.at(task.kubeconfig, url, dial)
@@ -84,15 +84,15 @@ def require_same_setup(cluster: RollingCluster) -> None:
 
 
 def read_setup(cluster: RollingCluster, name: str) -> NodeSetup:
-    share, look = cluster.task.get_share(name), Probe(spaces=("/",))  # flags are read together with spaces
-    processes = (share.etcd, *share.control)
+    node_plan, look = cluster.task.get_node_plan(name), Probe(spaces=("/",))  # flags are read together with spaces
+    processes = (node_plan.etcd, *node_plan.control)
     for each in processes:
         look |= build_process_probe(each.unit)
     seen = cluster.claim(name, look)
     units = {each.role: seen.units.get(each.unit, UnitState(each.unit)) for each in processes}
     answers = parse_setup_answers(cluster.read_output(name, build_setup_query(units)))
     return NodeSetup(
-        name, list_hosts(share), {role: build_process_setup(role, unit, answers) for role, unit in units.items()}
+        name, list_hosts(node_plan), {role: build_process_setup(role, unit, answers) for role, unit in units.items()}
     )
 
 
@@ -111,16 +111,16 @@ def quote_log(cluster: RollingCluster, process: SupervisedProcess) -> Iterator[N
         raise DidNotConverge(f"{process.role} does not serve {error}; its log says: {line or 'nothing'}") from error
 
 
-def list_hosts(share: NodePlan) -> tuple[str, ...]:
-    return (share.node.host, *map(get_host, (*share.peer_urls, share.target.url)))
+def list_hosts(node_plan: NodePlan) -> tuple[str, ...]:
+    return (node_plan.node.host, *map(get_host, (*node_plan.peer_urls, node_plan.target.url)))
 
 
 def choose_api_url(task: ClusterStepInput, port: int) -> str:
     """Choose a URL that the server's certificate is valid for: its own, or else that of a load balancer."""
-    share, members = task.get_share(), {host for each in task.shares for host in list_hosts(each)}
-    own = (url for url in task.api_urls if get_host(url) in list_hosts(share))
+    node_plan, members = task.get_node_plan(), {host for each in task.shares for host in list_hosts(each)}
+    own = (url for url in task.api_urls if get_host(url) in list_hosts(node_plan))
     shared = (url for url in task.api_urls if get_host(url) not in members)
-    return next(own, "") or next(shared, f"https://{format_host_port(get_host(share.peer_urls[0]), port)}")
+    return next(own, "") or next(shared, f"https://{format_host_port(get_host(node_plan.peer_urls[0]), port)}")
 
 
 def format_host_port(host: str, port: int) -> str:

@@ -14,10 +14,12 @@ def list_other_clusters(cluster: RollingCluster) -> Iterator[RollingCluster]:
     for cluster_id in dict.fromkeys(each.cluster_id for each in task.detail.other_etcds):
         members = {each.node: each for each in task.detail.other_etcds if each.cluster_id == cluster_id}
         if not task.member or task.member in members:
-            shares = tuple(build_other_share(task.get_share(name), each) for name, each in members.items())
-            yield replace(cluster, task=replace(task, shares=shares, members=tuple(members)), before={})
+            node_plans = tuple(
+                build_other_node_plan(task.get_node_plan(name), each) for name, each in members.items()
+            )
+            yield replace(cluster, task=replace(task, shares=node_plans, members=tuple(members)), before={})
 
 
-def build_other_share(share: NodePlan, other: OtherEtcd) -> NodePlan:
-    target = other.build_target(share.target, share.node)
-    return replace(share, etcd=other.process, control=(), target=target, peer_urls=(other.peer_url,))
+def build_other_node_plan(node_plan: NodePlan, other: OtherEtcd) -> NodePlan:
+    target = other.build_target(node_plan.target, node_plan.node)
+    return replace(node_plan, etcd=other.process, control=(), target=target, peer_urls=(other.peer_url,))

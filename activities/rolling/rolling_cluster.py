@@ -61,8 +61,10 @@ class RollingCluster:
         return self.with_.services
 
     @cached_property
-    def shares(self) -> dict[str, NodePlan]:
-        return {share.member: share for share in self.task.shares if share.member in self.task.members}
+    def node_plans(self) -> dict[str, NodePlan]:
+        return {
+            node_plan.member: node_plan for node_plan in self.task.shares if node_plan.member in self.task.members
+        }
 
     def without(self, name: str) -> "RollingCluster":
         """Return the other members."""
@@ -84,26 +86,26 @@ class RollingCluster:
 
     @contextmanager
     def member(self, name: str) -> Iterator[EtcdClient]:
-        with self.services.etcds.at(self.shares[name].target, self.ticket) as etcd:
+        with self.services.etcds.at(self.node_plans[name].target, self.ticket) as etcd:
             yield etcd
 
     def claim(self, name: str, look: Probe) -> NodeState:
         """Look at a member's node, and write the present step into its claim: an adoption goes on there."""
-        return self.open_node(name, look).look() if self.task.get_share(name).node.host else NodeState()
+        return self.open_node(name, look).look() if self.task.get_node_plan(name).node.host else NodeState()
 
     def record_step(self) -> None:
         """Write the step into the claims, and learn there whether another operation has adopted this one."""
-        for name in self.shares:
+        for name in self.node_plans:
             with suppress(Unreachable):  # a node that is lost must not prevent an undo
                 self.claim(name, Probe())
 
     def get_home(self, name: str = "") -> str:
         """Return the operation's directory on a node."""
-        return self.task.get_claim(self.task.get_share(name)).home
+        return self.task.get_claim(self.task.get_node_plan(name)).home
 
     def open_node(self, name: str, look: Probe) -> RemoteNode:
-        share = self.task.get_share(name)
-        return self.services.hosts.at(share.node, self.task.get_claim(share).look() | look, self.ticket)
+        node_plan = self.task.get_node_plan(name)
+        return self.services.hosts.at(node_plan.node, self.task.get_claim(node_plan).look() | look, self.ticket)
 
     def converge(self, name: str, look: Probe, decide: Decide[NodeState, Command]) -> NodeState:
         return converge(self.open_node(name, look), decide, self.task.patience_s, self.services.clock, self.tick).seen
@@ -119,7 +121,7 @@ class RollingCluster:
     def read_output(self, name: str, command: Command) -> str:
         """Return what a command prints. The audit trail has the command, and not its output."""
         patient = replace(command, silence_s=self.task.patience_s)
-        printed = self.services.hosts.read_output(self.task.get_share(name).node, patient, self.ticket)
+        printed = self.services.hosts.read_output(self.task.get_node_plan(name).node, patient, self.ticket)
         return printed.decode(errors="replace")
 
     @contextmanager
@@ -147,8 +149,8 @@ class RollingCluster:
 
     def look(self) -> dict[str, MemberReading]:
         """Ask all members at the same time."""
-        with AttemptThreads(len(self.shares) or 1) as pool:
-            return dict(zip(self.shares, pool.map(self._read, self.shares.values()), strict=True))
+        with AttemptThreads(len(self.node_plans) or 1) as pool:
+            return dict(zip(self.node_plans, pool.map(self._read, self.node_plans.values()), strict=True))
 
     def statuses(self) -> dict[str, EtcdStatus]:
         return get_statuses(self.look())
@@ -196,27 +198,27 @@ class RollingCluster:
     def write(self) -> None:
         """Write and read a key through every member."""
         key = build_canary_key(self.task.operation)
-        for name in self.shares:
+        for name in self.node_plans:
             with self.member(name) as etcd:
                 etcd.put(key, name.encode())
                 if etcd.get(key) != name.encode():
                     raise Failed(f"a read through {name} did not return the value written through it")
                 etcd.delete(key)
 
-    def _read(self, share: NodePlan) -> MemberReading:
-        disk = self._read_disk(share)
+    def _read(self, node_plan: NodePlan) -> MemberReading:
+        disk = self._read_disk(node_plan)
         try:
-            with self.services.etcds.at(share.target, self.ticket) as etcd:
+            with self.services.etcds.at(node_plan.target, self.ticket) as etcd:
                 status = etcd.look()
                 unread = find_read_error(etcd)
         except QuorateError as error:
             return MemberReading(NoAnswer(str(error), error.kind), defragmenting=disk.defragmenting)
         return MemberReading(status, unread, disk.defragmenting, disk.quota_bytes or status.quota_bytes)
 
-    def _read_disk(self, share: NodePlan) -> DiskStats:
+    def _read_disk(self, node_plan: NodePlan) -> DiskStats:
         """Read the metrics; a member may not serve them."""
         try:
-            return read_metrics(self.with_.tunnels, share.target, self.with_.disks.read)
+            return read_metrics(self.with_.tunnels, node_plan.target, self.with_.disks.read)
         except QuorateError:
             return NO_FSYNCS
 

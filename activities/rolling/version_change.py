@@ -118,7 +118,7 @@ def enable_downgrade(cluster: RollingCluster) -> None:
         for name, status in get_statuses(cluster.settle(0.0)).items()
         if minor not in {get_minor_version(status.storage_version), get_minor_version(status.version)}
     ]
-    if len(late) == len(cluster.shares):
+    if len(late) == len(cluster.node_plans):
         with cluster.leader() as etcd:
             etcd.enable_downgrade(minor)
     if late:
@@ -127,10 +127,10 @@ def enable_downgrade(cluster: RollingCluster) -> None:
 
 def require_version(cluster: RollingCluster) -> None:
     minor = get_minor_version(get_release(cluster).version)
-    for name, share in cluster.shares.items():
+    for name, node_plan in cluster.node_plans.items():
         with cluster.member(name) as etcd:
             if not etcd.has_cluster_version(minor):
-                raise Failed(f"{share.target.name} still has the cluster's former version")
+                raise Failed(f"{node_plan.target.name} still has the cluster's former version")
 
 
 def get_release(cluster: RollingCluster) -> EtcdRelease:
@@ -139,24 +139,24 @@ def get_release(cluster: RollingCluster) -> EtcdRelease:
 
 
 def read_arguments(cluster: RollingCluster) -> tuple[str, ...]:
-    process = cluster.task.get_share().etcd
+    process = cluster.task.get_node_plan().etcd
     return process.seen(cluster.claim(cluster.task.member, process.look() | Probe(spaces=("/",)))).argv
 
 
 def remove_copies(cluster: RollingCluster) -> None:
-    for name in (cluster.task.member,) if cluster.task.member else cluster.shares:
+    for name in (cluster.task.member,) if cluster.task.member else cluster.node_plans:
         cluster.run_commands(name, get_release(cluster).remove(cluster.get_home(name)))
 
 
 def check_v2_content(cluster: RollingCluster) -> dict[str, str]:
     """Refuse if the member has keys of the v2 API. Without a tool for it, report that nobody has looked."""
-    share, home = cluster.task.get_share(), cluster.get_home()
+    node_plan, home = cluster.task.get_node_plan(), cluster.get_home()
     copy = ImagePrograms(get_release(cluster).image, (V2_TOOL,), f"{home}/v2-tool")
     try:
         if not (tool := find_v2_tool(cluster, copy)):
-            return V2Check(unchecked=share.member).encode()
+            return V2Check(unchecked=node_plan.member).encode()
         cluster.run_commands(
-            share.member, build_v2_check(tool, data_dir=share.data_dir, wal_dir=share.wal_dir, home=home)
+            node_plan.member, build_v2_check(tool, data_dir=node_plan.data_dir, wal_dir=node_plan.wal_dir, home=home)
         )
     except CommandFailed as error:
         if "custom" not in (message := str(error).rpartition(" exited ")[2]):
@@ -166,21 +166,21 @@ def check_v2_content(cluster: RollingCluster) -> dict[str, str]:
             next=advise("page", "upgrade", comment="says what to do about v2-content"),
         ) from error
     finally:
-        cluster.run_commands(share.member, Command(("rm", "-rf", copy.home)))
+        cluster.run_commands(node_plan.member, Command(("rm", "-rf", copy.home)))
     return {}
 
 
 def find_v2_tool(cluster: RollingCluster, copy: ImagePrograms) -> str:
     """Find an etcdutl with that check: on the node, or else in the member's present image."""
-    share = cluster.task.get_share()
-    installed = str(PurePosixPath(share.tool).with_name(V2_TOOL))
-    if cluster.read_output(share.member, build_v2_tool_query(installed)):
+    node_plan = cluster.task.get_node_plan()
+    installed = str(PurePosixPath(node_plan.tool).with_name(V2_TOOL))
+    if cluster.read_output(node_plan.member, build_v2_tool_query(installed)):
         return installed
     if not copy.image:
         return ""
     with suppress(CommandFailed):  # Kubernetes' own images of 3.5 have none
-        cluster.run_commands(share.member, Command(("mkdir", "-p", copy.home)), *copy.list_copy_commands())
-    return copy.tool if cluster.read_output(share.member, build_v2_tool_query(copy.tool)) else ""
+        cluster.run_commands(node_plan.member, Command(("mkdir", "-p", copy.home)), *copy.list_copy_commands())
+    return copy.tool if cluster.read_output(node_plan.member, build_v2_tool_query(copy.tool)) else ""
 
 
 def cancel_downgrade(cluster: RollingCluster) -> None:
@@ -237,10 +237,10 @@ def clear_sandbox(cluster: RollingCluster) -> None:
 
 
 def copy_to_sandbox(cluster: RollingCluster, request: ProveRequest, program: str) -> None:
-    hosts, share = cluster.services.hosts, cluster.task.get_share()
-    sha256 = cluster.read_output(share.member, Command(("sha256sum", program))).split()[0]
+    hosts, node_plan = cluster.services.hosts, cluster.task.get_node_plan()
+    sha256 = cluster.read_output(node_plan.member, Command(("sha256sum", program))).split()[0]
     upload = ReleaseProgram(REHEARSED_PROGRAM, PROGRAM_BYTES, sha256).get_upload(request.trial.home)
     sandbox = hosts.at(request.node, upload.look(), cluster.ticket)
     require_success(sandbox.do(request.trial.prepare(), cluster.tick))
-    chunks = hosts.read(share.node, Command(("cat", program), silence_s=60, prints_much=True))
+    chunks = hosts.read(node_plan.node, Command(("cat", program), silence_s=60, prints_much=True))
     send_program(sandbox, upload, chunks, cluster.tick)

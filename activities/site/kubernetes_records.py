@@ -34,7 +34,7 @@ class SiteRecordActivities:
     def rewrite_config_maps(self, task: ClusterStepInput) -> Receipt:
         started, move, url = self.services.clock.time(), get_move(task.shares[0]), task.api_urls[0]
         addresses, audit = AddressRewrite(move, move.new[0]), self._open_audit(task)
-        with tunnel_to_api_server(self.apis.tunnels, url, [share.node for share in task.shares]) as dial:
+        with tunnel_to_api_server(self.apis.tunnels, url, [node_plan.node for node_plan in task.shares]) as dial:
             api = self.objects.open_objects(task.kubeconfig, url, dial)
             for name in KUBEADM_CONFIG_MAPS:
                 self.services.tick(name)
@@ -49,7 +49,7 @@ class SiteRecordActivities:
         """Delete the Nodes of the old members. Those of workers stay: some of them may have survived."""
         started, audit = self.services.clock.time(), self._open_audit(task)
         move, distribution = get_move(task.shares[0]), task.shares[0].etcd.distribution
-        with self.apis.at(task.kubeconfig, task.api_urls[0], [share.node for share in task.shares]) as api:
+        with self.apis.at(task.kubeconfig, task.api_urls[0], [node_plan.node for node_plan in task.shares]) as api:
             nodes = api.nodes()
             names = [node.name for node in nodes if is_old_node(node, move, task.former_hosts)]
             for name in names:
@@ -64,7 +64,7 @@ class SiteRecordActivities:
     def _describe_volumes(self, task: ClusterStepInput, known_nodes: Collection[str]) -> str:
         url, new_nodes = task.api_urls[0], [each.node_name for each in get_move(task.shares[0]).new]
         try:
-            with tunnel_to_api_server(self.apis.tunnels, url, [share.node for share in task.shares]) as dial:
+            with tunnel_to_api_server(self.apis.tunnels, url, [node_plan.node for node_plan in task.shares]) as dial:
                 listed = self.objects.open_objects(task.kubeconfig, url, dial).read_object(
                     "/api/v1/persistentvolumes"
                 )

@@ -60,13 +60,13 @@ class NodePreparationActivities:
     @define_activity("site.enable")
     def enable_units(self, task: NodeStepInput) -> Receipt:
         """Freeze the controllers first, so that a reboot cannot start them."""
-        move, share = get_move(task.share), task.share
+        move, node_plan = get_move(task.share), task.share
         controllers = NodeServices(move.controllers)
-        host = self.services.hosts.at(share.node, controllers.look(), build_node_ticket(task))
+        host = self.services.hosts.at(node_plan.node, controllers.look(), build_node_ticket(task))
         fenced = converge(host, controllers.fence, task.patience_s, self.services.clock, self.services.tick).receipt
         commands = [Command(("systemctl", "enable", "--quiet", "--", *move.enables))] if move.enables else []
-        if share.mounted:  # only the directory in a mount point is swapped, and etcd writes into both
-            commands.append(Command(("chown", share.owner, share.data_dir)))
+        if node_plan.mounted:  # only the directory in a mount point is swapped, and etcd writes into both
+            commands.append(Command(("chown", node_plan.owner, node_plan.data_dir)))
         enabled = self._run_commands(task, commands)
         return Receipt(fenced.ran + enabled.ran, fenced.started, fenced.duration_s + enabled.duration_s)
 
@@ -109,10 +109,12 @@ class NodePreparationActivities:
         return Receipt(disabled.ran + freed.ran, disabled.started, disabled.duration_s + freed.duration_s)
 
     def _write_credentials(self, task: ClusterStepInput, ticket: Ticket) -> Receipt:
-        clock, share = self.services.clock, task.shares[0]
-        started, kubeconfig = clock.time(), task.kubeconfig if share.control else ""
-        if missing := self.opener.find_unreadable(list_credentials(share.target, kubeconfig)):
-            made = make_credentials(missing, share.target, kubeconfig, *self._build_files(task, share, ticket))
+        clock, node_plan = self.services.clock, task.shares[0]
+        started, kubeconfig = clock.time(), task.kubeconfig if node_plan.control else ""
+        if missing := self.opener.find_unreadable(list_credentials(node_plan.target, kubeconfig)):
+            made = make_credentials(
+                missing, node_plan.target, kubeconfig, *self._build_files(task, node_plan, ticket)
+            )
             if lost := [reason for reference, reason in missing.items() if reference not in made]:
                 raise Denied("; ".join(lost))
             files = {get_reference_path(reference): data for reference, data in made.items()}
@@ -143,15 +145,15 @@ class NodePreparationActivities:
         return Receipt(ran + done.receipt.ran, started, clock.monotonic() - began, {"laid": str(len(wanted.files))})
 
     def _build_files(
-        self, task: NodeStepInput | ClusterStepInput, share: NodePlan, ticket: Ticket
+        self, task: NodeStepInput | ClusterStepInput, node_plan: NodePlan, ticket: Ticket
     ) -> tuple[BundledNode, SiteFiles, Authorities]:
         assert task.bundle
         assert task.store
-        move = get_move(share)
+        move = get_move(node_plan)
         bundle = self.opener.read_contents(self.services.stores.at(task.store, ticket), task.bundle, task.snapshot)
         authorities = self.opener.collect_authorities(bundle, move)
-        template = bundle.nodes[move.get_new_machine(share.member).template]
-        return template, node_files.build_site_files(bundle, move, share.member, authorities), authorities
+        template = bundle.nodes[move.get_new_machine(node_plan.member).template]
+        return template, node_files.build_site_files(bundle, move, node_plan.member, authorities), authorities
 
     def _run_commands(self, task: NodeStepInput, commands: Iterable[Command]) -> Receipt:
         """Run commands that may be repeated."""
@@ -161,6 +163,6 @@ class NodePreparationActivities:
         return Receipt(ran, started, clock.time() - started)
 
 
-def get_move(share: NodePlan) -> SiteMove:
-    assert share.site, "this step exists only in a restore onto new machines"
-    return share.site
+def get_move(node_plan: NodePlan) -> SiteMove:
+    assert node_plan.site, "this step exists only in a restore onto new machines"
+    return node_plan.site

@@ -29,16 +29,18 @@ class ServerActivities:
     @define_activity("site.fetch_credentials")
     def fetch_credentials(self, task: ClusterStepInput) -> Receipt:
         """Copy the missing credentials from the first server, which has made them with the restored authorities."""
-        services, share, ticket = self.services, task.shares[0], build_node_ticket(task)
-        started, sources = services.clock.time(), get_move(share).fetches
+        services, node_plan, ticket = self.services, task.shares[0], build_node_ticket(task)
+        started, sources = services.clock.time(), get_move(node_plan).fetches
         missing = self.opener.find_unreadable(tuple(reference for reference, _ in sources))
         if wanted := [(reference, path) for reference, path in sources if reference in missing]:
             paths = tuple(path for _, path in wanted)
-            host = services.hosts.at(share.node, Probe(paths=paths), ticket)
+            host = services.hosts.at(node_plan.node, Probe(paths=paths), ticket)
             converge(
                 host, lambda seen, _: wait_for_files(paths, seen), task.patience_s, services.clock, services.tick
             )
-            contents = [(reference, services.hosts.read_file(share.node, path, ticket)) for reference, path in wanted]
+            contents = [
+                (reference, services.hosts.read_file(node_plan.node, path, ticket)) for reference, path in wanted
+            ]
             joined = join_server_credentials(contents, task.kubeconfig, task.api_urls)
             files = {get_reference_path(reference): data for reference, data in joined.items()}
             audit = AuditWriter(services.journals(task.operation), ticket, "daemon", services.clock)

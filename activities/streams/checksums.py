@@ -25,7 +25,7 @@ class StreamChecksum:
         return self.digest.hexdigest()
 
     @property
-    def told(self) -> tuple[int, str]:
+    def size_and_sha256(self) -> tuple[int, str]:
         return self.size_bytes, self.sha256
 
 

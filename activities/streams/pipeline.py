@@ -93,13 +93,13 @@ class _EndOfItems:
 @contextmanager
 def prefetch_chunks(items: Iterator[bytes], depth: int, tick: Heartbeat) -> Iterator[Iterator[bytes]]:
     """Read in another thread, at most `depth` items ahead of the consumer."""
-    shelf: queue.Queue[bytes | _EndOfItems | BaseException] = queue.Queue(depth)
+    items_queue: queue.Queue[bytes | _EndOfItems | BaseException] = queue.Queue(depth)
     over = threading.Event()
 
     def place(item: bytes | _EndOfItems | BaseException) -> None:
         while not over.is_set():
             with suppress(queue.Full):
-                shelf.put(item, timeout=POLL_S)
+                items_queue.put(item, timeout=POLL_S)
                 return
 
     def read() -> None:
@@ -115,18 +115,18 @@ def prefetch_chunks(items: Iterator[bytes], depth: int, tick: Heartbeat) -> Iter
     reader = threading.Thread(target=copy_context().run, args=(read,), name="ahead", daemon=True)
     reader.start()
     try:
-        yield _take_items(shelf, tick)
+        yield _take_items(items_queue, tick)
     finally:
         over.set()
         reader.join(JOIN_S)  # a thread that waits for bytes ends when its connection is closed
 
 
-def _take_items(shelf: "queue.Queue[bytes | _EndOfItems | BaseException]", tick: Heartbeat) -> Iterator[bytes]:
+def _take_items(items_queue: "queue.Queue[bytes | _EndOfItems | BaseException]", tick: Heartbeat) -> Iterator[bytes]:
     taken_bytes = 0
     while True:
         tick(f"{taken_bytes >> 20} MiB read")
         try:
-            item = shelf.get(timeout=POLL_S)
+            item = items_queue.get(timeout=POLL_S)
         except queue.Empty:
             continue
         if isinstance(item, _EndOfItems):

@@ -112,7 +112,7 @@ class SharedRead:
         """Download for as long as there is a consumer."""
         try:
             for piece in begin():
-                if not self._placed(piece):
+                if not self._add_piece(piece):
                     break
         except BaseException as error:  # noqa: BLE001 - it is raised again by whoever takes the pieces
             self.error = error
@@ -120,7 +120,7 @@ class SharedRead:
             self.over = True
             self.changed.notify_all()
 
-    def _placed(self, piece: bytes) -> bool:
+    def _add_piece(self, piece: bytes) -> bool:
         with self.changed:
             since, first = self.clock.monotonic(), self.first
             while self.at and len(self.window) >= WINDOW:

@@ -161,15 +161,15 @@ def use_own_references(plan: ApprovedPlan, requested: Cluster, own: Cluster) -> 
     """Put the daemon's SSH settings and credentials into a plan that a person has confirmed with their own."""
     requested_login, own_login = (build_etcd_target(each, each.members[0]) for each in (requested, own))
 
-    def convert_share(share: NodePlan) -> NodePlan:
-        address = share.target
+    def convert_node_plan(node_plan: NodePlan) -> NodePlan:
+        address = node_plan.target
         requested_target, own_target = (
             replace(each, name=address.name, url=address.url, dial=address.dial, through=address.through)
             for each in (requested_login, own_login)
         )
-        requested_ssh, own_ssh = (find_node_ssh(each, share.node.name) for each in (requested, own))
-        node = replace(share.node, ssh=replace_if_equal(share.node.ssh, requested_ssh, own_ssh))
-        return replace(share, node=node, target=replace_if_equal(share.target, requested_target, own_target))
+        requested_ssh, own_ssh = (find_node_ssh(each, node_plan.node.name) for each in (requested, own))
+        node = replace(node_plan.node, ssh=replace_if_equal(node_plan.node.ssh, requested_ssh, own_ssh))
+        return replace(node_plan, node=node, target=replace_if_equal(node_plan.target, requested_target, own_target))
 
     identities = plan.snapshot.identities and own.backup.identities
     requested_config, own_config = (
@@ -177,7 +177,7 @@ def use_own_references(plan: ApprovedPlan, requested: Cluster, own: Cluster) -> 
     )
     return replace(
         plan,
-        shares=tuple(map(convert_share, plan.shares)),
+        shares=tuple(map(convert_node_plan, plan.shares)),
         snapshot=replace(plan.snapshot, identities=identities),
         kubeconfig=replace_if_equal(plan.kubeconfig, requested_config, own_config),
     )

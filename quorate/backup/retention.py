@@ -48,19 +48,19 @@ class RetentionContext:
 
 
 def decide_retention(
-    shelf: BackupIndex, policy: Retention | None, around: RetentionContext
+    index: BackupIndex, policy: Retention | None, around: RetentionContext
 ) -> tuple[RetentionDecision, ...]:
     """Decide on every backup, the newest first."""
-    aside, ahead = shelf.quarantined, find_future_backups(shelf, around.now)
-    counting = [each for each in reversed(shelf.sound(around.doubted)) if each.counts and each.id not in ahead]
-    frozen = find_retention_block(shelf, counting)
+    aside, ahead = index.quarantined, find_future_backups(index, around.now)
+    counting = [each for each in reversed(index.sound(around.doubted)) if each.counts and each.id not in ahead]
+    frozen = find_retention_block(index, counting)
     kept = select_kept_backups(counting, policy) if policy else {}
-    proved = next((each.id for each in counting if shelf.standing(each).restored), "")
+    proved = next((each.id for each in counting if index.standing(each).restored), "")
     oldest = min(map(age, (each for each in counting if kept.get(each.id))), default=None)
 
     def stays(each: Manifest) -> tuple[str, ...]:
         return (
-            *list_hard_reasons(each, shelf, aside, around),
+            *list_hard_reasons(each, index, aside, around),
             *([ahead[each.id]] if each.id in ahead else []),
             *([] if policy else ["the inventory has no backup.retention"]),
             *([frozen] if frozen else []),
@@ -69,7 +69,7 @@ def decide_retention(
             *list_evidence_reasons(each, oldest),
         )
 
-    rows = tuple(RetentionDecision(each, stays(each), ahead.get(each.id, "")) for each in reversed(shelf.manifests))
+    rows = tuple(RetentionDecision(each, stays(each), ahead.get(each.id, "")) for each in reversed(index.manifests))
     if policy and (mixed := describe_mixed_clusters(counting)):
         return hold_back_removals(rows, mixed)
     reason = policy.why_nothing_is_removed if policy else ""
@@ -104,35 +104,35 @@ def hold_back_removals(rows: tuple[RetentionDecision, ...], reason: str) -> tupl
     )
 
 
-def find_future_backups(shelf: BackupIndex, now: datetime | None) -> Mapping[str, str]:
+def find_future_backups(index: BackupIndex, now: datetime | None) -> Mapping[str, str]:
     """By id, why a backup dated in the future makes no older one removable: its clock or ours is wrong."""
     limit = now + CLOCK_AHEAD_MAX if now else datetime.max.replace(tzinfo=UTC)
     return {
         each.id: f"{each.id} is dated {each.created_at:%Y-%m-%d %H:%M}Z, which is in the future: a clock is or was "
         "wrong; until then it is kept and does not make other backups removable"
-        for each in shelf.manifests
+        for each in index.manifests
         if each.created_at > limit
     }
 
 
-def find_retention_block(shelf: BackupIndex, counting: list[Manifest]) -> str:
+def find_retention_block(index: BackupIndex, counting: list[Manifest]) -> str:
     """Return why no backup may be removed: the cluster may not be the one whose good backups are stored."""
-    if not shelf.manifests:
+    if not index.manifests:
         return ""
-    last = shelf.manifests[-1]
+    last = index.manifests[-1]
     if not last.counts and (not counting or age(last) > age(counting[0])):
         return f"{last.id} is suspect: nothing is removed until a newer backup counts"
     return ""
 
 
 def list_hard_reasons(
-    each: Manifest, shelf: BackupIndex, aside: Mapping[str, str], around: RetentionContext
+    each: Manifest, index: BackupIndex, aside: Mapping[str, str], around: RetentionContext
 ) -> tuple[str, ...]:
     """List reasons that no policy can override."""
     reasons = (
         (around.used.get(each.id), f"{around.used.get(each.id)} uses it"),
         (each.id in around.needed, around.needed.get(each.id, "")),
-        (shelf.standing(each).protected, "it is protected"),
+        (index.standing(each).protected, "it is protected"),
         (each.id in aside, "it is quarantined: it is kept as evidence until a person removes it"),
         (each.id in around.doubted, "no trusted key has signed it: it is kept as evidence until a person removes it"),
     )

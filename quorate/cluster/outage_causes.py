@@ -75,7 +75,7 @@ class SuspectMember:
     def silent(self) -> bool:
         return isinstance(self.seen.etcd.get(self.member.name), NoAnswer)
 
-    def told(self, flag: str, default: str = "") -> str:
+    def get_flag(self, flag: str, default: str = "") -> str:
         return self.unit.flags.get(flag, default)
 
     def said(self, pattern: str) -> str:
@@ -163,9 +163,9 @@ def list_listen_urls(suspect: SuspectMember) -> tuple[str, ...]:
 
     Client URLs are left out if etcd answers there.
     """
-    told = [suspect.told(flag) for flag in ("listen-peer-urls", "listen-client-urls")]
+    listen_flags = [suspect.get_flag(flag) for flag in ("listen-peer-urls", "listen-client-urls")]
     known = suspect.member.peer_urls + (suspect.member.client_urls if suspect.silent else ())
-    return tuple(url for each in told for url in each.split(",") if url) or known
+    return tuple(url for each in listen_flags for url in each.split(",") if url) or known
 
 
 def find_stopped_kubelet_cause(suspect: SuspectMember) -> Iterator[OutageCause]:
@@ -186,7 +186,7 @@ def find_full_disk(suspect: SuspectMember) -> Iterator[OutageCause]:
     Log lines may be outdated and count only if the space could not be measured.
     """
     free = suspect.node.spaces.get(suspect.data_dir)
-    elsewhere = free is None or suspect.told("wal-dir")
+    elsewhere = free is None or suspect.get_flag("wal-dir")
     log_line = suspect.said("no space left on device") if elsewhere else ""
     if not suspect.silent or not (log_line or (free is not None and free < DISK_BYTES_MIN)):
         return

@@ -103,10 +103,10 @@ class ContentTally:
 
     def content(self) -> DatabaseContent:
         counts = {prefix.decode(errors="backslashreplace"): count for prefix, count in self._prefixes.items()}
-        told = {prefix: counts[prefix] for prefix in select_largest_prefixes(counts)}
-        rest = self._records - sum(told.values())
+        largest = {prefix: counts[prefix] for prefix in select_largest_prefixes(counts)}
+        rest = self._records - sum(largest.values())
         return DatabaseContent(
-            f"{self._sum % DIGEST_MODULUS:064x}", self._records, told | ({OTHER_PREFIXES: rest} if rest else {})
+            f"{self._sum % DIGEST_MODULUS:064x}", self._records, largest | ({OTHER_PREFIXES: rest} if rest else {})
         )
 
     def _first_of(self, prefix: bytes) -> None:

@@ -67,9 +67,9 @@ class PageCheck:
                 return
             data = b"".join(self._held)
             self._held, self._held_bytes = [], 0
-            self._hold(memoryview(data)[self._passed(data, 0, self._meta) :])
+            self._hold(memoryview(data)[self._check_pages(data, 0, self._meta) :])
         if self._number < self._meta.pages:
-            self._hold(whole[self._passed(piece, begin, self._meta) :])
+            self._hold(whole[self._check_pages(piece, begin, self._meta) :])
 
     def _hold(self, data: memoryview) -> None:
         """Keep the part of an unfinished page. Only such pages are copied, once they are complete."""
@@ -83,7 +83,7 @@ class PageCheck:
             raise Corrupt(f"the database ends inside its page {self._number}")
         return PageCheckResult(self._tally.content(), self._used, pages - self._used, self._torn)
 
-    def _passed(self, data: bytes, at: int, meta: MetaPage) -> int:
+    def _check_pages(self, data: bytes, at: int, meta: MetaPage) -> int:
         """Check every complete page from this offset on, and return the offset of the first incomplete one."""
         self._wanted_bytes = meta.page_bytes
         while self._number < meta.pages and at + meta.page_bytes <= len(data):
@@ -100,12 +100,12 @@ class PageCheck:
             elif page == self._number and flags in {BRANCH_PAGE, LEAF_PAGE}:
                 self._torn += is_page_torn(flags, count, data, at, at + (overflow + 1) * meta.page_bytes)
             else:
-                self._used += self._reserved(flags, overflow, meta)
+                self._used += self._is_reserved(flags, overflow, meta)
             at += pages * meta.page_bytes
             self._number += pages
         return at
 
-    def _reserved(self, flags: int, overflow: int, meta: MetaPage) -> bool:
+    def _is_reserved(self, flags: int, overflow: int, meta: MetaPage) -> bool:
         """Whether the page is a meta page or part of the free list, which etcd does not store."""
         if self._number == meta.freelist and flags == FREELIST_PAGE:
             self._reserved_end = self._number + overflow + 1
@@ -114,10 +114,10 @@ class PageCheck:
     def _alone(self, page: int, overflow: int) -> int:
         """Return how many following pages belong to this one; none of them may be in use separately."""
         if page != self._number:
-            raise self._damaged(f"its header has the page number {page}")
+            raise self._build_damage_error(f"its header has the page number {page}")
         behind = self._uses[self._number + 1 : self._number + 1 + overflow]
         if len(behind) < overflow or any(behind):
-            raise self._damaged(f"it claims the {overflow} pages behind it, which are in use elsewhere")
+            raise self._build_damage_error(f"it claims the {overflow} pages behind it, which are in use elsewhere")
         return overflow
 
     def _look(self, flags: int, count: int, data: bytes, page: int, end: int) -> None:
@@ -132,7 +132,7 @@ class PageCheck:
             if use == PAGE_OTHER:
                 self._records_in_a_bucket(data, page, count, end)
         except Corrupt as error:
-            raise self._damaged(str(error)) from error
+            raise self._build_damage_error(str(error)) from error
 
     def _records_in_a_bucket(self, data: bytes, page: int, count: int, end: int) -> None:
         """Add the records of a bucket `key` that is small enough to be stored inside its parent page."""
@@ -146,5 +146,5 @@ class PageCheck:
                 self._tally.add(data, inner, PAGE_HEADER.unpack_from(data, inner)[2], bucket + value_bytes)
             at += ELEMENT_BYTES
 
-    def _damaged(self, why: str) -> Corrupt:
+    def _build_damage_error(self, why: str) -> Corrupt:
         return Corrupt(f"page {self._number} of the database is in use and damaged: {why}")

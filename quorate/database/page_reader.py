@@ -103,7 +103,7 @@ class PageReader:
 
     def feed(self, piece: bytes) -> None:
         self._piece = piece
-        self._open = [reading for reading in self._open if not self._ended(reading)]
+        self._open = [reading for reading in self._open if not self._advance_read(reading)]
         whole = memoryview(piece)[: len(piece) // self._meta.page_bytes * self._meta.page_bytes]
         first = self._at // self._meta.page_bytes
         for number, (page, flags, count, overflow) in enumerate(self._headers.iter_unpack(whole), first):
@@ -123,10 +123,10 @@ class PageReader:
         for name, bucket in buckets.items():
             if name != b"key" and (root := read_bucket_root(bucket)[0]):
                 self._reach(root, PAGE_OTHER)
-        revision = max(1, last, self._compacted(meta))
+        revision = max(1, last, self._get_compact_revision(meta))
         return PageUsage(revision if revision >= self._floor else 0, bytes(self._uses.translate(_ENDED)))
 
-    def _ended(self, reading: _PendingRead) -> bool:
+    def _advance_read(self, reading: _PendingRead) -> bool:
         if ended := reading.take(self._piece, self._at):
             reading.then(bytes(reading.got))
         return ended
@@ -251,7 +251,7 @@ class PageReader:
                 raise Corrupt(f"page {number} of the database is used twice")
         return wanted
 
-    def _compacted(self, bucket: bytes) -> int:
+    def _get_compact_revision(self, bucket: bytes) -> int:
         if len(bucket) < BUCKET_HEADER.size:
             return 0
         root, page = read_bucket_root(bucket)

@@ -93,21 +93,21 @@ def find_data_dir(met: VisitedNode) -> str:
     unit = met.unit(ETCD_PROGRAM)
     if found := unit.data_dir if unit else "":
         return found
-    told = met.flags.get("data-dir", "")
-    if not told and unit and not unit.whole:
+    path = met.flags.get("data-dir", "")
+    if not path and unit and not unit.whole:
         raise Refusal(
             f"{met.host}: the data directory cannot be read from {find_supervisor(met, ETCD_PROGRAM)}, and etcd "
             "does not run"
         )
     raise Refusal(
-        f"{met.host}: the data directory {told or f'{met.name}.etcd'} is relative to a process that does not run"
+        f"{met.host}: the data directory {path or f'{met.name}.etcd'} is relative to a process that does not run"
     )
 
 
 def find_wal_dir(met: VisitedNode) -> str:
     """Return the WAL directory if etcd has one in its flags, else ""."""
-    unit, told = met.unit(ETCD_PROGRAM), met.flags.get("wal-dir", "")
-    return unit.directory(told) or told if unit and told else ""
+    unit, path = met.unit(ETCD_PROGRAM), met.flags.get("wal-dir", "")
+    return unit.directory(path) or path if unit and path else ""
 
 
 def get_etcd_version(known: tuple[VisitedNode, ...]) -> str:

@@ -49,9 +49,9 @@ def check_keys_restored(
     stage: str, before: KeyFingerprint, deleted: KeyFingerprint, after: KeyFingerprint
 ) -> tuple[Check, ...]:
     """Check that the keys are back. A restore keeps the revision of each key, so equal digests mean equal keys."""
-    expected, told = (f"{each.keys} keys, {each.digest[:12]}" for each in (before, after))
+    expected, observed = (f"{each.keys} keys, {each.digest[:12]}" for each in (before, after))
     gone = Check(f"{stage}: deleted", "no key is left", f"{deleted.keys} left of {before.keys}", deleted.keys == 0)
-    return (gone, Check(f"{stage}: keys back", expected, told, before == after and before.keys > 0))
+    return (gone, Check(f"{stage}: keys back", expected, observed, before == after and before.keys > 0))
 
 
 def check_backup_outcome(stage: str, ended: BackupResult) -> Check:
@@ -81,10 +81,10 @@ def check_api_served(unserved: str | None, facts: Mapping[str, str]) -> tuple[Ch
     if unserved is None:
         return ()
     expected = "an API server on the restored data is ready and reads every namespace and Secret"
-    told = (
+    observed = (
         f"ready after {facts.get('readyz_s')} s, {facts.get('namespaces')} namespaces, {facts.get('secrets')} Secrets"
     )
-    return (Check("api-served", expected, unserved or told, not unserved),)
+    return (Check("api-served", expected, unserved or observed, not unserved),)
 
 
 def check_damaged_backup_refused(stage: str, spoiled: DamagedBackup, proof: ProveResult) -> tuple[Check, ...]:
@@ -92,9 +92,9 @@ def check_damaged_backup_refused(stage: str, spoiled: DamagedBackup, proof: Prov
     said = "; ".join((proof.outcome, proof.snapshot, *proof.findings))
     bad, newest = proof.outcome == "unsound" and proof.snapshot == spoiled.twin, proof.newest or "no backup counts"
     rings = SEVERITY_BY_OUTCOME.get(proof.outcome, "nothing")
-    told = f"the outcome {proof.outcome} is reported as {rings}"
+    observed = f"the outcome {proof.outcome} is reported as {rings}"
     return (
         Check(f"{stage}: refused", f"{spoiled.twin} is reported as unsound", said, bad),
         Check(f"{stage}: the one before", spoiled.sound, newest, newest == spoiled.sound),
-        Check(f"{stage}: the alarm", "every webhook receives it, as critical", told, rings == "critical"),
+        Check(f"{stage}: the alarm", "every webhook receives it, as critical", observed, rings == "critical"),
     )

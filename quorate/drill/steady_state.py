@@ -24,43 +24,43 @@ class ClusterReadings:
         return {name: each for name, each in self.members.items() if isinstance(each, EtcdStatus)}
 
 
-def run_steady_checks(wanted: Iterable[SteadyCheck], told: ClusterReadings, when: str) -> tuple[Check, ...]:
+def run_steady_checks(wanted: Iterable[SteadyCheck], readings: ClusterReadings, when: str) -> tuple[Check, ...]:
     """Run the checks; `when` is the prefix of their ids, such as "before" or the stage."""
-    return tuple(STEADY_CHECKS[each](f"{when}: {each}", told) for each in wanted)
+    return tuple(STEADY_CHECKS[each](f"{when}: {each}", readings) for each in wanted)
 
 
-def _check_quorum(id_: str, told: ClusterReadings) -> Check:
-    leaders = {each.leader for each in told.answering.values() if each.leader}
-    through = [name for name, why in told.reads.items() if not why]
-    good = len(leaders) == 1 and len(through) >= compute_quorum(len(told.members))
+def _check_quorum(id_: str, readings: ClusterReadings) -> Check:
+    leaders = {each.leader for each in readings.answering.values() if each.leader}
+    through = [name for name, why in readings.reads.items() if not why]
+    good = len(leaders) == 1 and len(through) >= compute_quorum(len(readings.members))
     seen = (
         f"{len(leaders)} leader{'' if len(leaders) == 1 else 's'}, reads through {', '.join(through) or 'no member'}"
     )
     return Check(id_, "one leader, and linearizable reads through a majority", seen, good)
 
 
-def _check_every_member(id_: str, told: ClusterReadings) -> Check:
-    silent = [f"{name}: {why}" for name, why in told.reads.items() if why]
-    learners = [f"{name} is a learner" for name, each in told.answering.items() if each.learner]
+def _check_every_member(id_: str, readings: ClusterReadings) -> Check:
+    silent = [f"{name}: {why}" for name, why in readings.reads.items() if why]
+    learners = [f"{name} is a learner" for name, each in readings.answering.items() if each.learner]
     wrong = (*silent, *learners)
-    count = f"{len(told.reads) - len(silent)} of {len(told.reads)}"
-    return Check(id_, f"reads through all {len(told.reads)}", "; ".join(wrong) or count, not wrong)
+    count = f"{len(readings.reads) - len(silent)} of {len(readings.reads)}"
+    return Check(id_, f"reads through all {len(readings.reads)}", "; ".join(wrong) or count, not wrong)
 
 
-def _check_no_alarms(id_: str, told: ClusterReadings) -> Check:
-    armed = sorted({kind for each in told.answering.values() for _, kind in each.alarms})
-    if not told.answering:
+def _check_no_alarms(id_: str, readings: ClusterReadings) -> Check:
+    armed = sorted({kind for each in readings.answering.values() for _, kind in each.alarms})
+    if not readings.answering:
         return Check(id_, "none", "no member answers", None)
     return Check(id_, "none", ", ".join(armed) or "none", not armed)
 
 
-def _check_same_data(id_: str, told: ClusterReadings) -> Check:
+def _check_same_data(id_: str, readings: ClusterReadings) -> Check:
     """Compare the hashes of all members. They are only comparable after compaction to the same revision."""
     expected = "the same HashKV on every member at one revision"
-    if told.uncompared:
-        return Check(id_, expected, told.uncompared, None)
-    said = {name: each for name, each in told.hashes.items() if isinstance(each, HashKV)}
-    silent = [f"{name}: {each}" for name, each in told.hashes.items() if isinstance(each, NoAnswer)]
+    if readings.uncompared:
+        return Check(id_, expected, readings.uncompared, None)
+    said = {name: each for name, each in readings.hashes.items() if isinstance(each, HashKV)}
+    silent = [f"{name}: {each}" for name, each in readings.hashes.items() if isinstance(each, NoAnswer)]
     if silent or len({each.compact_revision for each in said.values()}) > 1:
         return Check(id_, expected, "; ".join(silent) or "the members are compacted up to different revisions", False)
     values = {each.hash for each in said.values()}
@@ -68,10 +68,10 @@ def _check_same_data(id_: str, told: ClusterReadings) -> Check:
     return Check(id_, expected, seen or "no member was asked", len(values) == 1)
 
 
-def _check_every_apiserver(id_: str, told: ClusterReadings) -> Check:
-    silent = [why for why in told.apis.values() if why]
-    count = f"{len(told.apis) - len(silent)} of {len(told.apis)}"
-    return Check(id_, f"all {len(told.apis)} are ready", "; ".join(silent) or count, not silent)
+def _check_every_apiserver(id_: str, readings: ClusterReadings) -> Check:
+    silent = [why for why in readings.apis.values() if why]
+    count = f"{len(readings.apis) - len(silent)} of {len(readings.apis)}"
+    return Check(id_, f"all {len(readings.apis)} are ready", "; ".join(silent) or count, not silent)
 
 
 STEADY_CHECKS: Mapping[SteadyCheck, Callable[[str, ClusterReadings], Check]] = {

@@ -107,8 +107,12 @@ def select_api_files(held: Iterable[str], flags: Mapping[str, Mapping[str, str]]
 
     etcd reads its certificates for every new connection, so it would stop serving without one of its own.
     """
-    told, etcds = (set(list_flag_paths({program: flags.get(program, {})})) for program in (API_PROGRAM, ETCD_PROGRAM))
-    return tuple(sorted(each for each in held if each not in etcds and (each in told or each.startswith(PKI_PREFIX))))
+    api_paths, etcds = (
+        set(list_flag_paths({program: flags.get(program, {})})) for program in (API_PROGRAM, ETCD_PROGRAM)
+    )
+    return tuple(
+        sorted(each for each in held if each not in etcds and (each in api_paths or each.startswith(PKI_PREFIX)))
+    )
 
 
 def list_peer_ports(members: Iterable[Member]) -> tuple[int, ...]:

@@ -151,21 +151,25 @@ class Plan:
 
     @property
     def initial_cluster(self) -> str:
-        return ",".join(f"{share.member}={url}" for share in self.chosen.shares for url in share.peer_urls)
+        return ",".join(
+            f"{node_plan.member}={url}" for node_plan in self.chosen.shares for url in node_plan.peer_urls
+        )
 
     def build_step_inputs(self, step: Step, turn: int, actor: str) -> tuple[NodeStepInput | ClusterStepInput, ...]:
         """Return one input for every node of the step, or a single one for a cluster step."""
         if step.place == "cluster":
             return (self._build_cluster_input(step, turn, actor),)
         is_control_plane = step.roles == "control-plane"
-        shares = [share for share in self.chosen.shares if share.control or not is_control_plane]
+        node_plans = [node_plan for node_plan in self.chosen.shares if node_plan.control or not is_control_plane]
         if step.place == "member":
-            shares = [
-                share for share in shares if self.chosen.replaced and share.member == self.chosen.replaced.member
+            node_plans = [
+                node_plan
+                for node_plan in node_plans
+                if self.chosen.replaced and node_plan.member == self.chosen.replaced.member
             ]
         if name := step.member or ((source := self._get_source(step)) and source.member):
-            shares = [share for share in shares if share.member == name]
-        return tuple(self._build_node_input(step, turn, actor, share) for share in shares)
+            node_plans = [node_plan for node_plan in node_plans if node_plan.member == name]
+        return tuple(self._build_node_input(step, turn, actor, node_plan) for node_plan in node_plans)
 
     def build_undo_inputs(
         self, step: Step, turn: int, actor: str, *, kept: bool
@@ -222,7 +226,9 @@ class Plan:
                 f"restore {self.chosen.cluster} --from-kept {self.operation}`; decide there whether to override "
                 "its gate `claimed`"
             )
-        unprotected_nodes = [share.node.name for share in self.chosen.shares if not share.clients.firewall]
+        unprotected_nodes = [
+            node_plan.node.name for node_plan in self.chosen.shares if not node_plan.clients.firewall
+        ]
         if unprotected_nodes:
             return (
                 f"no rollback: {', '.join(unprotected_nodes)} cannot block clients, which may have written to the "
@@ -267,13 +273,13 @@ class Plan:
             return MemberReplacement(step.member, "", step.detail.joiner)
         return self.chosen.replaced if step.place == "member" or step.key == "shut-out" else None
 
-    def _build_node_input(self, step: Step, turn: int, actor: str, share: NodePlan) -> NodeStepInput:
+    def _build_node_input(self, step: Step, turn: int, actor: str, node_plan: NodePlan) -> NodeStepInput:
         return NodeStepInput(
             operation=self.operation,
             turn=turn,
             step=step.key,
             actor=actor,
-            share=share,
+            share=node_plan,
             control=step.roles == "control-plane",
             snapshot=self.snapshot,
             store=self.chosen.store,

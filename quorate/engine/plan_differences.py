@@ -21,7 +21,7 @@ def compare_plans(approved: ApprovedPlan, current: ApprovedPlan) -> tuple[str, .
 def name_plan_parts(fields: dict[str, Any]) -> dict[str, Any]:
     """Key the parts by names that people know: a node by its member, a step by its key, a snapshot by its id."""
     parts = {_format_key(key): value for key, value in fields.items() if key not in {"shares", "steps"}}
-    parts |= {f"node {share['member']}": share for share in fields["shares"]}
+    parts |= {f"node {node_plan['member']}": node_plan for node_plan in fields["shares"]}
     parts |= {f"step {step['key']}": {**step, "number": number} for number, step in enumerate(fields["steps"], 1)}
     return parts
 

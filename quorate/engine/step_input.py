@@ -74,12 +74,17 @@ class NodeStepInput:
     @property
     def member_join(self) -> MemberJoin:
         assert self.replaced, "this step exists only in a plan in which a member joins"
-        joiner, share = self.replaced.joiner, self.share
+        joiner, node_plan = self.replaced.joiner, self.share
         if joiner.binary == IMAGE_ETCD:
             joiner = replace(joiner, binary=self.image_programs.path(IMAGE_ETCD))
-        wal = DirectoryOwnership(share.wal_owner, share.wal_mode) if self.data_dir.wal else None
+        wal = DirectoryOwnership(node_plan.wal_owner, node_plan.wal_mode) if self.data_dir.wal else None
         return MemberJoin(
-            joiner, self.operation, self.data_dir, DirectoryOwnership(share.owner, share.mode), wal, self.size_bytes
+            joiner,
+            self.operation,
+            self.data_dir,
+            DirectoryOwnership(node_plan.owner, node_plan.mode),
+            wal,
+            self.size_bytes,
         )
 
     @property
@@ -180,23 +185,23 @@ class ClusterStepInput:
     bundle: BundleRef | None = None
     listed_revision: int = 0  # at which the step `list` has saved the key names; 0 if unknown
 
-    def get_share(self, name: str = "") -> NodePlan:
+    def get_node_plan(self, name: str = "") -> NodePlan:
         """Return the plan of a node; by default of the one that the step is about."""
-        return next(share for share in self.shares if share.member == (name or self.member))
+        return next(node_plan for node_plan in self.shares if node_plan.member == (name or self.member))
 
     def with_former_address(self) -> "ClusterStepInput":
         """Return the input with the client URL that a member has before it gets another address."""
         moved = self.detail.moved
         if moved is None or not moved.client_url:
             return self
-        shares = tuple(
+        node_plans = tuple(
             replace(each, target=replace(each.target, url=moved.client_url)) if each.member == moved.member else each
             for each in self.shares
         )
-        return replace(self, shares=shares)
+        return replace(self, shares=node_plans)
 
-    def get_claim(self, share: NodePlan) -> NodeClaim:
-        return NodeClaim(share.node.lock_dir, share.node.cluster, self.operation)
+    def get_claim(self, node_plan: NodePlan) -> NodeClaim:
+        return NodeClaim(node_plan.node.lock_dir, node_plan.node.cluster, self.operation)
 
     @property
     def lowest_revision(self) -> int:

@@ -75,8 +75,8 @@ def sample_settings(name: str, cluster: Cluster) -> Iterator[MetricSample]:
             yield MetricSample("quorate_restore_proof_objective_seconds", (name,), proof_s)
 
 
-def sample_catalogue(name: str, shelf: BackupIndex, doubted: Mapping[str, str]) -> Iterator[MetricSample]:
-    sound = shelf.sound(doubted)
+def sample_catalogue(name: str, index: BackupIndex, doubted: Mapping[str, str]) -> Iterator[MetricSample]:
+    sound = index.sound(doubted)
     latest = find_newest_backup(sound, ())
     verified = [each.created_at.timestamp() for each in sound if each.outcome == "verified"]
     suspect = [each for each in sound if not each.counts and (latest is None or age(each) > age(latest))]
@@ -84,8 +84,8 @@ def sample_catalogue(name: str, shelf: BackupIndex, doubted: Mapping[str, str]) 
     yield MetricSample("quorate_snapshot_last_success_timestamp_seconds", (name,), began)
     yield MetricSample("quorate_snapshot_last_verified_timestamp_seconds", (name,), max(verified, default=0.0))
     yield MetricSample("quorate_snapshot_suspect_since_success", (name,), len(suspect))
-    yield from sample_marks(name, shelf)
-    yield from sample_backup_states(name, shelf, doubted)
+    yield from sample_marks(name, index)
+    yield from sample_backup_states(name, index, doubted)
     if latest:
         yield from sample_snapshot(name, latest)
 
@@ -95,18 +95,18 @@ def sample_copy(name: str, store: str, latest: Manifest | None) -> Iterator[Metr
     yield MetricSample("quorate_copy_last_success_timestamp_seconds", (name, store), began)
 
 
-def sample_marks(name: str, shelf: BackupIndex) -> Iterator[MetricSample]:
-    standings = [shelf.standing(each) for each in shelf.manifests]
+def sample_marks(name: str, index: BackupIndex) -> Iterator[MetricSample]:
+    standings = [index.standing(each) for each in index.manifests]
     again = [each.verified.timestamp() for each in standings if each.verified]
     restored = [each.restored.timestamp() for each in standings if each.restored]
     yield MetricSample("quorate_snapshot_last_recheck_timestamp_seconds", (name,), max(again, default=0.0))
     yield MetricSample("quorate_snapshot_last_restored_timestamp_seconds", (name,), max(restored, default=0.0))
 
 
-def sample_backup_states(name: str, shelf: BackupIndex, doubted: Mapping[str, str]) -> Iterator[MetricSample]:
-    marked = {**dict.fromkeys(doubted, "doubted"), **dict.fromkeys(shelf.quarantined, "quarantined")}
-    worth = Counter(marked.get(each.id, each.outcome) for each in shelf.manifests)
-    worth["damaged"] = len(shelf.damaged)
+def sample_backup_states(name: str, index: BackupIndex, doubted: Mapping[str, str]) -> Iterator[MetricSample]:
+    marked = {**dict.fromkeys(doubted, "doubted"), **dict.fromkeys(index.quarantined, "quarantined")}
+    worth = Counter(marked.get(each.id, each.outcome) for each in index.manifests)
+    worth["damaged"] = len(index.damaged)
     for state in BACKUP_STATES:
         yield MetricSample("quorate_snapshots", (name, state), worth[state])
 

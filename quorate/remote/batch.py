@@ -58,9 +58,12 @@ def parse_batch_output(acts: tuple[Command, ...], output: str, started: float) -
     said, seen, looked = output.rpartition(f"{PROBE_MARK}\n")
     if not seen:
         raise ValueError("the output ends before the state of the node")
-    (began, *told) = [block.partition("\n") for block in said.split(f"\n{SECTION_END}\n")[:-1]]
+    (began, *act_blocks) = [block.partition("\n") for block in said.split(f"\n{SECTION_END}\n")[:-1]]
     zero = float(began[0].split("\t")[1])
-    ran = [_parse_act_run(act, head, tail, started - zero) for act, (head, _, tail) in zip(acts, told, strict=False)]
+    ran = [
+        _parse_act_run(act, head, tail, started - zero)
+        for act, (head, _, tail) in zip(acts, act_blocks, strict=False)
+    ]
     if len(ran) < len(acts) and not (ran and ran[-1].exit):
         ran.append(ActRun(str(acts[len(ran)]), None))
     return tuple(ran), looked

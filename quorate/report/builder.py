@@ -61,117 +61,118 @@ PEOPLE_BAR, MACHINE_BAR = "people", "machine"
 OUTPUT_LENGTH_MAX = 400
 
 
-def build_report(told: ReportInput, made_at: float, made_by: str, version: str) -> Report:
-    clock, trail = get_recovery_times(told), build_audit_trail(told)
-    figures = (build_rto_figure(told, clock), build_rpo_figure(told))
-    seen = build_report_checks(told, trail)
-    resources = tuple(list_resources(told))
+def build_report(evidence: ReportInput, made_at: float, made_by: str, version: str) -> Report:
+    clock, trail = get_recovery_times(evidence), build_audit_trail(evidence)
+    figures = (build_rto_figure(evidence, clock), build_rpo_figure(evidence))
+    seen = build_report_checks(evidence, trail)
+    resources = tuple(list_resources(evidence))
     overall = build_report_verdict(
-        told, () if told.drill else (*told.own, *list_missed_objectives(figures), *select_failed_checks(seen))
+        evidence,
+        () if evidence.drill else (*evidence.own, *list_missed_objectives(figures), *select_failed_checks(seen)),
     )
-    retest = compute_retest_date(told, overall.judgement)
+    retest = compute_retest_date(evidence, overall.judgement)
     found = assign_findings(
-        told, list_report_findings(told, list_missed_objectives(figures), resources, trail), retest
+        evidence, list_report_findings(evidence, list_missed_objectives(figures), resources, trail), retest
     )
     report = Report(
-        operation=told.operation,
-        kind=told.kind,
-        cluster=told.cluster,
-        title=f"{get_operation_title(told.kind)} of {told.cluster}",
+        operation=evidence.operation,
+        kind=evidence.kind,
+        cluster=evidence.cluster,
+        title=f"{get_operation_title(evidence.kind)} of {evidence.cluster}",
         made_at=made_at,
         made_by=made_by,
         version=version,
         verdict=overall,
         rto=figures[0],
         rpo=figures[1],
-        scope=tuple(list_scope(told)),
-        scenario=tuple(list_scenario(told)),
-        clock=tuple(list_clock_readings(told, clock)),
-        people=tuple(list_participants(told)),
+        scope=tuple(list_scope(evidence)),
+        scenario=tuple(list_scenario(evidence)),
+        clock=tuple(list_clock_readings(evidence, clock)),
+        people=tuple(list_participants(evidence)),
         people_s=clock.people_s,
         machine_s=clock.machine_s,
-        time_notes=tuple(list_time_notes(told, clock)),
-        bars=tuple(list_timeline_bars(told, clock)),
-        duration_s=get_duration_s(told),
-        probe=told.drill.probed if told.drill else None,
-        unprobed="" if told.drill and told.drill.probed else f"no probe ran beside this {told.noun}",
-        provenance=tuple(list_provenance(told)),
-        unproven=told.provenance.why_not,
+        time_notes=tuple(list_time_notes(evidence, clock)),
+        bars=tuple(list_timeline_bars(evidence, clock)),
+        duration_s=get_duration_s(evidence),
+        probe=evidence.drill.probed if evidence.drill else None,
+        unprobed="" if evidence.drill and evidence.drill.probed else f"no probe ran beside this {evidence.noun}",
+        provenance=tuple(list_provenance(evidence)),
+        unproven=evidence.provenance.why_not,
         checks=seen,
-        log=tuple(build_act_entry(act) for act in told.acts),
-        deviations=tuple(list_deviations(told)),
-        decisions=tuple(list_decisions(told)),
+        log=tuple(build_act_entry(act) for act in evidence.acts),
+        deviations=tuple(list_deviations(evidence)),
+        decisions=tuple(list_decisions(evidence)),
         resources=resources,
         findings=found,
         retest_due=retest,
-        notes=tuple(map(str, told.outcome.get("notes") or ())),
-        compared=told.before,
+        notes=tuple(map(str, evidence.outcome.get("notes") or ())),
+        compared=evidence.before,
         trail=trail,
-        where=told.where,
+        where=evidence.where,
     )
     return replace(report, controls=map_controls(report))
 
 
-def list_scope(told: ReportInput) -> Iterator[ReportFact]:
-    yield ReportFact("Operation", told.operation)
-    yield ReportFact("Cluster", told.cluster + (f" ({told.environment})" if told.environment else ""))
-    yield ReportFact("Requested", format_utc(told.asked))
-    yield ReportFact("Ended", format_utc(told.ended) if told.word else "not yet, according to the record")
-    if told.stepped and (told.stepped.cluster_id or told.stepped.previous_cluster_id):
-        before = told.stepped.previous_cluster_id or "?"
-        if told.stepped.previous_id_from_snapshot:
+def list_scope(evidence: ReportInput) -> Iterator[ReportFact]:
+    yield ReportFact("Operation", evidence.operation)
+    yield ReportFact("Cluster", evidence.cluster + (f" ({evidence.environment})" if evidence.environment else ""))
+    yield ReportFact("Requested", format_utc(evidence.asked))
+    yield ReportFact("Ended", format_utc(evidence.ended) if evidence.word else "not yet, according to the record")
+    if evidence.stepped and (evidence.stepped.cluster_id or evidence.stepped.previous_cluster_id):
+        before = evidence.stepped.previous_cluster_id or "?"
+        if evidence.stepped.previous_id_from_snapshot:
             before = f"{before} in the snapshot, unknown"
-        ids = f"{before} before, {told.stepped.cluster_id or 'unchanged'} after"
+        ids = f"{before} before, {evidence.stepped.cluster_id or 'unchanged'} after"
         yield ReportFact("Cluster id", ids)
-    if told.plan:
-        yield ReportFact("Plan", f"digest {told.plan.chosen.digest()}")
-        nodes = [f"{share.node.name} ({share.member})" for share in told.plan.chosen.shares]
+    if evidence.plan:
+        yield ReportFact("Plan", f"digest {evidence.plan.chosen.digest()}")
+        nodes = [f"{node_plan.node.name} ({node_plan.member})" for node_plan in evidence.plan.chosen.shares]
         paused = sorted(
-            {act.place for act in told.acts if act.step in {PAUSE_STEP.key, RESTART_STEP.key}}
-            - {told.plan.chosen.cluster}
+            {act.place for act in evidence.acts if act.step in {PAUSE_STEP.key, RESTART_STEP.key}}
+            - {evidence.plan.chosen.cluster}
         )
         yield ReportFact("Nodes", ", ".join(nodes or paused) or "none")
-    if told.plan and told.plan.chosen.snapshot.etcd_version:
-        yield ReportFact("etcd", told.plan.chosen.snapshot.etcd_version)
-    if told.plan and told.plan.incident:
-        yield ReportFact("Incident", told.plan.incident)
-    if told.plan and told.plan.reason:
-        yield ReportFact("Reason", told.plan.reason)
-    if told.drill and told.drill.operations:
-        yield ReportFact("Operations", ", ".join(told.drill.operations))
-    if told.where:
-        yield ReportFact("Record", told.where)
+    if evidence.plan and evidence.plan.chosen.snapshot.etcd_version:
+        yield ReportFact("etcd", evidence.plan.chosen.snapshot.etcd_version)
+    if evidence.plan and evidence.plan.incident:
+        yield ReportFact("Incident", evidence.plan.incident)
+    if evidence.plan and evidence.plan.reason:
+        yield ReportFact("Reason", evidence.plan.reason)
+    if evidence.drill and evidence.drill.operations:
+        yield ReportFact("Operations", ", ".join(evidence.drill.operations))
+    if evidence.where:
+        yield ReportFact("Record", evidence.where)
 
 
-def list_scenario(told: ReportInput) -> Iterator[ReportFact]:
-    if told.drill:
-        yield ReportFact("Scenario", told.drill.scenario)
-        yield ReportFact("Hypothesis", told.drill.hypothesis or "none was given")
-        yield from (ReportFact(label, text) for label, text in describe_proof_facts(told.drill.facts))
+def list_scenario(evidence: ReportInput) -> Iterator[ReportFact]:
+    if evidence.drill:
+        yield ReportFact("Scenario", evidence.drill.scenario)
+        yield ReportFact("Hypothesis", evidence.drill.hypothesis or "none was given")
+        yield from (ReportFact(label, text) for label, text in describe_proof_facts(evidence.drill.facts))
         return
-    runbook = find_runbook(told.kind)
+    runbook = find_runbook(evidence.kind)
     yield ReportFact("Kind", runbook.scope if runbook else CLUSTER_SCOPE)
-    for each in told.plan.seen if told.plan else ():
+    for each in evidence.plan.seen if evidence.plan else ():
         yield ReportFact("State before", each)
-    for each in told.plan.losses if told.plan else ():
+    for each in evidence.plan.losses if evidence.plan else ():
         yield ReportFact("Expected loss", each)
-    for name, value in sorted((told.outcome.get("facts") or {}).items()):
+    for name, value in sorted((evidence.outcome.get("facts") or {}).items()):
         yield ReportFact(str(name), str(value))
 
 
-def list_clock_readings(told: ReportInput, clock: RecoveryTimes) -> Iterator[ClockReading]:
+def list_clock_readings(evidence: ReportInput, clock: RecoveryTimes) -> Iterator[ClockReading]:
     for name, definition in TIME_DEFINITIONS.items():
         at = getattr(clock, name)
-        yield ClockReading(name, definition, at, "" if at is not None else explain_missing_time(told, name))
+        yield ClockReading(name, definition, at, "" if at is not None else explain_missing_time(evidence, name))
 
 
-def explain_missing_time(told: ReportInput, name: str) -> str:
-    if told.drill:
+def explain_missing_time(evidence: ReportInput, name: str) -> str:
+    if evidence.drill:
         return "not reached, or it does not apply to this scenario"
-    if told.kind != "restore" and (name not in {"approved", "handed_back"} or not told.stepped):
-        return f"does not apply to a {told.noun}"
-    api = told.steps_between("verify-api")
-    if name == "readyz" and api and told.reached("verify-api"):
+    if evidence.kind != "restore" and (name not in {"approved", "handed_back"} or not evidence.stepped):
+        return f"does not apply to a {evidence.noun}"
+    api = evidence.steps_between("verify-api")
+    if name == "readyz" and api and evidence.reached("verify-api"):
         return f"reached by {format_utc(api[1])}; the exact time is not recorded"
     return {
         "detected": "not recorded: a survey changes nothing, so it has no audit trail",
@@ -182,78 +183,86 @@ def explain_missing_time(told: ReportInput, name: str) -> str:
     }.get(name, "not reached")
 
 
-def list_participants(told: ReportInput) -> Iterator[Participant]:
-    if told.drill and told.drill.people:
-        yield from (Participant(mark_decision(each), "") for each in told.drill.people)
+def list_participants(evidence: ReportInput) -> Iterator[Participant]:
+    if evidence.drill and evidence.drill.people:
+        yield from (Participant(mark_decision(each), "") for each in evidence.drill.people)
         return
-    if told.actor:
-        approvers = told.plan.chosen.approvers if told.plan and told.plan.chosen.people > 1 else ()
-        requester = parse_actor(told.actor)
+    if evidence.actor:
+        approvers = evidence.plan.chosen.approvers if evidence.plan and evidence.plan.chosen.people > 1 else ()
+        requester = parse_actor(evidence.actor)
         parts = (describe_part(requester, "requested it"), warn_of_unlisted_requester(requester, approvers))
-        yield Participant(told.actor, "; ".join(filter(None, parts)))
-    decisions = parse_decisions(told.stepped.decisions if told.stepped else ())
+        yield Participant(evidence.actor, "; ".join(filter(None, parts)))
+    decisions = parse_decisions(evidence.stepped.decisions if evidence.stepped else ())
     for actor in (each.actor for each in decisions if each.verb == APPROVED):
         part = f"approved it, signed with {actor.key}" if actor.key else describe_part(actor, "approved it")
         yield Participant(format_actor(Actor(actor.name, actor.login)), part)
-    if told.plan and told.plan.incident:
-        yield Participant(told.actor, f"used break-glass for {told.plan.incident}: no second approval was awaited")
+    if evidence.plan and evidence.plan.incident:
+        yield Participant(
+            evidence.actor, f"used break-glass for {evidence.plan.incident}: no second approval was awaited"
+        )
 
 
 def describe_part(actor: Actor, part: str) -> str:
     return f"{part} (the name is {NOT_PROVED})" if actor.is_unproved else part
 
 
-def list_decisions(told: ReportInput) -> Iterator[str]:
+def list_decisions(evidence: ReportInput) -> Iterator[str]:
     """List the decisions with their proof. In older records, only the audit trail has the login."""
-    acts = [act for act in told.acts if act.step == DECISION_STEP]
+    acts = [act for act in evidence.acts if act.step == DECISION_STEP]
     unproved_names = {act.actor for act in acts if act.login not in PROVING_LOGINS}
     proved_actors = {Actor(act.actor) for act in acts if act.actor not in unproved_names}
-    for each in told.stepped.decisions if told.stepped else ():
+    for each in evidence.stepped.decisions if evidence.stepped else ():
         decision = parse_decision(each)
         is_proved = decision and decision.verb in {CANCELLED, *HoldChoice} and decision.actor in proved_actors
         yield each if is_proved else mark_decision(each)
 
 
-def list_time_notes(told: ReportInput, clock: RecoveryTimes) -> Iterator[str]:
-    if not told.drill and not told.stepped:
-        yield f"no time of people: a {told.noun} needs no approval"
-    if told.stepped and clock.people_s is not None and clock.detected is None:
+def list_time_notes(evidence: ReportInput, clock: RecoveryTimes) -> Iterator[str]:
+    if not evidence.drill and not evidence.stepped:
+        yield f"no time of people: a {evidence.noun} needs no approval"
+    if evidence.stepped and clock.people_s is not None and clock.detected is None:
         yield "the time of people includes the survey and the plan, which are not recorded separately"
-    if told.stepped and any(each.step for each in parse_decisions(told.stepped.decisions)):
+    if evidence.stepped and any(each.step for each in parse_decisions(evidence.stepped.decisions)):
         yield "the operation was held; the time until a person decided counts as time of machines"
-    if told.stepped and told.stepped.outage_s is not None:
+    if evidence.stepped and evidence.stepped.outage_s is not None:
         yield (
-            f"etcd was unavailable for {told.stepped.outage_s:g} s, from its first stop to the first write afterwards"
+            f"etcd was unavailable for {evidence.stepped.outage_s:g} s, "
+            "from its first stop to the first write afterwards"
         )
-    if told.stepped and told.kind == "restore" and told.stepped.outage_s is None and told.word == "restored":
+    if (
+        evidence.stepped
+        and evidence.kind == "restore"
+        and evidence.stepped.outage_s is None
+        and evidence.word == "restored"
+    ):
         yield "the outage of etcd is unknown: the quorum was lost before anything was stopped"
-    if told.stepped and told.stepped.api_outage_s is not None:
-        bound = "at least " if told.stepped.outage_s is None else ""
-        yield f"the API was unavailable for {bound}{told.stepped.api_outage_s:g} s"
+    if evidence.stepped and evidence.stepped.api_outage_s is not None:
+        bound = "at least " if evidence.stepped.outage_s is None else ""
+        yield f"the API was unavailable for {bound}{evidence.stepped.api_outage_s:g} s"
 
 
-def get_duration_s(told: ReportInput) -> float | None:
-    took = told.outcome.get("duration_s")
+def get_duration_s(evidence: ReportInput) -> float | None:
+    took = evidence.outcome.get("duration_s")
     return float(took) if isinstance(took, int | float) else None
 
 
-def list_timeline_bars(told: ReportInput, clock: RecoveryTimes) -> Iterator[TimelineBar]:
+def list_timeline_bars(evidence: ReportInput, clock: RecoveryTimes) -> Iterator[TimelineBar]:
     """List a drill's phases, or the time that people took; then every step, with those of a drill's operations."""
     since = clock.detected or clock.declared
-    if told.drill:
+    if evidence.drill:
         yield from list_phase_bars(clock)
     elif since is not None and clock.approved is not None and clock.approved > since:
         yield TimelineBar("Request, plan, approval", PEOPLE_BAR, since, clock.approved)
-    if told.stepped:
-        yield from list_step_bars(told)
+    if evidence.stepped:
+        yield from list_step_bars(evidence)
     else:
-        runbook = find_runbook(told.kind)
+        runbook = find_runbook(evidence.kind)
         titles = {step.key: reword_step_title(step.title) for step in runbook.steps} if runbook else {}
-        for spell in group_acts_by_step(told.acts):
+        for spell in group_acts_by_step(evidence.acts):
             if spell.step not in {"approval", DECISION_STEP}:
                 label, state = titles.get(spell.step, spell.step), "failed" if spell.failed else "done"
                 yield TimelineBar(label, MACHINE_BAR, spell.since, spell.until, state, spell.places)
-    for each in told.carried:
+    for each in evidence.carried:
         yield from list_step_bars(each)
 
 
@@ -275,12 +284,12 @@ def list_phase_bars(clock: RecoveryTimes) -> Iterator[TimelineBar]:
         )
 
 
-def list_step_bars(told: ReportInput) -> Iterator[TimelineBar]:
-    if told.stepped is None:
+def list_step_bars(evidence: ReportInput) -> Iterator[TimelineBar]:
+    if evidence.stepped is None:
         return
-    titles = {step.key: reword_step_title(step.title) for step in told.plan.chosen.steps} if told.plan else {}
-    for key in dict.fromkeys(step.id for step in told.stepped.steps):
-        own = [step for step in told.stepped.steps if step.id == key and step.started is not None]
+    titles = {step.key: reword_step_title(step.title) for step in evidence.plan.chosen.steps} if evidence.plan else {}
+    for key in dict.fromkeys(step.id for step in evidence.stepped.steps):
+        own = [step for step in evidence.stepped.steps if step.id == key and step.started is not None]
         if not own:
             continue
         states = {step.state for step in own}
@@ -292,19 +301,19 @@ def list_step_bars(told: ReportInput) -> Iterator[TimelineBar]:
         yield TimelineBar(label, MACHINE_BAR, since, until, state, tuple(step.host for step in own))
 
 
-def list_provenance(told: ReportInput) -> Iterator[ReportFact]:
-    found = told.provenance.manifest
-    if told.plan and told.plan.chosen.moment:
-        moment = told.plan.chosen.moment.moment
+def list_provenance(evidence: ReportInput) -> Iterator[ReportFact]:
+    found = evidence.provenance.manifest
+    if evidence.plan and evidence.plan.chosen.moment:
+        moment = evidence.plan.chosen.moment.moment
         yield ReportFact("Moment", f"{describe_moment_in_utc(moment)}; made from the backup below and the change log")
         yield ReportFact("Chain hash", moment.chain_hash or "none: the moment is the backup itself")
     if found:
         yield from list_manifest_facts(found)
-        yield ReportFact("Manifest", told.provenance.signature or "its signature was not checked")
-        yield ReportFact("Lock", told.provenance.lock or "none in this store")
-        yield from (ReportFact("Later", each) for each in told.provenance.standing)
-    elif told.plan and told.plan.snapshot.id:
-        chosen = told.plan.snapshot
+        yield ReportFact("Manifest", evidence.provenance.signature or "its signature was not checked")
+        yield ReportFact("Lock", evidence.provenance.lock or "none in this store")
+        yield from (ReportFact("Later", each) for each in evidence.provenance.standing)
+    elif evidence.plan and evidence.plan.snapshot.id:
+        chosen = evidence.plan.snapshot
         yield ReportFact("Snapshot", chosen.id)
         yield ReportFact("sha256", chosen.sha256)
         yield ReportFact("Stored", f"{chosen.stored_bytes} bytes, sha256 {chosen.stored_sha256}")
@@ -313,11 +322,11 @@ def list_provenance(told: ReportInput) -> Iterator[ReportFact]:
         taken = "at an unknown time" if chosen.is_time_guessed else chosen.created_at
         yield ReportFact("Taken", f"{taken}, of cluster id {format_cluster_id(chosen.cluster_id)}")
         yield ReportFact("Encrypted for", ", ".join(chosen.recipients) or "not encrypted")
-    elif name := str(told.outcome.get("snapshot") or ""):
+    elif name := str(evidence.outcome.get("snapshot") or ""):
         yield ReportFact("Snapshot", name)
         for key in ("sha256", "revision", "size_bytes", "stored_sha256"):
-            if told.outcome.get(key):
-                yield ReportFact(key, str(told.outcome[key]))
+            if evidence.outcome.get(key):
+                yield ReportFact(key, str(evidence.outcome[key]))
 
 
 def list_manifest_facts(found: Manifest) -> Iterator[ReportFact]:
@@ -350,8 +359,8 @@ def build_act_entry(act: RecordedAct) -> ActEntry:
     )
 
 
-def list_deviations(told: ReportInput) -> Iterator[Deviation]:
-    plan = told.plan
+def list_deviations(evidence: ReportInput) -> Iterator[Deviation]:
+    plan = evidence.plan
     if plan:
         yield from (
             Deviation(f"gate {each.id} was overridden: {each.evidence}", plan.reason) for each in plan.overridden
@@ -360,28 +369,28 @@ def list_deviations(told: ReportInput) -> Iterator[Deviation]:
         yield from (Deviation(f"left out permanently: {each}", plan.reason) for each in plan.chosen.without)
         if plan.incident:
             yield Deviation(f"break-glass was used for {plan.incident}", plan.reason)
-    for (key, place), count in count_attempts(told.acts).items():
+    for (key, place), count in count_attempts(evidence.acts).items():
         if count > 1:
             yield Deviation(f"step {key} at {place} needed {count} attempts")
 
 
-def list_resources(told: ReportInput) -> Iterator[CreatedResource]:
-    if told.drill:
-        yield from told.drill.resources
+def list_resources(evidence: ReportInput) -> Iterator[CreatedResource]:
+    if evidence.drill:
+        yield from evidence.drill.resources
         return
-    yield from list_paired_resources(told)
-    if told.stepped and (done := told.stepped.undeleted):
-        _, written_at = told.steps_between(WRITE_STEP.key) or (0.0, told.ended)
+    yield from list_paired_resources(evidence)
+    if evidence.stepped and (done := evidence.stepped.undeleted):
+        _, written_at = evidence.steps_between(WRITE_STEP.key) or (0.0, evidence.ended)
         for name in done.created:
-            yield CreatedResource("kept object", name.namespace or told.cluster, str(name), written_at)
-        yield from (CreatedResource("kept key", told.cluster, key, written_at) for key in done.keys)
-    for act in told.acts:
+            yield CreatedResource("kept object", name.namespace or evidence.cluster, str(name), written_at)
+        yield from (CreatedResource("kept key", evidence.cluster, key, written_at) for key in done.keys)
+    for act in evidence.acts:
         if act.done and act.argv[:2] == ("store", "put"):
             yield CreatedResource("kept object", act.place, act.argv[2], act.until or act.at, 0.0)
-        kept = next((word for word in act.argv[1:] if f".before-{told.operation}" in word), "")
+        kept = next((word for word in act.argv[1:] if f".before-{evidence.operation}" in word), "")
         if act.done and act.step == "swap" and act.argv[0] in {"mv", "install"} and kept:
             made = act.until or act.at
-            yield CreatedResource("kept data", act.place, kept, made, 0.0, str(advise("tidy", told.cluster)))
+            yield CreatedResource("kept data", act.place, kept, made, 0.0, str(advise("tidy", evidence.cluster)))
 
 
 SANDBOX_CLAIM_KIND = "claim on the sandbox"
@@ -392,46 +401,46 @@ PAIRED_STEPS = (
 )
 
 
-def list_paired_resources(told: ReportInput) -> Iterator[CreatedResource]:
+def list_paired_resources(evidence: ReportInput) -> Iterator[CreatedResource]:
     """List what one step creates and another removes, on each node."""
     for lays, lifts, kind in PAIRED_STEPS:
-        if (kind == SANDBOX_CLAIM_KIND) == (told.kind == "prove"):
-            for place in dict.fromkeys(act.place for act in told.acts if act.step == lays):
-                yield build_paired_resource(told, place, lays, lifts, kind)
+        if (kind == SANDBOX_CLAIM_KIND) == (evidence.kind == "prove"):
+            for place in dict.fromkeys(act.place for act in evidence.acts if act.step == lays):
+                yield build_paired_resource(evidence, place, lays, lifts, kind)
 
 
 def build_paired_resource(
-    told: ReportInput, place: str, lays: str, lifts: tuple[str, ...], kind: str
+    evidence: ReportInput, place: str, lays: str, lifts: tuple[str, ...], kind: str
 ) -> CreatedResource:
-    own = [act for act in told.acts if act.place == place]
+    own = [act for act in evidence.acts if act.place == place]
     made = min(act.at for act in own if act.step == lays)
     gone = max((act.until for act in own if act.step in lifts and act.done and act.until), default=0.0)
-    steps = told.stepped.steps if told.stepped else ()
-    lifted = not told.stepped or any(
+    steps = evidence.stepped.steps if evidence.stepped else ()
+    lifted = not evidence.stepped or any(
         each.id in lifts and each.host == place and each.state == "done" for each in steps
     )
-    removal = "" if gone and lifted else str(advise("adopt", told.cluster))
-    return CreatedResource(kind, place, told.operation, made, gone if lifted else 0.0, removal)
+    removal = "" if gone and lifted else str(advise("adopt", evidence.cluster))
+    return CreatedResource(kind, place, evidence.operation, made, gone if lifted else 0.0, removal)
 
 
 def list_report_findings(
-    told: ReportInput, objectives: tuple[str, ...], made: tuple[CreatedResource, ...], trail: AuditTrail
+    evidence: ReportInput, objectives: tuple[str, ...], made: tuple[CreatedResource, ...], trail: AuditTrail
 ) -> Iterator[ReportFinding]:
-    yield from map(ReportFinding, told.own)
-    error = told.outcome.get("error")
+    yield from map(ReportFinding, evidence.own)
+    error = evidence.outcome.get("error")
     if isinstance(error, dict) and error.get("message"):
         yield ReportFinding(str(error["message"]))
     yield from map(ReportFinding, objectives)
-    if told.drill:
-        for each in select_unnamed_checks(told.own, told.drill.checks):
+    if evidence.drill:
+        for each in select_unnamed_checks(evidence.own, evidence.drill.checks):
             yield ReportFinding(f"check {each.id}: expected {each.expected}, observed {each.observed}")
     for left in made:
-        told_already = left.removal and any(left.removal in each for each in told.own)
-        if not (left.destroyed or left.kind.startswith("kept") or told_already):
+        is_reported = left.removal and any(left.removal in each for each in evidence.own)
+        if not (left.destroyed or left.kind.startswith("kept") or is_reported):
             by_hand = f"; remove it with: {left.removal}" if left.removal else ""
             yield ReportFinding(f"not removed: {left.kind} {left.name} at {left.place}{by_hand}")
-    if told.drill and told.drill.probed:
-        yield from (ReportFinding(f"an acknowledged write was lost: {key}") for key in told.drill.probed.lost)
+    if evidence.drill and evidence.drill.probed:
+        yield from (ReportFinding(f"an acknowledged write was lost: {key}") for key in evidence.drill.probed.lost)
     yield from map(ReportFinding, trail.broken)
 
 
@@ -440,19 +449,19 @@ def select_unnamed_checks(own: tuple[str, ...], seen: Iterable[Check]) -> Iterat
     return (each for each in select_failed_checks(seen) if not any(said.startswith(f"{each.id}: ") for said in own))
 
 
-def assign_findings(told: ReportInput, found: Iterable[ReportFinding], retest: str) -> tuple[ReportFinding, ...]:
+def assign_findings(evidence: ReportInput, found: Iterable[ReportFinding], retest: str) -> tuple[ReportFinding, ...]:
     """Assign owner and due date from the inventory; the due date is not later than the next test."""
     by = (
         ""
-        if told.close_within_s is None
-        else min(filter(None, (format_day(told.ended + told.close_within_s), retest)))
+        if evidence.close_within_s is None
+        else min(filter(None, (format_day(evidence.ended + evidence.close_within_s), retest)))
     )
-    return tuple(replace(each, owner=each.owner or told.owner, due=each.due or by) for each in found)
+    return tuple(replace(each, owner=each.owner or evidence.owner, due=each.due or by) for each in found)
 
 
-def build_audit_trail(told: ReportInput) -> AuditTrail:
-    by_chain: dict[str, list[dict[str, object]]] = {name: [] for name in sorted(told.chains)}
-    for name, record in read_audit_records(told.chains):
+def build_audit_trail(evidence: ReportInput) -> AuditTrail:
+    by_chain: dict[str, list[dict[str, object]]] = {name: [] for name in sorted(evidence.chains)}
+    for name, record in read_audit_records(evidence.chains):
         by_chain[name].append(record)
     chains = tuple(
         AuditChain(
@@ -461,7 +470,7 @@ def build_audit_trail(told: ReportInput) -> AuditTrail:
         for name, own in by_chain.items()
         if own
     )
-    return AuditTrail(chains, told.sealed, told.broken)
+    return AuditTrail(chains, evidence.sealed, evidence.broken)
 
 
 def get_record_number(record: dict[str, object]) -> int:

@@ -175,29 +175,29 @@ def is_success(kind: str, outcome: str) -> bool:
     return runbook is not None and outcome == runbook.success
 
 
-def get_recovery_times(told: ReportInput) -> RecoveryTimes:
+def get_recovery_times(evidence: ReportInput) -> RecoveryTimes:
     """Return the recovery times in the record; a drill has measured its own."""
-    if told.drill:
-        return told.drill.clock
-    approved = [act.until for act in told.acts if act.step == "approval" and act.done]
-    started = find_start_time(told)
+    if evidence.drill:
+        return evidence.drill.clock
+    approved = [act.until for act in evidence.acts if act.step == "approval" and act.done]
+    started = find_start_time(evidence)
     # The trail also has the first of two approvals, after which the operation may have been refused.
-    is_approved = (told.stepped.approved_at or told.stepped.steps) if told.stepped else started
+    is_approved = (evidence.stepped.approved_at or evidence.stepped.steps) if evidence.stepped else started
     return RecoveryTimes(
-        declared=told.asked or None,
+        declared=evidence.asked or None,
         approved=max((at for at in approved if at), default=None) if is_approved else None,
         started=started,
-        first_write=find_first_write(told.acts) if told.kind == "restore" else None,
-        api_write=find_first_api_write(told.acts) if told.kind == "restore" else None,
-        handed_back=find_release_time(told),
+        first_write=find_first_write(evidence.acts) if evidence.kind == "restore" else None,
+        api_write=find_first_api_write(evidence.acts) if evidence.kind == "restore" else None,
+        handed_back=find_release_time(evidence),
     )
 
 
-def find_start_time(told: ReportInput) -> float | None:
+def find_start_time(evidence: ReportInput) -> float | None:
     """Return the start from the result, else from the audit trail."""
-    if told.stepped and (own := [step.started for step in told.stepped.steps if step.started]):
+    if evidence.stepped and (own := [step.started for step in evidence.stepped.steps if step.started]):
         return min(own)
-    return min((act.at for act in told.acts if act.step not in {APPROVAL_STEP, DECISION_STEP}), default=None)
+    return min((act.at for act in evidence.acts if act.step not in {APPROVAL_STEP, DECISION_STEP}), default=None)
 
 
 def find_first_write(done: Iterable[RecordedAct]) -> float | None:
@@ -212,10 +212,10 @@ def find_first_api_write(done: Iterable[RecordedAct]) -> float | None:
     return min((at for at in leases if at), default=None)
 
 
-def find_release_time(told: ReportInput) -> float | None:
+def find_release_time(evidence: ReportInput) -> float | None:
     """Return when the nodes were released after a success; None after an undo."""
-    last = told.steps_between("release")
-    return last[1] if last and told.reached("release") and is_success(told.kind, told.word) else None
+    last = evidence.steps_between("release")
+    return last[1] if last and evidence.reached("release") and is_success(evidence.kind, evidence.word) else None
 
 
 def format_utc(at: float) -> str:

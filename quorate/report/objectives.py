@@ -49,19 +49,24 @@ def explain_outcome(kind: str, outcome: str) -> str:
     return runbook.get_ending(outcome).sentence if runbook else COMMAND_SENTENCES.get(outcome, FAILED_ENDING.sentence)
 
 
-def build_report_verdict(told: ReportInput, findings: Sequence[object]) -> ReportVerdict:
-    judgement = judge_outcome(told.kind, told.word, findings)
-    return ReportVerdict(judgement, told.word or "no outcome", explain_outcome(told.kind, told.word))
+def build_report_verdict(evidence: ReportInput, findings: Sequence[object]) -> ReportVerdict:
+    judgement = judge_outcome(evidence.kind, evidence.word, findings)
+    return ReportVerdict(judgement, evidence.word or "no outcome", explain_outcome(evidence.kind, evidence.word))
 
 
-def build_rto_figure(told: ReportInput, clock: RecoveryTimes) -> ObjectiveFigure:
-    objective = told.drill.rto_objective_s if told.drill else told.rto_s
-    achieved = clock.rto_s if told.drill or told.word == "restored" else None
+def build_rto_figure(evidence: ReportInput, clock: RecoveryTimes) -> ObjectiveFigure:
+    objective = evidence.drill.rto_objective_s if evidence.drill else evidence.rto_s
+    achieved = clock.rto_s if evidence.drill or evidence.word == "restored" else None
     met = achieved <= objective if achieved is not None and objective is not None else None
-    if told.drill and not is_drill_proof(told.drill) and met is not False:
+    if evidence.drill and not is_drill_proof(evidence.drill) and met is not False:
         return ObjectiveFigure("RTO", None, None, objective, None, NOT_COUNTED)
     return ObjectiveFigure(
-        "RTO", achieved, achieved, objective, met, describe_rto(told, clock, achieved) + describe_objective(told, met)
+        "RTO",
+        achieved,
+        achieved,
+        objective,
+        met,
+        describe_rto(evidence, clock, achieved) + describe_objective(evidence, met),
     )
 
 
@@ -73,33 +78,37 @@ def is_drill_proof(drill: DrillResult) -> bool:
     return drill.outcome in {DrillVerdict.PASSED, DrillVerdict.FINDINGS}
 
 
-def describe_objective(told: ReportInput, met: bool | None) -> str:  # noqa: FBT001 - the verdict of a figure
-    is_judged_today = met is not None and told.has_present_objectives and not told.drill
+def describe_objective(evidence: ReportInput, met: bool | None) -> str:  # noqa: FBT001 - the verdict of a figure
+    is_judged_today = met is not None and evidence.has_present_objectives and not evidence.drill
     return "; the objective is that of today's inventory, because none is on record" if is_judged_today else ""
 
 
-def describe_rto(told: ReportInput, clock: RecoveryTimes, achieved: float | None) -> str:
+def describe_rto(evidence: ReportInput, clock: RecoveryTimes, achieved: float | None) -> str:
     if achieved is not None and clock.writes_accepted_at is None:
         end = "the API server was ready" if clock.readyz else "etcd answered a read"
         return f"from the declaration until {end}; no write was tried"
     if achieved is not None:
         return "from the declaration until etcd, and an API server if there is one, acknowledged the first write"
-    if told.kind not in {"restore", "drill"}:
-        return f"not measured: a {told.noun} does not recover a cluster"
-    if told.kind == "restore" and told.word != "restored":
-        return f"not measured: the restore ended {told.word or 'without an outcome'}"
+    if evidence.kind not in {"restore", "drill"}:
+        return f"not measured: a {evidence.noun} does not recover a cluster"
+    if evidence.kind == "restore" and evidence.word != "restored":
+        return f"not measured: the restore ended {evidence.word or 'without an outcome'}"
     return "not measured: no first write is on record"
 
 
-def build_rpo_figure(told: ReportInput) -> ObjectiveFigure:
-    if told.kind == "backup":
-        return build_backup_gap_figure(told)
-    objective = told.drill.rpo_objective_s if told.drill else told.rpo_s
-    lost, how = (told.drill.lost, describe_drill_loss(told.drill.lost)) if told.drill else (told.lost, told.lost_how)
+def build_rpo_figure(evidence: ReportInput) -> ObjectiveFigure:
+    if evidence.kind == "backup":
+        return build_backup_gap_figure(evidence)
+    objective = evidence.drill.rpo_objective_s if evidence.drill else evidence.rpo_s
+    lost, how = (
+        (evidence.drill.lost, describe_drill_loss(evidence.drill.lost))
+        if evidence.drill
+        else (evidence.lost, evidence.lost_how)
+    )
     met = is_objective_met(lost, objective)
-    if told.drill and not is_drill_proof(told.drill) and met is not False:
+    if evidence.drill and not is_drill_proof(evidence.drill) and met is not False:
         return ObjectiveFigure("RPO", None, None, objective, None, NOT_COUNTED)
-    return ObjectiveFigure("RPO", lost.least_s, lost.most_s, objective, met, how + describe_objective(told, met))
+    return ObjectiveFigure("RPO", lost.least_s, lost.most_s, objective, met, how + describe_objective(evidence, met))
 
 
 def describe_drill_loss(lost: DataLoss) -> str:
@@ -108,20 +117,23 @@ def describe_drill_loss(lost: DataLoss) -> str:
     return "the time span of the lost writes, as measured by the drill"
 
 
-def build_backup_gap_figure(told: ReportInput) -> ObjectiveFigure:
+def build_backup_gap_figure(evidence: ReportInput) -> ObjectiveFigure:
     """Compute the most that could have been lost before this backup counted: since the one before it began."""
-    name, objective = "RPO", told.rpo_s
-    if told.has_change_log:
+    name, objective = "RPO", evidence.rpo_s
+    if evidence.has_change_log:
         how = "not measured: the change log stores the writes between two backups, so their distance is not the loss"
         return ObjectiveFigure(name, None, None, objective, None, how)
-    before = next((row for row in told.before if row.judgement in {Judgement.PASSED, Judgement.FINDINGS}), None)
-    if before is None or judge_outcome(told.kind, told.word, ()) not in {Judgement.PASSED, Judgement.FINDINGS}:
+    before = next((row for row in evidence.before if row.judgement in {Judgement.PASSED, Judgement.FINDINGS}), None)
+    if before is None or judge_outcome(evidence.kind, evidence.word, ()) not in {
+        Judgement.PASSED,
+        Judgement.FINDINGS,
+    }:
         why = "no earlier backup that counts is on record here" if before is None else "this one does not count"
         return ObjectiveFigure(name, None, None, objective, None, f"unknown: {why}")
-    most = round(told.ended - before.began, 3)
+    most = round(evidence.ended - before.began, 3)
     met = None if objective is None else most <= objective
     how = "the highest possible loss before this backup counted: the time since the previous backup started"
-    return ObjectiveFigure(name, 0.0, most, objective, met, how + describe_objective(told, met))
+    return ObjectiveFigure(name, 0.0, most, objective, met, how + describe_objective(evidence, met))
 
 
 def is_objective_met(lost: DataLoss, objective: float | None) -> bool | None:
@@ -137,11 +149,11 @@ def list_missed_objectives(figures: Sequence[ObjectiveFigure]) -> tuple[str, ...
     return tuple(f"the {each.name} objective was missed" for each in figures if each.met is False)
 
 
-def compute_retest_date(told: ReportInput, judged: Judgement) -> str:
+def compute_retest_date(evidence: ReportInput, judged: Judgement) -> str:
     """Return the date for the next test after a failure."""
-    if judged not in {Judgement.FAILED, Judgement.STOPPED} or told.kind not in {"drill", "restore", "prove"}:
+    if judged not in {Judgement.FAILED, Judgement.STOPPED} or evidence.kind not in {"drill", "restore", "prove"}:
         return ""
-    return format_day(told.ended + timedelta(days=RETEST_DAYS).total_seconds())
+    return format_day(evidence.ended + timedelta(days=RETEST_DAYS).total_seconds())
 
 
 def format_day(at: float) -> str:
@@ -152,22 +164,25 @@ def build_compared_operation(
     operation: str, outcome: Mapping[str, Any], chains: Mapping[str, list[str]]
 ) -> ComparedOperation:
     """Summarise one operation for the comparison; with empty `chains` some times are unknown."""
-    told = ReportInput(operation, "", outcome, chains)
-    findings = told.own
-    word, lost = told.word, told.drill.lost if told.drill and is_drill_proof(told.drill) else DataLoss()
+    evidence = ReportInput(operation, "", outcome, chains)
+    findings = evidence.own
+    word, lost = (
+        evidence.word,
+        evidence.drill.lost if evidence.drill and is_drill_proof(evidence.drill) else DataLoss(),
+    )
     try:
         began = parse_operation_time(operation)
     except ValueError:
         began = 0.0
-    counts = is_drill_proof(told.drill) if told.drill else word == "restored"
-    reached = get_recovery_times(told) if counts and (chains or told.drill) else RecoveryTimes()
+    counts = is_drill_proof(evidence.drill) if evidence.drill else word == "restored"
+    reached = get_recovery_times(evidence) if counts and (chains or evidence.drill) else RecoveryTimes()
     duration = outcome.get("duration_s")
     return ComparedOperation(
         operation=operation,
-        kind=told.kind,
+        kind=evidence.kind,
         began=began,
         outcome=word or "no outcome",
-        judgement=judge_outcome(told.kind, word, findings),
+        judgement=judge_outcome(evidence.kind, word, findings),
         rto_s=reached.rto_s,
         rpo_least_s=lost.least_s,
         rpo_most_s=lost.most_s,

@@ -16,30 +16,30 @@ NOT_REACHED = "not reached"
 SHORT_DIGEST_LENGTH = 16
 
 
-def build_report_checks(told: ReportInput, trail: AuditTrail) -> tuple[Check, ...]:
-    return (*check_operation(told), *check_manifest(told), check_audit_trail(trail))
+def build_report_checks(evidence: ReportInput, trail: AuditTrail) -> tuple[Check, ...]:
+    return (*check_operation(evidence), *check_manifest(evidence), check_audit_trail(trail))
 
 
-def check_operation(told: ReportInput) -> tuple[Check, ...]:
-    if told.drill:
-        return told.drill.checks
-    if told.kind == "restore":
-        return tuple(check_restore(told))
-    if told.kind == "prove":
-        return tuple(check_proof(told))
-    if told.kind == "undelete" and told.word in {UNDELETE.success, INCOMPLETE}:
-        return tuple(check_undelete(told))
-    return tuple(check_steps(told))
+def check_operation(evidence: ReportInput) -> tuple[Check, ...]:
+    if evidence.drill:
+        return evidence.drill.checks
+    if evidence.kind == "restore":
+        return tuple(check_restore(evidence))
+    if evidence.kind == "prove":
+        return tuple(check_proof(evidence))
+    if evidence.kind == "undelete" and evidence.word in {UNDELETE.success, INCOMPLETE}:
+        return tuple(check_undelete(evidence))
+    return tuple(check_steps(evidence))
 
 
-def check_restore(told: ReportInput) -> Iterator[Check]:
-    yield check_plan_digest(told)
+def check_restore(evidence: ReportInput) -> Iterator[Check]:
+    yield check_plan_digest(evidence)
     staged = "every node staged the same content"
-    yield check_step(told, "compare", "content-equal", staged)
+    yield check_step(evidence, "compare", "content-equal", staged)
     yield check_step(
-        told, "verify", "etcd-verified", "ids, keys, HashKV at one revision, a write through every member"
+        evidence, "verify", "etcd-verified", "ids, keys, HashKV at one revision, a write through every member"
     )
-    result, plan = told.stepped, told.plan
+    result, plan = evidence.stepped, evidence.plan
     if result:
         served, mark = result.served_revision, plan.high_water if plan else None
         above = (
@@ -53,26 +53,26 @@ def check_restore(told: ReportInput) -> Iterator[Check]:
         other = f"another one than {old or 'before'}"
         yield Check("cluster-id-new", other, new or NOT_REACHED, (new != old) if new else None)
     if any(each.id == "verify-api" for each in (result.steps if result else ())):
-        yield check_step(told, "verify-api", "api-verified", "every API server ready, and a write through one")
+        yield check_step(evidence, "verify-api", "api-verified", "every API server ready, and a write through one")
     if result and (result.differences is not None or result.undiffered):
         yield Check(
             "differences-known",
             "the differences to the state before are known by kind",
-            result.undiffered or describe_key_differences(told),
+            result.undiffered or describe_key_differences(evidence),
             None if result.undiffered else True,
         )
 
 
-def describe_key_differences(told: ReportInput) -> str:
-    differences = (told.stepped.differences if told.stepped else None) or ()
+def describe_key_differences(evidence: ReportInput) -> str:
+    differences = (evidence.stepped.differences if evidence.stepped else None) or ()
     kinds = [f"{each.subject}: {change}" for each in describe_changed_kinds(differences) for change in each.changes]
     return "; ".join(filter(None, (*kinds, summarize_routine_changes(differences)))) or "none"
 
 
-def check_plan_digest(told: ReportInput) -> Check:
+def check_plan_digest(evidence: ReportInput) -> Check:
     """Check that the approved digest is that of the plan on record."""
-    expected = told.plan.chosen.digest() if told.plan else ""
-    given = [find_approved_digest(act) for act in told.acts if act.step == "approval" and act.done]
+    expected = evidence.plan.chosen.digest() if evidence.plan else ""
+    given = [find_approved_digest(act) for act in evidence.acts if act.step == "approval" and act.done]
     observed = ", ".join(dict.fromkeys(filter(None, given)))
     good = None if not expected or not observed else observed == expected
     wanted = f"the recorded plan, {expected[:SHORT_DIGEST_LENGTH]}…" if expected else "the recorded plan"
@@ -86,27 +86,27 @@ def find_approved_digest(act: RecordedAct) -> str:
     return words[words.index("--digest") + 1] if "--digest" in words[:-1] else ""
 
 
-def check_step(told: ReportInput, key: str, name: str, expected: str) -> Check:
-    spell = told.steps_between(key)
-    if spell and told.reached(key):
+def check_step(evidence: ReportInput, key: str, name: str, expected: str) -> Check:
+    spell = evidence.steps_between(key)
+    if spell and evidence.reached(key):
         return Check(name, expected, f"reached by {format_utc(spell[1])}", passed=True)
-    failed = told.stepped and any(each.id == key and each.state == "failed" for each in told.stepped.steps)
+    failed = evidence.stepped and any(each.id == key and each.state == "failed" for each in evidence.stepped.steps)
     return Check(name, expected, "the step failed" if failed else NOT_REACHED, False if failed else None)
 
 
-def check_proof(told: ReportInput) -> Iterator[Check]:
+def check_proof(evidence: ReportInput) -> Iterator[Check]:
     """Compare the record of a proof with the manifest once more."""
-    findings = [str(each) for each in told.outcome.get("findings") or ()]
-    proved = told.word in {"proved", "degraded"} if told.word else None
-    said = "; ".join(findings) if proved is False and findings else told.word or NOT_REACHED
+    findings = [str(each) for each in evidence.outcome.get("findings") or ()]
+    proved = evidence.word in {"proved", "degraded"} if evidence.word else None
+    said = "; ".join(findings) if proved is False and findings else evidence.word or NOT_REACHED
     yield Check("restored-as-manifest", "the data of an etcd started from it equals the manifest", said, proved)
-    facts, wanted = told.outcome.get("facts") or {}, get_manifest_figures(told.provenance.manifest)
+    facts, wanted = evidence.outcome.get("facts") or {}, get_manifest_figures(evidence.provenance.manifest)
     for name, what in (("content", "content digest"), ("hash", "HashKV"), ("revision", "revision")):
         if name in facts:
             value = wanted.get(name)
             expected = f"the {what} of the manifest, {value or 'which is not available'}"
             yield Check(f"restored-{name}", expected, str(facts[name]), str(facts[name]) == value if value else None)
-    yield from check_api_served(told.outcome.get("unserved"), facts)
+    yield from check_api_served(evidence.outcome.get("unserved"), facts)
 
 
 def get_manifest_figures(manifest: Manifest | None) -> dict[str, str]:
@@ -117,32 +117,34 @@ def get_manifest_figures(manifest: Manifest | None) -> dict[str, str]:
     return {**content, **hashed, "revision": str(manifest.revision)}
 
 
-def check_undelete(told: ReportInput) -> Iterator[Check]:
+def check_undelete(evidence: ReportInput) -> Iterator[Check]:
     """Show what the comparison has found, in place of the fact that it has run."""
-    yield from (each for each in check_steps(told) if not each.id.startswith(f"{COMPARE_STEP.key}@"))
-    if told.stepped and (done := told.stepped.undeleted):
+    yield from (each for each in check_steps(evidence) if not each.id.startswith(f"{COMPARE_STEP.key}@"))
+    if evidence.stepped and (done := evidence.stepped.undeleted):
         subjects = ", ".join(dict.fromkeys(each.subject for each in (*done.failed, *done.lost)))
         yield Check("nothing-lost", "nothing is missing or different", subjects or "no loss on record", not subjects)
 
 
-def check_steps(told: ReportInput) -> Iterator[Check]:
+def check_steps(evidence: ReportInput) -> Iterator[Check]:
     """Check that each step was done, for runbooks without checks of their own."""
-    for each in told.stepped.steps if told.stepped else ():
+    for each in evidence.stepped.steps if evidence.stepped else ():
         good = {"done": True, "failed": False}.get(each.state)
         yield Check(f"{each.id}@{each.host}", "done", each.state, good)
 
 
-def check_manifest(told: ReportInput) -> Iterator[Check]:
-    manifest = told.provenance.manifest
+def check_manifest(evidence: ReportInput) -> Iterator[Check]:
+    manifest = evidence.provenance.manifest
     if manifest is None:
         return
-    if told.kind == "backup":
-        yield from check_backup_manifest(manifest, told)
-    if told.provenance.signature:
-        yield Check("manifest-signed", "a trusted signature", told.provenance.signature, told.provenance.signed)
+    if evidence.kind == "backup":
+        yield from check_backup_manifest(manifest, evidence)
+    if evidence.provenance.signature:
+        yield Check(
+            "manifest-signed", "a trusted signature", evidence.provenance.signature, evidence.provenance.signed
+        )
 
 
-def check_backup_manifest(manifest: Manifest, told: ReportInput) -> Iterator[Check]:
+def check_backup_manifest(manifest: Manifest, evidence: ReportInput) -> Iterator[Check]:
     """List what the manifest says was proved before it was written, and check that the record agrees."""
     yield Check("trailer", "the hash from etcd matches the data", manifest.db_sha256, manifest.verification.trailer)
     yield Check(
@@ -163,7 +165,7 @@ def check_backup_manifest(manifest: Manifest, told: ReportInput) -> Iterator[Che
         torn = manifest.pages.torn
         pages = f"{manifest.pages.used} in use and sound, {torn} free ones damaged"
         yield Check("pages", "every page in use can be read", pages, passed=True)
-    same = told.outcome.get("sha256") == manifest.sha256
+    same = evidence.outcome.get("sha256") == manifest.sha256
     yield Check("record-agrees", "the record and the manifest have the same sha256", manifest.sha256, same)
 
 

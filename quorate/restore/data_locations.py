@@ -12,8 +12,8 @@ def describe_data_locations(plan: Plan, steps: Iterable[StepRecord]) -> tuple[st
     """Describe the data's location in one sentence for all nodes that have it in the same place."""
     states = {(step.id, step.host): step.state for step in steps}
     alike: dict[str, list[str]] = {}
-    for share in plan.chosen.shares:
-        name, data = share.node.name, share.get_data_dir(plan.operation)
+    for node_plan in plan.chosen.shares:
+        name, data = node_plan.node.name, node_plan.get_data_dir(plan.operation)
         started = ("start", name) in states
         said = describe_node_data(data, states.get(("swap", name)), states.get(("undo-swap", name)), started=started)
         alike.setdefault(said, []).append(name)
@@ -22,11 +22,11 @@ def describe_data_locations(plan: Plan, steps: Iterable[StepRecord]) -> tuple[st
 
 def describe_node_data(data: DataDir, swapped: str | None, put_back: str | None, *, started: bool) -> str:
     """Describe one node's data as far as it is known. A rename that failed may have happened all the same."""
-    told = f"the previous data is {describe_data_place(data.db, swapped, put_back, started=started)}"
+    description = f"the previous data is {describe_data_place(data.db, swapped, put_back, started=started)}"
     return (
-        f"{told}; its write-ahead log is {describe_data_place(data.wal, swapped, put_back, started=started)}"
+        f"{description}; its write-ahead log is {describe_data_place(data.wal, swapped, put_back, started=started)}"
         if data.wal
-        else told
+        else description
     )
 
 

@@ -25,7 +25,7 @@ class ExtraSpace:
     what: str
     on_top: bool = True
 
-    def told(self, name: str) -> str:
+    def describe(self, name: str) -> str:
         where = f"more on {name}" if self.on_top else f"at {self.path} on {name}"
         return f", and {format_mib(self.size_bytes)} {where}, for {self.what}"
 
@@ -37,7 +37,7 @@ def check_disk_space(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin
         extras = tuple(list_extra_space(name, node, cluster, seen, origin))
         lacking = find_missing_space(node, sum_space(everywhere, extras))
         short += [f"{name} has {said}" for said in lacking.values()]
-        more += [each.told(name) for each in extras if each.path in lacking]
+        more += [each.describe(name) for each in extras if each.path in lacking]
     listed = ", ".join(f"{format_mib(size_bytes)} at {path}" for path, size_bytes in everywhere.items())
     on_nodes = f"{'; '.join(short)}; needed are {listed}{''.join(more)}" if short else ""
     return "; ".join(filter(None, (on_nodes, get_failure(seen.restore.fold_room))))

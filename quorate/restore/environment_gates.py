@@ -190,8 +190,8 @@ def describe_equal_nodes(whole: Mapping[str, frozenset[str]]) -> str:
     groups: dict[frozenset[str], list[str]] = {}
     for name, hashes in whole.items():
         groups.setdefault(hashes, []).append(name)
-    told = {hashes: " and ".join(f"sha256 {each[:12]}…" for each in sorted(hashes)) for hashes in groups}
-    return "; ".join(f"{', '.join(names)} {told[hashes] or 'not set'}" for hashes, names in groups.items())
+    descriptions = {hashes: " and ".join(f"sha256 {each[:12]}…" for each in sorted(hashes)) for hashes in groups}
+    return "; ".join(f"{', '.join(names)} {descriptions[hashes] or 'not set'}" for hashes, names in groups.items())
 
 
 def check_kubelets(cluster: Cluster, seen: ClusterState) -> str:

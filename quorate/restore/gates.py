@@ -217,21 +217,21 @@ def list_inventory_differences(cluster: Cluster, member: Member, unit: UnitState
         yield describe_unreadable_flags(cluster, said)
         return
     wanted, used = cluster.etcd.data_dir, unit.data_dir
-    if used and used not in {wanted, node.lies(wanted).real}:
+    if used and used not in {wanted, node.get_directory_state(wanted).real}:
         yield f"--data-dir is {describe_directory(used, said.get('data-dir', ''))}, the inventory says {wanted}"
     if said.get("name", member.name) != member.name:
         yield f"--name is {said['name']}, the inventory says {member.name}"
     urls = ",".join(member.peer_urls)
-    if not is_same_value(told := said.get("initial-advertise-peer-urls", urls), urls):
-        yield f"--initial-advertise-peer-urls is {told}, the inventory says {urls}"
+    if not is_same_value(flag_value := said.get("initial-advertise-peer-urls", urls), urls):
+        yield f"--initial-advertise-peer-urls is {flag_value}, the inventory says {urls}"
     yield from list_wal_differences(cluster, unit, node)
-    if not is_same_value(told := said.get("force-new-cluster", "false"), "false"):
-        yield f"--force-new-cluster is {told}, which the inventory does not have"
+    if not is_same_value(flag_value := said.get("force-new-cluster", "false"), "false"):
+        yield f"--force-new-cluster is {flag_value}, which the inventory does not have"
 
 
-def describe_directory(on_host: str, told: str) -> str:
+def describe_directory(on_host: str, flag_value: str) -> str:
     """Format a directory by its path on the node, and by the path that the process is given if that differs."""
-    return on_host if is_same_value(on_host, told) or not told else f"{on_host} (written as {told})"
+    return on_host if is_same_value(on_host, flag_value) or not flag_value else f"{on_host} (written as {flag_value})"
 
 
 def describe_unreadable_flags(cluster: Cluster, said: Mapping[str, str]) -> str:
@@ -249,16 +249,16 @@ def list_wal_differences(cluster: Cluster, unit: UnitState, node: NodeState) -> 
     """Compare the log's directory. If the restore missed it, etcd would replay an old log on new data."""
     default = f"{cluster.etcd.data_dir}/member/wal"
     said, wanted = unit.flags, cluster.etcd.wal_dir or default
-    told = (unit.directory(said["wal-dir"]) or said["wal-dir"]) if said.get("wal-dir") else default
-    if told in {wanted, node.lies(wanted).real} or not said:
+    wal_dir = (unit.directory(said["wal-dir"]) or said["wal-dir"]) if said.get("wal-dir") else default
+    if wal_dir in {wanted, node.get_directory_state(wanted).real} or not said:
         return
     if not said.get("wal-dir"):
         if UNKNOWN_FLAG_KEY not in said:
             yield f"--wal-dir is not set, the inventory says {wanted}"
     elif cluster.etcd.wal_dir:
-        yield f"--wal-dir is {describe_directory(told, said['wal-dir'])}, the inventory says {wanted}"
+        yield f"--wal-dir is {describe_directory(wal_dir, said['wal-dir'])}, the inventory says {wanted}"
     else:
-        yield f"--wal-dir is {describe_directory(told, said['wal-dir'])}, which the inventory does not have"
+        yield f"--wal-dir is {describe_directory(wal_dir, said['wal-dir'])}, which the inventory does not have"
 
 
 def check_layout(case: RestoreCase) -> str:

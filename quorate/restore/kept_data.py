@@ -39,7 +39,7 @@ class KeptData:
 
 def find_kept_data(settings: Cluster, node: NodeState, operation: str) -> KeptData | None:
     """Return what the operation has kept on a node, if anything."""
-    live = node.lies(settings.etcd.data_dir).real
+    live = node.get_directory_state(settings.etcd.data_dir).real
     for path, size_bytes in node.kept.items():
         for each in list_live_paths(live):
             if parse_leftover_name(path, each) == ("before", operation):
@@ -50,7 +50,7 @@ def find_kept_data(settings: Cluster, node: NodeState, operation: str) -> KeptDa
 
 def find_kept_wal(settings: Cluster, node: NodeState, live: str, kept: str) -> str:
     """Return where the log of `live` was kept; "" if it is in the default place. `kept` is the new name of `live`."""
-    wal = node.lies(settings.etcd.wal_dir).real if settings.etcd.wal_dir else ""
+    wal = node.get_directory_state(settings.etcd.wal_dir).real if settings.etcd.wal_dir else ""
     if is_inside(wal, live):
         return kept + wal.removeprefix(live)
     return f"{wal}{kept.removeprefix(live)}" if wal else ""

@@ -53,13 +53,13 @@ def build_node_plan(
         require_supervised(settings, member.name, seen)
     quorum = whole.has_quorum
     unit = seen.units.get(settings.etcd.process, UnitState(settings.etcd.process))
-    where = seen.lies(settings.etcd.data_dir)
+    where = seen.get_directory_state(settings.etcd.data_dir)
     looks = get_directory_ownership(
         seen, f"{where.real}/member" if where.mounted else where.real, where.real
     ) or DirectoryOwnership(unit.owner)
     tool = find_restore_tool(settings.etcd, seen)
     needed = list_image_programs(tool, source.scratch if source and source.member == member.name else None)
-    wal = seen.lies(settings.etcd.wal_dir).real if settings.etcd.wal_dir else ""
+    wal = seen.get_directory_state(settings.etcd.wal_dir).real if settings.etcd.wal_dir else ""
     wal_looks = (
         (get_directory_ownership(seen, wal) or replace(looks, mode="700")) if wal else DirectoryOwnership("", "")
     )
@@ -216,8 +216,8 @@ def list_verifier_addresses(member: Member, whole: ClusterState, seen: NodeState
 
 def list_client_ports(member: Member, unit: UnitState) -> tuple[int, ...]:
     """List all client ports of etcd, including those that the inventory does not name."""
-    told = ",".join(unit.flags.get(flag, "") for flag in CLIENT_LISTEN_FLAGS)
-    return list_url_ports((*member.client_urls, *(url.strip() for url in told.split(","))))
+    listen_urls = ",".join(unit.flags.get(flag, "") for flag in CLIENT_LISTEN_FLAGS)
+    return list_url_ports((*member.client_urls, *(url.strip() for url in listen_urls.split(","))))
 
 
 def list_url_ports(urls: tuple[str, ...]) -> tuple[int, ...]:

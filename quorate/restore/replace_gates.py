@@ -155,7 +155,7 @@ def complete_etcd_flags(context: ReplaceContext) -> NodeState:
         return node
     model = other.units[process]
     flags = {name: value for name, value in model.flags.items() if not name.endswith("-urls")}
-    return replace(node, units={**node.units, process: replace(model, told=flags)})
+    return replace(node, units={**node.units, process: replace(model, merged_flags=flags)})
 
 
 def check_quorum(context: ReplaceContext) -> str:
@@ -343,7 +343,9 @@ def check_server_can_join(context: ReplaceContext) -> str:
         return "; ".join(
             (f"the settings of {context.name}, or of every other server that serves, are unknown", *reasons)
         )
-    problems = "; ".join(list_join_problems(context.rejoin, context.node.lies(context.settings.etcd.data_dir).real))
+    problems = "; ".join(
+        list_join_problems(context.rejoin, context.node.get_directory_state(context.settings.etcd.data_dir).real)
+    )
     return problems and f"{context.name} could not join: {problems}"
 
 

@@ -153,7 +153,7 @@ def list_finished_steps(adopted: AdoptedOperation) -> tuple[StepRecord, ...]:
         (at.key, "running"),
         *((f"undo-{at.key}", "running") for _ in range(adopted.undoing)),
     )
-    names = [share.node.name for share in plan.chosen.shares]
+    names = [node_plan.node.name for node_plan in plan.chosen.shares]
     only = {step.key: [step.member] for step in plan.chosen.steps if step.member}
     return tuple(StepRecord(key, name, state) for key, state in states for name in only.get(key, names))
 

@@ -227,8 +227,8 @@ def measure_clock_error_s(nodes: Mapping[str, NodeState | NoAnswer], before: flo
 
     The nodes answered between `before` and `after`.
     """
-    told = [node.now for node in nodes.values() if isinstance(node, NodeState) and node.now]
-    error_s = max(before - max(told), 0.0) + min(after - min(told), 0.0) if told else 0.0
+    node_times = [node.now for node in nodes.values() if isinstance(node, NodeState) and node.now]
+    error_s = max(before - max(node_times), 0.0) + min(after - min(node_times), 0.0) if node_times else 0.0
     return error_s if abs(error_s) > BACKUP_CLOCK_SKEW_S_MAX else 0.0
 
 

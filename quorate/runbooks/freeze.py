@@ -56,10 +56,12 @@ PrepareNode = Callable[[NodePlan, dict[str, str]], NodePlan]
 def plan_freeze(request: OperationRequest, seen: ClusterState, notes: NodeNotes) -> Plan:
     """Plan what is stopped and barred on each node; Busy or Refusal if the cluster cannot be frozen."""
     require_unclaimed(request.cluster, seen)
-    shares = build_fence_node_plans(
+    node_plans = build_fence_node_plans(
         request, seen, notes, lambda each, earlier: prepare_freeze(request.operation, each, earlier)
     )
-    if shares and all(each.before == FROZEN_STATE for share in shares for each in (share.etcd, *share.control)):
+    if node_plans and all(
+        each.before == FROZEN_STATE for node_plan in node_plans for each in (node_plan.etcd, *node_plan.control)
+    ):
         raise Refusal(f"{request.cluster} is already frozen", next=advise("thaw", request.cluster))
     if copies := find_duplicate_manifests(request.settings, seen):
         name, paths = next(iter(copies.items()))
@@ -71,7 +73,7 @@ def plan_freeze(request: OperationRequest, seen: ClusterState, notes: NodeNotes)
         raise Refusal(why, next=advise("doctor", request.cluster))
     refusals, overridden = split_gates(list_gates(FREEZE_GATES, seen), request.overrides)
     return replace(
-        build_fence_plan(request, seen, "freeze", FREEZE_STEPS, shares),
+        build_fence_plan(request, seen, "freeze", FREEZE_STEPS, node_plans),
         refusals=refusals,
         overridden=overridden,
         losses=("no data; the cluster serves no client until it is thawed",),
@@ -90,7 +92,7 @@ def build_fence_plan(
     seen: ClusterState,
     runbook: str,
     steps: tuple[Step, ...],
-    shares: tuple[NodePlan, ...],
+    node_plans: tuple[NodePlan, ...],
     *,
     asks_api: bool = False,
 ) -> Plan:
@@ -102,7 +104,7 @@ def build_fence_plan(
         cluster=request.cluster,
         cluster_id=find_cluster_id(seen),
         store=request.store,
-        shares=shares,
+        shares=node_plans,
         steps=select_fence_steps(settings, steps),
         overrides=tuple(sorted(set(request.overrides))),
         people=settings.approval.people,

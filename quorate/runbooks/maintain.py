@@ -60,15 +60,15 @@ def plan_maintain(request: OperationRequest, seen: ClusterState, hashes: Mapping
     require_unclaimed(request.cluster, seen)
     case = RollingContext(request, seen, hashes)
     refusals, overridden = split_gates(list_maintain_gates(case), request.overrides)
-    shares = tuple(
+    node_plans = tuple(
         build_member_plan(case, member)
         for member in case.members
         if member.name in (seen.reachable if case.settings.has_nodes else case.up)
     )
     steps = tuple(select_maintain_steps(case, backs_up=all(gate.id != "no-backup" for gate in overridden)))
     draining = {each.node for step in steps if step.detail for each in step.detail.drains}
-    shares += tuple(build_api_plan(case, each) for each in case.settings.api_servers if each.name in draining)
-    whole = build_fence_plan(request, seen, "maintain", steps, shares, asks_api=True)
+    node_plans += tuple(build_api_plan(case, each) for each in case.settings.api_servers if each.name in draining)
+    whole = build_fence_plan(request, seen, "maintain", steps, node_plans, asks_api=True)
     return replace(
         whole,
         refusals=refusals,

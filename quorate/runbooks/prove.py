@@ -308,21 +308,21 @@ def build_sandbox_request(
     )
 
 
-def is_proof_due(shelf: BackupIndex, within_s: float, now: datetime) -> bool:
+def is_proof_due(index: BackupIndex, within_s: float, now: datetime) -> bool:
     """Tell whether the last proof is older than `within_s`."""
-    last = get_last_proof_time(shelf)
+    last = get_last_proof_time(index)
     return not within_s or last is None or last <= now - timedelta(seconds=within_s)
 
 
-def get_last_proof_time(shelf: BackupIndex) -> datetime | None:
+def get_last_proof_time(index: BackupIndex) -> datetime | None:
     """Return the time of the last proof of any backup still in the store. Marks are removed with their backup."""
-    return max((at for each in shelf.marks.values() if (at := each.restored)), default=None)
+    return max((at for each in index.marks.values() if (at := each.restored)), default=None)
 
 
-def choose_proof_backup(shelf: BackupIndex, request: ProveRequest, doubted: Iterable[str]) -> Manifest:
+def choose_proof_backup(index: BackupIndex, request: ProveRequest, doubted: Iterable[str]) -> Manifest:
     """Return the requested backup, or the newest that counts; Refusal if its manifest has nothing to compare with."""
-    out = frozenset((*doubted, *shelf.quarantined))
-    found = find_backup(shelf.manifests, request.snapshot or LATEST, request.cluster, (), out)
+    out = frozenset((*doubted, *index.quarantined))
+    found = find_backup(index.manifests, request.snapshot or LATEST, request.cluster, (), out)
     if not (found.content or found.hash_kv):
         raise Refusal(
             f"{found.id} cannot be proved by a restore: its manifest has neither a content digest nor a HashKV",

@@ -165,17 +165,17 @@ class StrayDirectory:
     alarming: bool = False
 
 
-def list_stray_times(shelf: BackupIndex, now: datetime, *, attended: bool) -> list[float]:
+def list_stray_times(index: BackupIndex, now: datetime, *, attended: bool) -> list[float]:
     """List the times of the stray directories for which the records of backups have to be read.
 
     A schedule leaves out young ones, which stay anyway. It would read a day of records in every run after an outage.
     """
-    dates = (parse_directory_time(find_snapshot_directory(key)) for key in shelf.strays)
+    dates = (parse_directory_time(find_snapshot_directory(key)) for key in index.strays)
     return [each.timestamp() for each in dates if each and (attended or now - each >= ATTEMPT_TIME)]
 
 
 def find_stray_directories(
-    shelf: BackupIndex, published: Mapping[str, str], hidden: Iterable[str], now: datetime, *, attended: bool = False
+    index: BackupIndex, published: Mapping[str, str], hidden: Iterable[str], now: datetime, *, attended: bool = False
 ) -> tuple[StrayDirectory, ...]:
     """Find leftovers of interrupted removals and dead attempts. `published` are ids that operations have on record.
 
@@ -185,20 +185,20 @@ def find_stray_directories(
     """
     covered = {find_snapshot_directory(key) for key in hidden}
     sizes: dict[str, int] = {}
-    for key, size in sorted(shelf.strays.items()):
+    for key, size in sorted(index.strays.items()):
         sizes[find_snapshot_directory(key)] = sizes.get(find_snapshot_directory(key), 0) + size
-    unsigned = {each.directory for each in list_mark_names(shelf.unsigned) if each.kind is MarkKind.PRUNED}
+    unsigned = {each.directory for each in list_mark_names(index.unsigned) if each.kind is MarkKind.PRUNED}
     found = (StrayDirectory(each, size, HIDDEN_NOTE if each in covered else "") for each, size in sizes.items())
     return tuple(
-        judge_unsigned_removal(each, shelf, attended=attended)
+        judge_unsigned_removal(each, index, attended=attended)
         if each.directory in unsigned
-        else judge_stray_directory(each, shelf, published, now)
+        else judge_stray_directory(each, index, published, now)
         for each in found
     )
 
 
-def judge_unsigned_removal(each: StrayDirectory, shelf: BackupIndex, *, attended: bool) -> StrayDirectory:
-    state = shelf.marks.get(each.directory, UNMARKED)
+def judge_unsigned_removal(each: StrayDirectory, index: BackupIndex, *, attended: bool) -> StrayDirectory:
+    state = index.marks.get(each.directory, UNMARKED)
     if each.stays or state.pruned:  # a signed mark has followed
         return each
     if state.protected:
@@ -207,15 +207,15 @@ def judge_unsigned_removal(each: StrayDirectory, shelf: BackupIndex, *, attended
 
 
 def judge_stray_directory(
-    each: StrayDirectory, shelf: BackupIndex, published: Mapping[str, str], now: datetime
+    each: StrayDirectory, index: BackupIndex, published: Mapping[str, str], now: datetime
 ) -> StrayDirectory:
-    if each.stays or shelf.marks.get(each.directory, UNMARKED).pruned:
+    if each.stays or index.marks.get(each.directory, UNMARKED).pruned:
         return each
     mine = strip_revision(get_snapshot_id(each.directory))
     if id_ := next((id_ for id_ in published if strip_revision(id_) == mine), ""):
         said = f"{published[id_]} has published {id_}, but its {MANIFEST_FILE} was removed, and not by Quorate"
         return replace(each, stays=said, alarming=True)
-    if each.directory in shelf.marks:
+    if each.directory in index.marks:
         said = f"{get_snapshot_id(each.directory)} has marks, but its {MANIFEST_FILE} was removed, and not by Quorate"
         return replace(each, stays=said, alarming=True)
     if (began := parse_directory_time(each.directory)) is None:

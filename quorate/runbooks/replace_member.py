@@ -209,21 +209,21 @@ def approve_replace_plan(context: ReplaceContext) -> ApprovedPlan:
     """Build the part of the plan that is approved."""
     settings = context.settings
     joiner = build_replacement_etcd(context)
-    shares = tuple(build_replace_node_plan(context, member, joiner) for member in context.members)
+    node_plans = tuple(build_replace_node_plan(context, member, joiner) for member in context.members)
     shut = get_remaining_block(context)
     kubernetes = settings.kubernetes if context.joins_itself else None
     if context.joins_itself:
         steps = select_rejoin_steps(lets_in=shut is not None, asks_api=kubernetes is not None)
     else:
         steps = select_replace_steps(
-            shares, lets_in=shut is not None, fences=context.name in context.seen.left_out_by
+            node_plans, lets_in=shut is not None, fences=context.name in context.seen.left_out_by
         )
     return ApprovedPlan(
         runbook="replace-member",
         cluster=context.request.cluster,
         cluster_id=next(iter(sorted({each.cluster_id for each in context.others.values()})), ""),
         store=context.request.store,
-        shares=shares,
+        shares=node_plans,
         steps=steps,
         overrides=tuple(sorted(set(context.request.overrides))),
         people=settings.approval.people,
@@ -291,16 +291,16 @@ def select_processes_to_start(
 
 
 def select_replace_steps(
-    shares: tuple[NodePlan, ...], *, lets_in: bool = False, fences: bool = True
+    node_plans: tuple[NodePlan, ...], *, lets_in: bool = False, fences: bool = True
 ) -> tuple[Step, ...]:
     """Add the steps for nodes without restore tools, and for a member that a restore had left out."""
     steps: tuple[Step, ...] = REPLACE_STEPS
     if lets_in:
         steps = insert_before("remove", UNBLOCK_STEP, steps)
-    if any(each.control for each in shares):
+    if any(each.control for each in node_plans):
         steps = insert_before("fence", replace(FENCE_API_STEP, place="member"), steps) if fences else steps
         steps = insert_before("unbar", START_MEMBER_API_STEP, steps)
-    if any(each.image for each in shares):
+    if any(each.image for each in node_plans):
         steps = insert_after("claim", replace(EQUIP_STEP, place="member"), steps)
         steps = insert_after("unbar", replace(UNEQUIP_STEP, place="member"), steps)
     return steps

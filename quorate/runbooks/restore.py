@@ -265,8 +265,8 @@ def get_wal_directory(cluster: Cluster, node: NodeState) -> str:
     if not node.has_database(cluster.etcd.data_dir):
         return ""
     unit = node.units.get(cluster.etcd.process, UnitState(cluster.etcd.process))
-    told = unit.flags.get("wal-dir", "")
-    return (unit.directory(told) or told) if told else f"{cluster.etcd.data_dir}/member/wal"
+    wal_flag = unit.flags.get("wal-dir", "")
+    return (unit.directory(wal_flag) or wal_flag) if wal_flag else f"{cluster.etcd.data_dir}/member/wal"
 
 
 def build_diagnostics_request(cluster: Cluster) -> DiagnosticsRequest:
@@ -407,8 +407,10 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
     """Build the part of the plan that is approved."""
     request, settings, seen = aim.request, aim.settings, aim.seen
     trial = choose_rehearsal_source(settings, seen, aim.origin)
-    shares = tuple(build_node_plan(request, member, seen, aim.source or trial, aim.gone) for member in aim.staying)
-    steps = select_restore_steps(settings, aim.source, aim.gone, shares, trial, lifts=has_earlier_block(aim))
+    node_plans = tuple(
+        build_node_plan(request, member, seen, aim.source or trial, aim.gone) for member in aim.staying
+    )
+    steps = select_restore_steps(settings, aim.source, aim.gone, node_plans, trial, lifts=has_earlier_block(aim))
     if seen.restore.moment_survey:
         steps = add_fold_steps(steps)
     if settings.has_server_token:
@@ -423,7 +425,7 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
         cluster_id=find_cluster_id(seen),
         snapshot=aim.snapshot,
         store=request.store,
-        shares=shares,
+        shares=node_plans,
         steps=tuple(extend_step_times(steps, aim)),
         bump=compute_restore_bump(aim),
         overrides=tuple(sorted(set(request.overrides))),
@@ -437,7 +439,7 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
         without=tuple(sorted(member.name for member in aim.gone)),
         rehearsal=trial,
         bundle=aim.token_bundle,
-        absent=build_blocked_addresses(settings, aim.gone, shares, lifts=has_earlier_block(aim)),
+        absent=build_blocked_addresses(settings, aim.gone, node_plans, lifts=has_earlier_block(aim)),
         moment=moments.build_moment_source(seen.restore.moment_survey) if seen.restore.moment_survey else None,
         file=aim.file.file if aim.file else None,
     )
@@ -532,11 +534,13 @@ def has_earlier_block(aim: RestoreContext) -> bool:
 
 
 def build_blocked_addresses(
-    settings: Cluster, gone: tuple[Member, ...], shares: tuple[NodePlan, ...] = (), *, lifts: bool
+    settings: Cluster, gone: tuple[Member, ...], node_plans: tuple[NodePlan, ...] = (), *, lifts: bool
 ) -> BlockedAddresses | None:
     """Build the block rule; an empty one if only the rule of an earlier operation is lifted."""
     known = tuple(list_member_addresses(gone))
-    heard = dict.fromkeys((*list_etcd_ports(settings), *(port for share in shares for port in share.clients.ports)))
+    heard = dict.fromkeys(
+        (*list_etcd_ports(settings), *(port for node_plan in node_plans for port in node_plan.clients.ports))
+    )
     return BlockedAddresses(known, tuple(heard), get_etcd_process(settings).starting_unit) if known or lifts else None
 
 
@@ -641,7 +645,7 @@ def select_restore_steps(
     settings: Cluster,
     source: MemberSource | None = None,
     gone: tuple[Member, ...] = (),
-    shares: tuple[NodePlan, ...] = (),
+    node_plans: tuple[NodePlan, ...] = (),
     trial: MemberSource | None = None,
     *,
     lifts: bool = False,
@@ -660,7 +664,7 @@ def select_restore_steps(
     if trial:
         for step in reversed(REHEARSAL_STEPS):
             steps = insert_after("compare", step, steps)
-    return add_node_steps(steps, shares)
+    return add_node_steps(steps, node_plans)
 
 
 def order_restore_steps(steps: tuple[Step, ...], source: MemberSource | None) -> tuple[Step, ...]:
@@ -672,17 +676,17 @@ def order_restore_steps(steps: tuple[Step, ...], source: MemberSource | None) ->
     return (*first, *taking, *(step for step in steps if step.key not in FIRST_STEPS))
 
 
-def add_node_steps(steps: tuple[Step, ...], shares: tuple[NodePlan, ...]) -> tuple[Step, ...]:
+def add_node_steps(steps: tuple[Step, ...], node_plans: tuple[NodePlan, ...]) -> tuple[Step, ...]:
     """Add steps that only some nodes need. Inherited claims are never returned, since the older operation is over.
 
     Tools exist before anything is staged or stopped, and are removed before the nodes are released. Server lists are
     edited while every API server is stopped; a static pod's manifest is then where no kubelet reads it.
     """
-    if any(each.unlists for each in shares):
+    if any(each.unlists for each in node_plans):
         steps = insert_after("fence-api", UNLIST_STEP, steps)
-    if any(each.image or each.pushed for each in shares):
+    if any(each.image or each.pushed for each in node_plans):
         steps = insert_after("claim", EQUIP_STEP, insert_before("unbar", UNEQUIP_STEP, steps))
-    return (INHERIT_STEP, *steps) if any(each.inherits for each in shares) else steps
+    return (INHERIT_STEP, *steps) if any(each.inherits for each in node_plans) else steps
 
 
 def insert_before(key: str, added: Step, steps: tuple[Step, ...]) -> tuple[Step, ...]:

@@ -74,7 +74,7 @@ def build_rolling_plan(
     runbook: str,
     gates: Iterable[Gate],
     steps: Iterable[Step],
-    shares: Iterable[NodePlan],
+    node_plans: Iterable[NodePlan],
     *,
     before: StepDetail | None = None,
     after: tuple[str, ...] = (),
@@ -96,7 +96,7 @@ def build_rolling_plan(
         *(replace(LAST_BACKUP_STEP, detail=last),) * backs_up,
         replace(RELEASE_STEP, commits=True),
     )
-    whole = build_fence_plan(case.request, case.seen, runbook, (), tuple(shares), asks_api=True)
+    whole = build_fence_plan(case.request, case.seen, runbook, (), tuple(node_plans), asks_api=True)
     return replace(
         whole,
         chosen=replace(whole.chosen, steps=framed),
@@ -206,11 +206,11 @@ def build_process(case: RollingContext, name: str, component: Component) -> Supe
 
 def narrow_backup(request: BackupRequest, task: ClusterStepInput) -> BackupRequest:
     """Back up the members that serve at this step: the inventory may list others."""
-    shares = [each for each in task.with_former_address().shares if each.member in task.detail.serving]
-    if not shares:
+    node_plans = [each for each in task.with_former_address().shares if each.member in task.detail.serving]
+    if not node_plans:
         return request
     return replace(
         request,
-        targets=tuple(each.target for each in shares),
-        nodes=tuple(each.node for each in shares if each.node.host),
+        targets=tuple(each.target for each in node_plans),
+        nodes=tuple(each.node for each in node_plans if each.node.host),
     )

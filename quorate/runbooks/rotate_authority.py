@@ -99,9 +99,9 @@ def plan_authority(case: AuthorityContext) -> Plan:
     if case.seen.reachable and not any(True for _ in case.certificates.leaves):
         raise Refusal(f"etcd of {case.request.cluster} is given no certificates; nothing was changed")
     nodes = list_node_plans(case, (each for each in case.members if each.name in case.up))
-    shares = tuple(replace(each, renews=tuple(build_renewals(case.certificates, each.member))) for each in nodes)
+    node_plans = tuple(replace(each, renews=tuple(build_renewals(case.certificates, each.member))) for each in nodes)
     whole = build_rolling_plan(
-        case, RUNBOOK.name, list_gates(AUTHORITY_GATES, case), list_phases(case, shares), shares
+        case, RUNBOOK.name, list_gates(AUTHORITY_GATES, case), list_phases(case, node_plans), node_plans
     )
     ends = case.certificates.list_ends(new_authority=True)
     return replace(
@@ -112,7 +112,7 @@ def plan_authority(case: AuthorityContext) -> Plan:
     ).with_announcements(announce_earlier_ends(ends))
 
 
-def list_phases(case: AuthorityContext, shares: tuple[NodePlan, ...]) -> Iterator[Step]:
+def list_phases(case: AuthorityContext, node_plans: tuple[NodePlan, ...]) -> Iterator[Step]:
     places = AuthorityPlaces(case.public_key, case.holders)
     others = case.shared.restarted
     everybody = StepDetail(case.serving, authority=places, other_etcds=others)
@@ -124,7 +124,7 @@ def list_phases(case: AuthorityContext, shares: tuple[NodePlan, ...]) -> Iterato
             authority=replace(places, files=case.list_files(name)),
             other_etcds=others,
         )
-        for name in sorted(each.member for each in shares)
+        for name in sorted(each.member for each in node_plans)
     }
     yield from (replace(step, detail=everybody) for step in (MAKE_STEP, SIGN_ANEW_STEP, OWN_TRUST_STEP))
     yield from (assign_step(TRUST_STEP, name, detail) for name, detail in restarts.items())

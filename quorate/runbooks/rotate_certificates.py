@@ -94,11 +94,11 @@ def plan_rotation(
     if not any(True for _ in case.leaves):
         raise Refusal(f"etcd of {request.cluster} is given no certificates; nothing was changed")
     refusals, overridden = split_gates(list_gates(ROTATION_GATES, case), request.overrides)
-    shares = build_fence_node_plans(request, seen, {}, lambda each, _: add_renewals(case, each))
+    node_plans = build_fence_node_plans(request, seen, {}, lambda each, _: add_renewals(case, each))
     outside = list_node_plans(RollingContext(request, seen, {}), ())
-    shares += tuple(add_renewals(case, each) for each in outside)
-    steps = tuple(order_rotation_steps(case, tuple(share.member for share in shares if share.renews)))
-    whole = build_fence_plan(request, seen, "rotate-certificates", steps, shares, asks_api=True)
+    node_plans += tuple(add_renewals(case, each) for each in outside)
+    steps = tuple(order_rotation_steps(case, tuple(node_plan.member for node_plan in node_plans if node_plan.renews)))
+    whole = build_fence_plan(request, seen, "rotate-certificates", steps, node_plans, asks_api=True)
     earlier = announce_earlier_ends(case.list_ends())
     lost = "no data" if earlier else "nothing"
     return replace(
@@ -112,11 +112,13 @@ def plan_rotation(
     ).with_announcements(earlier)
 
 
-def add_renewals(case: RotationContext, share: NodePlan) -> NodePlan:
+def add_renewals(case: RotationContext, node_plan: NodePlan) -> NodePlan:
     """Add the renewals of a node. No process is stopped there, so no firewall rule is needed."""
-    clients = replace(share.clients, firewall=False)
-    authorities = tuple(sorted(case.found[share.member].signers.values(), key=lambda each: each.cert))
-    return replace(share, clients=clients, renews=tuple(build_renewals(case, share.member)), authorities=authorities)
+    clients = replace(node_plan.clients, firewall=False)
+    authorities = tuple(sorted(case.found[node_plan.member].signers.values(), key=lambda each: each.cert))
+    return replace(
+        node_plan, clients=clients, renews=tuple(build_renewals(case, node_plan.member)), authorities=authorities
+    )
 
 
 def build_renewals(case: RotationContext, name: str) -> Iterator[LeafRenewal]:

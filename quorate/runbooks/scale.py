@@ -154,8 +154,10 @@ def plan_scale(case: MembershipContext) -> Plan:
 def plan_membership(case: MembershipContext, runbook: str) -> Plan:
     order = MembershipOrder(case, list(case.serving), {each.node: each for each in case.list_apis()})
     steps = tuple(order.list_steps())
-    shares = (adjust_node_plan(case, each) for each in list_node_plans(case, (*case.final, *case.leaving)))
-    whole = build_rolling_plan(case, runbook, list_gates(MEMBERSHIP_GATES, case), steps, shares, after=order.serving)
+    node_plans = (adjust_node_plan(case, each) for each in list_node_plans(case, (*case.final, *case.leaving)))
+    whole = build_rolling_plan(
+        case, runbook, list_gates(MEMBERSHIP_GATES, case), steps, node_plans, after=order.serving
+    )
     gone = {host for each in case.leaving for host in each.hosts}
     api_urls = tuple(url for url in whole.chosen.api_urls if get_host(url) not in gone)
     return replace(
@@ -279,15 +281,19 @@ class MembershipOrder:
             return JoiningEtcd(case.settings.etcd.process, "", "", ())
 
 
-def adjust_node_plan(case: MembershipContext, share: NodePlan) -> NodePlan:
+def adjust_node_plan(case: MembershipContext, node_plan: NodePlan) -> NodePlan:
     """Expect nothing to run on a node that leaves, and give a new static pod the etcd of its image."""
-    if share.member in case.request.options.remove:
-        control = tuple(replace(each, before="inactive") for each in share.control)
-        return replace(share, etcd=replace(share.etcd, before="inactive"), control=control)
-    if share.member in case.forecasts:
-        return share
-    image = find_local_image(case.settings.etcd, case.get_node(share.member))
-    return replace(share, image=image, programs=(IMAGE_ETCD,)) if image and share.member not in case.up else share
+    if node_plan.member in case.request.options.remove:
+        control = tuple(replace(each, before="inactive") for each in node_plan.control)
+        return replace(node_plan, etcd=replace(node_plan.etcd, before="inactive"), control=control)
+    if node_plan.member in case.forecasts:
+        return node_plan
+    image = find_local_image(case.settings.etcd, case.get_node(node_plan.member))
+    return (
+        replace(node_plan, image=image, programs=(IMAGE_ETCD,))
+        if image and node_plan.member not in case.up
+        else node_plan
+    )
 
 
 def describe_members(case: MembershipContext) -> Iterator[str]:

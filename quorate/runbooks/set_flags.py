@@ -51,8 +51,8 @@ def plan_set_flags(case: FlagsContext) -> Plan:
     if not (edits or case.nospace or gates or (recorded and case.kubeadm_config)):
         raise Refusal("nothing to do: every member runs with these values")
     members = (each for each in case.members if each.name in case.serving and each.name in case.seen.reachable)
-    shares = (build_member_plan(case, each, with_control=True) for each in members)
-    whole = build_rolling_plan(case, RUNBOOK.name, gates, list_flag_steps(case, edits, recorded), shares)
+    node_plans = (build_member_plan(case, each, with_control=True) for each in members)
+    whole = build_rolling_plan(case, RUNBOOK.name, gates, list_flag_steps(case, edits, recorded), node_plans)
     record = [f"kubeadm's record: {ETCD_ARGUMENTS_FIELD}.{flag}={value}" for flag, value in recorded.items()]
     return replace(
         whole,

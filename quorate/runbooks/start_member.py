@@ -84,11 +84,11 @@ def plan_start(request: OperationRequest[MemberOptions], seen: ClusterState) -> 
     refusals, overridden = split_gates(list_gates(START_GATES, case), request.overrides)
     start = assign_step(START_STEP, name, StepDetail(case.serving, restarts=(ETCD_PROGRAM,)))
     steps = tuple(start if step is START_STEP else step for step in START_STEPS)
-    shares = tuple(
+    node_plans = tuple(
         build_member_plan(case, each) for each in request.settings.members if each.name in {*case.up, name}
     )
     return replace(
-        build_fence_plan(request, seen, RUNBOOK.name, steps, shares), refusals=refusals, overridden=overridden
+        build_fence_plan(request, seen, RUNBOOK.name, steps, node_plans), refusals=refusals, overridden=overridden
     )
 
 

@@ -78,7 +78,7 @@ def plan_thaw(request: OperationRequest, seen: ClusterState, notes: NodeNotes) -
         )
         raise Refusal(f"no node of {request.cluster} is frozen{silent}", next=advise("inspect", request.cluster))
     stays = {*out, *(name for name in seen.nodes if is_awaiting_data(request.settings, seen, name))}
-    shares = tuple(
+    node_plans = tuple(
         each for each in build_fence_node_plans(request, seen, notes, prepare_thaw) if each.member not in stays
     )
     foreign = {name: why for name, why in find_foreign_members(seen).items() if name not in out}
@@ -88,7 +88,7 @@ def plan_thaw(request: OperationRequest, seen: ClusterState, notes: NodeNotes) -
         *(f"{name} stays stopped: {operation} has left it out" for name, operation in sorted(out.items())),
         *(f"{name} stays stopped: its etcd has no data" for name in sorted(stays - set(out))),
     )
-    return replace(build_fence_plan(request, seen, "thaw", THAW_STEPS, shares), losses=losses)
+    return replace(build_fence_plan(request, seen, "thaw", THAW_STEPS, node_plans), losses=losses)
 
 
 def plan_controller_release(
@@ -102,7 +102,9 @@ def plan_controller_release(
             f"{reason}, so the controllers cannot be released; nothing was changed",
             next=advise("inspect", request.cluster),
         )
-    shares = tuple(each for each in build_fence_node_plans(request, seen, notes, prepare_thaw) if each.member in held)
+    node_plans = tuple(
+        each for each in build_fence_node_plans(request, seen, notes, prepare_thaw) if each.member in held
+    )
     step = RELEASE_CONTROLLERS_STEP
     restarts = tuple(
         replace(step, key=f"{step.key}-{name}", title=f"{step.title}: {name}", member=name) for name in held
@@ -114,7 +116,7 @@ def plan_controller_release(
         *(("the cluster has no quorum while a server restarts",) if len(seen.answering) <= seen.quorum else ()),
         *(f"{name} does not answer and is not changed; thaw again when it runs" for name in others),
     )
-    plan = build_fence_plan(request, seen, "thaw", (CLAIM_STEP, *restarts, RELEASE_STEP), shares)
+    plan = build_fence_plan(request, seen, "thaw", (CLAIM_STEP, *restarts, RELEASE_STEP), node_plans)
     return replace(plan, losses=losses)
 
 

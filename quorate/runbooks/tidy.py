@@ -89,13 +89,13 @@ def plan_tidy(request: OperationRequest[TidyOptions], seen: ClusterState, rows: 
     for row in rows:
         if not row.stays:
             goes[row.kept.node] = (*goes.get(row.kept.node, ()), row.kept.path)
-    shares = tuple(
+    node_plans = tuple(
         replace(each, removes=goes[each.member])
-        for each in build_fence_node_plans(request, seen, {}, lambda share, _: share)
+        for each in build_fence_node_plans(request, seen, {}, lambda node_plan, _: node_plan)
         if each.member in goes
     )
     losses = tuple(f"{path} on {name}" for name, paths in sorted(goes.items()) for path in paths)
-    return replace(build_fence_plan(request, seen, "tidy", TIDY_STEPS, shares), losses=losses)
+    return replace(build_fence_plan(request, seen, "tidy", TIDY_STEPS, node_plans), losses=losses)
 
 
 RUNBOOK = Runbook(

@@ -67,8 +67,10 @@ def plan_update(case: AddressContext, certificates: RotationContext) -> Plan:
             next=advise("page", "update-member"),
         )
     present = (each for each in case.members if each.name in case.up or each == member)
-    shares = tuple(add_names(certificates, each, case) for each in list_node_plans(case, present))
-    signing = (SIGN_STEP, assign_step(CERTIFICATE_STEP, member.name)) if any(each.renews for each in shares) else ()
+    node_plans = tuple(add_names(certificates, each, case) for each in list_node_plans(case, present))
+    signing = (
+        (SIGN_STEP, assign_step(CERTIFICATE_STEP, member.name)) if any(each.renews for each in node_plans) else ()
+    )
     former = FormerAddress(member.name, row.peer_urls, case.client_url)
     everybody = tuple(sorted({*case.serving, member.name}))
     whole = build_rolling_plan(
@@ -76,13 +78,15 @@ def plan_update(case: AddressContext, certificates: RotationContext) -> Plan:
         RUNBOOK.name,
         (*list_gates(ADDRESS_GATES, case), *SIGNER_RULE.judge_case((case, certificates))),
         (*signing, *list_move_steps(case, former, everybody)),
-        shares,
+        node_plans,
         before=StepDetail(case.serving, moved=former),
         after=everybody,
     )
-    renewed = (f"{member.name}: {one.cert} also for {', '.join(one.adds)}" for each in shares for one in each.renews)
+    renewed = (
+        f"{member.name}: {one.cert} also for {', '.join(one.adds)}" for each in node_plans for one in each.renews
+    )
     moves = f"{member.name} moves from {', '.join((*row.peer_urls, *row.client_urls))}"
-    paths = {(each.member, one.cert) for each in shares for one in each.renews}
+    paths = {(each.member, one.cert) for each in node_plans for one in each.renews}
     ends = [each for each in certificates.list_ends() if (each.node, each.path) in paths]
     changes = (moves, *renewed, *(each.describe() for each in ends), *whole.changes)
     afterwards = tuple(describe_etcds_left_behind(case, certificates))
@@ -139,11 +143,13 @@ def replace_urls(case: AddressContext, urls: tuple[str, ...]) -> tuple[str, ...]
     return tuple(dict.fromkeys(case.member.client_urls[0] if url.rstrip("/") in dropped else url for url in urls))
 
 
-def add_names(certificates: RotationContext, share: NodePlan, case: AddressContext) -> NodePlan:
+def add_names(certificates: RotationContext, node_plan: NodePlan, case: AddressContext) -> NodePlan:
     """Renew those certificates of the member that lack its new address."""
-    if share.member != case.member.name:
-        return share
-    return replace(share, renews=tuple(each for each in build_renewals(certificates, share.member) if each.adds))
+    if node_plan.member != case.member.name:
+        return node_plan
+    return replace(
+        node_plan, renews=tuple(each for each in build_renewals(certificates, node_plan.member) if each.adds)
+    )
 
 
 def check_address_signers(contexts: tuple[AddressContext, RotationContext]) -> str:

@@ -92,9 +92,9 @@ def plan_upgrade(case: UpgradeContext) -> Plan:
     if case.up and not case.changing and not case.ends_downgrade and len(case.up) == len(case.rows):
         raise Refusal(f"nothing to do: every member runs etcd {case.target.version}")
     members = (each for each in case.members if each.name in case.up)
-    shares = (build_member_plan(case, each, with_control=True) for each in members)
+    node_plans = (build_member_plan(case, each, with_control=True) for each in members)
     steps = list_upgrade_steps(case) if case.changing else list_closing_steps(case)
-    whole = build_rolling_plan(case, RUNBOOK.name, gates, steps, shares)
+    whole = build_rolling_plan(case, RUNBOOK.name, gates, steps, node_plans)
     # A recent backup may be of another version, and is the only way back from some.
     return replace(
         whole,

@@ -99,20 +99,20 @@ def build_verify_request(
 
 
 def find_due_verifications(
-    shelf: BackupIndex, within_s: float, doubted: Mapping[str, str], now: datetime
+    index: BackupIndex, within_s: float, doubted: Mapping[str, str], now: datetime
 ) -> DueVerifications:
     """Choose what to verify. Untrusted snapshots are not fetched: they do not count, sound or not."""
     limit = now - timedelta(seconds=within_s)
-    ages = [(get_verification_time(shelf, each), each.id) for each in shelf.manifests if each.id not in doubted]
+    ages = [(get_verification_time(index, each), each.id) for each in index.manifests if each.id not in doubted]
     old = [id_ for at, id_ in sorted(ages) if at <= limit]
     why = tuple(f"{id_} was not verified: {reason}" for id_, reason in sorted(doubted.items(), reverse=True))
     marks = [
-        f"the mark {key} is not trusted: {reason}" for key, reason in sorted(shelf.unsigned.items(), reverse=True)
+        f"the mark {key} is not trusted: {reason}" for key, reason in sorted(index.unsigned.items(), reverse=True)
     ]
     return DueVerifications(
         tuple(old[:VERIFICATIONS_MAX]),
         len(old[VERIFICATIONS_MAX:]),
-        tuple(shelf.damaged.values()),
+        tuple(index.damaged.values()),
         (*why[:UNTRUSTED_LISTED_MAX], *marks[:UNTRUSTED_LISTED_MAX]),
     )
 
@@ -139,18 +139,18 @@ def select_due_pairs(
     return due[:VERIFICATIONS_MAX]
 
 
-def get_verification_time(shelf: BackupIndex, manifest: Manifest) -> datetime:
+def get_verification_time(index: BackupIndex, manifest: Manifest) -> datetime:
     """Return when a snapshot was last verified. Every one is read back before it is published.
 
     A quarantined one counts as due since its creation.
     """
-    standing = shelf.standing(manifest)
+    standing = index.standing(manifest)
     return manifest.created_at if standing.quarantined else standing.verified or manifest.created_at
 
 
-def get_newest_counting_id(shelf: BackupIndex, doubted: Collection[str]) -> str:
+def get_newest_counting_id(index: BackupIndex, doubted: Collection[str]) -> str:
     """Return the id of the newest backup that counts; "" if none does."""
-    found = find_newest_backup(shelf.sound(doubted), ())
+    found = find_newest_backup(index.sound(doubted), ())
     return found.id if found else ""
 
 

@@ -346,8 +346,10 @@ def parse_hash_answer(said: str, revision: int) -> HashKV:
     Versions before 3.6 do not repeat the revision.
     """
     try:
-        told = json.loads(said)
-        return HashKV(int(told["hash"]), int(told.get("hash_revision", revision)), int(told["compact_revision"]))
+        answer = json.loads(said)
+        return HashKV(
+            int(answer["hash"]), int(answer.get("hash_revision", revision)), int(answer["compact_revision"])
+        )
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise CommandFailed(f"the etcd in the sandbox does not report its hash: {said[-300:]}") from error
 

@@ -61,7 +61,7 @@ class ServerNames:
         """Return the id of the schedule of a cluster's backups, of its maintenance or of one drill."""
         return f"{self.prefix}{cluster}/{task}"
 
-    def lays(self, id_: str) -> bool:
+    def owns_schedule(self, id_: str) -> bool:
         """Tell whether a schedule id belongs to this inventory."""
         known = parse_schedule_task(id_) in {BACKUP_TASK, MAINTAIN_TASK}
         return id_.startswith(self.prefix) and (known or bool(parse_schedule_scenario(id_)))

@@ -38,12 +38,12 @@ def describe_site_changes(survey: SiteSurvey) -> Iterator[str]:
         yield f"the provider id of the lost machine is removed from {', '.join(paths)}"
 
 
-def list_followups(cluster: str, survey: SiteSurvey, shares: tuple[NodePlan, ...]) -> Iterator[str]:
+def list_followups(cluster: str, survey: SiteSurvey, node_plans: tuple[NodePlan, ...]) -> Iterator[str]:
     """List what stays a person's work, in its order. A machine can join only while the controllers run."""
     settings, old = survey.settings, survey.manifest.cluster
     hosts = ", ".join(each.hosts[0] if each.hosts else each.host for each in survey.move.new)
     yield f"old machines: make sure that those of {old} cannot start again, and remove {old} from the inventory"
-    if url := next((each.site.endpoint_url for each in shares if each.site and each.site.endpoint_url), ""):
+    if url := next((each.site.endpoint_url for each in node_plans if each.site and each.site.endpoint_url), ""):
         yield f"DNS and kubeconfigs: let the clients of {old} use {url}, and point its names to the new site"
     else:
         endpoint = "".join(f"{each} and " for each in survey.move.endpoint[1:])
@@ -57,7 +57,7 @@ def list_followups(cluster: str, survey: SiteSurvey, shares: tuple[NodePlan, ...
     if settings.distribution or any(each.role != API_SERVER_PROGRAM for each in settings.control_plane):
         yield f"controllers: they stay stopped, also after a reboot, until you run `{advise('thaw', cluster)}`"
     yield describe_clients(survey)
-    yield from describe_other_processes(survey, shares)
+    yield from describe_other_processes(survey, node_plans)
 
 
 def describe_clients(survey: SiteSurvey) -> str:
@@ -80,8 +80,8 @@ def describe_clients(survey: SiteSurvey) -> str:
     return f"clients of etcd, such as API servers on other machines: give them the endpoints {urls}"
 
 
-def describe_other_processes(survey: SiteSurvey, shares: tuple[NodePlan, ...]) -> Iterator[str]:
-    pods = {path for each in shares if each.site for path in each.site.endpoint_pods}
+def describe_other_processes(survey: SiteSurvey, node_plans: tuple[NodePlan, ...]) -> Iterator[str]:
+    pods = {path for each in node_plans if each.site for path in each.site.endpoint_pods}
     started = {*list_processes(survey.settings), KUBELET_UNIT, *pods}
     if units := {name for node in survey.nodes for name in node.template.units} - started:
         yield f"other processes: {', '.join(sorted(units))} get their files, but no data, and are not started"
@@ -89,9 +89,9 @@ def describe_other_processes(survey: SiteSurvey, shares: tuple[NodePlan, ...]) -
         yield (
             f"virtual IP: its pods are not started on {names}, because the settings of the other machines name no "
             "further peer; add the new addresses on all machines, then start the pods with "
-            f"{format_moves(pair for each in shares for pair in each.lays if pair[1] in pods)}"
+            f"{format_moves(pair for each in node_plans for pair in each.lays if pair[1] in pods)}"
         )
-    if parked := {pair for each in shares for pair in each.lays if pair[0] != pair[1] and pair[1] not in started}:
+    if parked := {pair for each in node_plans for pair in each.lays if pair[0] != pair[1] and pair[1] not in started}:
         yield (
             "other static pods: they get their manifests and what `backup.bundle.paths` names, but no other files "
             f"and no data; start each on its machine with {format_moves(parked)}"

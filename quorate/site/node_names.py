@@ -27,22 +27,24 @@ def has_given_name(bundle: BundleContents, name: str) -> bool:
     return any(find_settings(text.decode(errors="replace"), "hostname-override") for text in texts)
 
 
-def list_kubelet_credentials(share: NodePlan) -> list[str]:
+def list_kubelet_credentials(node_plan: NodePlan) -> list[str]:
     """List the files to be laid that may have the client certificate of the kubelet."""
-    return [path for _, path in share.lays if posixpath.basename(path).startswith(("kubelet.conf", "kubelet-client"))]
+    return [
+        path for _, path in node_plan.lays if posixpath.basename(path).startswith(("kubelet.conf", "kubelet-client"))
+    ]
 
 
-def require_old_hostname(bundle: BundleContents, share: NodePlan, hostname: str, reader: Certificates) -> None:
+def require_old_hostname(bundle: BundleContents, node_plan: NodePlan, hostname: str, reader: Certificates) -> None:
     """Raise Refusal if the kubelet would register under a name that its certificate does not allow."""
-    if not hostname or share.member not in bundle.nodes or has_given_name(bundle, share.member):
+    if not hostname or node_plan.member not in bundle.nodes or has_given_name(bundle, node_plan.member):
         return
-    files = bundle.nodes[share.member].files
-    texts = (files[path].data or b"" for path in list_kubelet_credentials(share) if path in files)
+    files = bundle.nodes[node_plan.member].files
+    texts = (files[path].data or b"" for path in list_kubelet_credentials(node_plan) if path in files)
     if (names := set(read_node_names(texts, reader))) and hostname.lower() not in names:
         raise Refusal(
-            f"the files of {share.member} are made for the Node {min(names)}, but this machine has the host name "
+            f"the files of {node_plan.member} are made for the Node {min(names)}, but this machine has the host name "
             f"{hostname}, so its kubelet could not register; nothing was changed",
-            next=Advice(f"{format_root_ssh(share.node)} hostnamectl set-hostname {shlex.quote(min(names))}"),
+            next=Advice(f"{format_root_ssh(node_plan.node)} hostnamectl set-hostname {shlex.quote(min(names))}"),
         )
 
 

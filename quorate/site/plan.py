@@ -159,22 +159,23 @@ def plan_site_restore(request: OperationRequest[RestoreOptions], survey: SiteSur
     foreseen = {node.name: foresee_node(settings, survey.seen.reachable[node.name], node) for node in survey.nodes}
     seen = replace(survey.seen, nodes={**foreseen})
     plan = build_base_plan(request, seen, manifest, list_site_gates(survey), SHARED_GATE_IDS)
-    shares = tuple(
-        build_site_share(share, survey, node) for share, node in zip(plan.chosen.shares, survey.nodes, strict=True)
+    node_plans = tuple(
+        build_site_node_plan(node_plan, survey, node)
+        for node_plan, node in zip(plan.chosen.shares, survey.nodes, strict=True)
     )
     bundle = BundleRef(manifest.bundle.key, manifest.bundle.sha256, manifest.bundle.stored_sha256)
-    steps = tuple(step for step in plan.chosen.steps if is_step_needed(step, settings, shares))
+    steps = tuple(step for step in plan.chosen.steps if is_step_needed(step, settings, node_plans))
     if settings.distribution:
         steps = adapt_steps_to_servers(steps, request.overrides)
     return replace(
         plan,
-        chosen=replace(plan.chosen, shares=shares, steps=steps, bundle=bundle),
+        chosen=replace(plan.chosen, shares=node_plans, steps=steps, bundle=bundle),
         losses=(*plan.losses, *describe_server_risks(survey)),
         changes=tuple(describe_site_changes(survey)),
         seen=(*plan.seen, *describe_old_site(survey)),
         added_members=tuple(each.name for each in settings.members),
         former_hosts=survey.move.list_former_names(),
-        afterwards=tuple(list_followups(request.cluster, survey, shares)),
+        afterwards=tuple(list_followups(request.cluster, survey, node_plans)),
     )
 
 
@@ -249,7 +250,7 @@ def foresee_node(settings: Cluster, seen: NodeState, node: NewNode) -> NodeState
         load="loaded",
         user=properties.get("User", ""),
         group=properties.get("Group", ""),
-        told=node.get_flags(ETCD_PROGRAM),
+        merged_flags=node.get_flags(ETCD_PROGRAM),
         manifest=manifest if get_etcd_process(settings).runs_from_image else None,
     )
     marker = ControllerHold(get_etcd_process(settings)).marker
@@ -270,13 +271,13 @@ def foresee_server(node: NewNode) -> ServerState | None:
     )
 
 
-def build_site_share(share: NodePlan, survey: SiteSurvey, node: NewNode) -> NodePlan:
+def build_site_node_plan(node_plan: NodePlan, survey: SiteSurvey, node: NewNode) -> NodePlan:
     """Add the files and the units. The controllers are taken out of the processes that the restore starts."""
     settings, there = survey.settings, node.state.paths
     pairs = ((get_lay_path(path, list_pod_manifests(settings)), path) for path in node.files.paths)
     lays = tuple((place, path) for place, path in pairs if place not in there and path not in there)
     folders = list_parent_directories((*(path for pair in lays for path in pair), *settings.etcd.directories))
-    control = tuple(map(mark_stopped, share.control))
+    control = tuple(map(mark_stopped, node_plan.control))
     # These pods could take the virtual IP away from an old site that answers, or from peers that do not know them.
     may_start_pods = not survey.answers and node.addresses.own not in survey.move.list_added_machines()
     pods = tuple(list_endpoint_pods(settings, node.template)) if may_start_pods else ()
@@ -291,19 +292,19 @@ def build_site_share(share: NodePlan, survey: SiteSurvey, node: NewNode) -> Node
         fetches=survey.fetches,
         leftovers=tuple(path for path in list_written_paths(settings) if path not in there),
     )
-    share = replace(
-        share,
-        etcd=mark_stopped(share.etcd),
+    node_plan = replace(
+        node_plan,
+        etcd=mark_stopped(node_plan.etcd),
         control=tuple(each for each in control if each.role == API_SERVER_PROGRAM),
         lays=lays,
         makes=tuple(each for each in folders if each not in there),
         site=move,
     )
     if data := node.files.files.get(settings.etcd.data_dir):
-        share = replace(share, owner=f"{data.owner}:{data.group}", mode=f"{data.mode:o}")
+        node_plan = replace(node_plan, owner=f"{data.owner}:{data.group}", mode=f"{data.mode:o}")
     if wal := node.files.files.get(settings.etcd.wal_dir or ""):
-        share = replace(share, wal_owner=f"{wal.owner}:{wal.group}", wal_mode=f"{wal.mode:o}")
-    return share
+        node_plan = replace(node_plan, wal_owner=f"{wal.owner}:{wal.group}", wal_mode=f"{wal.mode:o}")
+    return node_plan
 
 
 def mark_stopped(process: SupervisedProcess) -> SupervisedProcess:
@@ -319,11 +320,11 @@ def list_units_to_enable(settings: Cluster, node: NewNode) -> Iterator[str]:
             yield name
 
 
-def is_step_needed(step: Step, settings: Cluster, shares: tuple[NodePlan, ...]) -> bool:
+def is_step_needed(step: Step, settings: Cluster, node_plans: tuple[NodePlan, ...]) -> bool:
     if step.key == "kubelet":
-        return any(share.site and share.site.has_kubelet for share in shares)
+        return any(node_plan.site and node_plan.site.has_kubelet for node_plan in node_plans)
     if step.key == "endpoint":
-        return any(share.site and share.site.endpoint_pods for share in shares)
+        return any(node_plan.site and node_plan.site.endpoint_pods for node_plan in node_plans)
     if step.key == "record":
         return bool(settings.control_plane) and may_any_be_from_kubeadm(restore.list_processes(settings))
     return has_control_plane(settings) or step.key not in KUBERNETES_STEP_KEYS

@@ -1,4 +1,4 @@
-"""The restored cluster is proved before anybody is admitted, on members of memory."""
+"""The restored cluster is proved before anybody is admitted, on in-memory members."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,4 +1,4 @@
-"""What a restored control plane is asked, on an API server of memory that keeps revisions as a real one does."""
+"""What a restored control plane is asked, on an in-memory API server that keeps revisions as a real one does."""
 
 import time
 from collections import Counter

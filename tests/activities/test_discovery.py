@@ -1,4 +1,4 @@
-"""Walking through a cluster of memory: one node leads to the others, and what is read on the way is on record."""
+"""Walking through an in-memory cluster: one node leads to the others, and what is read on the way is on record."""
 
 import json
 from collections.abc import Iterator, Mapping

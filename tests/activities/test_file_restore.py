@@ -60,7 +60,7 @@ def pack_zip(data: bytes) -> bytes:
 
 
 class FileRestore:
-    """A cluster of memory, and a file that its user names."""
+    """An in-memory cluster, and a file that its user names."""
 
     def __init__(self, root: Path) -> None:
         self.cluster, self.path, self.inventory = SurveyedCluster(root), root / "snapshot.db", inventory(root)

@@ -1,4 +1,4 @@
-"""The keys of before, and what of them is changed: on members and a store of memory."""
+"""The keys of before, and what of them is changed: on members and an in-memory store."""
 
 import json
 from dataclasses import dataclass, field, replace

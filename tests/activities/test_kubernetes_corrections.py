@@ -1,4 +1,4 @@
-"""The steps that correct an older backup's Nodes and kubeadm's record, on an API server of memory."""
+"""The steps that correct an older backup's Nodes and kubeadm's record, on an in-memory API server."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

@@ -1,4 +1,4 @@
-"""`quorate maintain`: what it refuses, and what it does to members of memory."""
+"""`quorate maintain`: what it refuses, and what it does to in-memory members."""
 
 import threading
 import time
@@ -218,7 +218,7 @@ class MemorySamples:
 
 @dataclass
 class Bench:
-    """The steps on members of memory. Member a leads; each database has 90 MiB of free pages."""
+    """The steps on in-memory members. Member a leads; each database has 90 MiB of free pages."""
 
     cluster: FakeCluster = field(
         default_factory=lambda: FakeCluster(

@@ -16,7 +16,7 @@ from tests.support.backup_with_tool import BackupWithTool, find_tool_manifest
 
 @dataclass
 class BackupWithRelease(BackupWithTool):
-    """No node has a tool. A machine of memory reports the content of a program as its version."""
+    """No node has a tool. An in-memory machine reports the content of a program as its version."""
 
     source: Path = Path()
 

@@ -434,7 +434,7 @@ def rehearsed(root: Path, steps: list[Any], dies_at: int) -> StepRunner:
 
 @dataclass
 class MembershipSteps:
-    """The verbs about members, on members of memory: a makes room."""
+    """The verbs about members, on in-memory members: a makes room."""
 
     cluster: FakeCluster = field(default_factory=lambda: FakeCluster(leader="b", silent={"a"}))
     clock: ManualClock = field(default_factory=ManualClock)
@@ -512,7 +512,7 @@ class TestMembers:
             membership.run("verify")
 
     def whole(self) -> MembershipSteps:
-        """Replaced; the members of memory go by their names, so the newcomer takes the place of the first."""
+        """Replaced; the in-memory members go by their names, so the newcomer takes the place of the first."""
         membership = MembershipSteps()
         membership.run("remove")
         membership.run("add")

@@ -191,7 +191,7 @@ def test_proof_report_includes_api_server_check(unserved: str, passed: bool) -> 
 
 @dataclass
 class Speaking(FakeHosts):
-    """An API server of memory: what it answers to a path, in the order in which it is asked."""
+    """An in-memory API server: what it answers to a path, in the order in which it is asked."""
 
     answers: dict[str, list[ApiAnswer]] = field(default_factory=dict)
 

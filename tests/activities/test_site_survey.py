@@ -1,4 +1,4 @@
-"""The survey before a restore onto new machines, on machines of memory and with a real bundle."""
+"""The survey before a restore onto new machines, on in-memory machines and with a real bundle."""
 
 import socket
 import time

@@ -1,4 +1,4 @@
-"""From a backup to the plan that restores it, on machines and members of memory."""
+"""From a backup to the plan that restores it, on machines and in-memory members."""
 
 import threading
 import time

@@ -1,4 +1,4 @@
-"""What every Host promises: machines of memory, and a real node over SSH."""
+"""What every Host promises: in-memory machines, and a real node over SSH."""
 
 import os
 import uuid

@@ -1,4 +1,4 @@
-"""Disks of memory: what they have counted rises with every look."""
+"""In-memory disks: what they have counted rises with every look."""
 
 from collections.abc import Callable
 from contextlib import nullcontext

@@ -1,4 +1,4 @@
-"""Machines of memory: they refuse what real ones refuse."""
+"""In-memory machines: they refuse what real ones refuse."""
 
 import gzip
 import io
@@ -101,7 +101,7 @@ class FakeHosts:
             raise CommandFailed(f"{node.name}: `{command}` exited 1: no such file")
 
     def tried(self, node: Node, words: tuple[str, ...], program: Iterable[bytes]) -> str:
-        """A program of memory is what it says to `version`."""
+        """An in-memory program is what it says to `version`."""
         self._machine(node)
         text = b"".join(program).decode("latin-1")
         if words != ("version",) or not text:

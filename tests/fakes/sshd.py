@@ -1,4 +1,4 @@
-"""An sshd of memory on a real port: it shows host keys, and runs commands where it has a login shell."""
+"""An in-memory SSH server on a real port: it shows host keys, and runs commands where it has a login shell."""
 
 import socket
 import subprocess

@@ -250,7 +250,7 @@ def test_unknown_etcd_flag_is_reported_as_cause_of_failed_start(tmp_path: Path) 
     (cause,) = find_outage_causes(cluster_with_api_servers(tmp_path), seen)
     assert (cause.member, cause.id) == ("b", "flag")
     assert "etcd does not start, since it has no flag --experimental-compression" in cause.what
-    ignored = replace(unit, argv=("/usr/bin/etcd",), told={"experimental-compression": "true"})
+    ignored = replace(unit, argv=("/usr/bin/etcd",), merged_flags={"experimental-compression": "true"})
     assert (
         find_outage_causes(
             cluster_with_api_servers(tmp_path), replace(seen, nodes={**seen.nodes, "b": node_with_etcd()})

@@ -195,7 +195,7 @@ class TestCertificates:
         node = seen.reachable["b"]
         api = next(each.process for each in cluster.control_plane if each.role == "kube-apiserver")
         told = {"etcd-certfile": CLIENT, "etcd-keyfile": "/k/client.key"}
-        units = {**node.units, api: replace(node.units[api], told=told, folder="/")}
+        units = {**node.units, api: replace(node.units[api], merged_flags=told, folder="/")}
         (finding,) = found(cluster, replace(seen, nodes={**seen.nodes, "b": replace(node, units=units)}))
         assert str(finding.advice) == "quorate rotate-certificates demo"
 

@@ -21,7 +21,7 @@ from tests.support.manifests import BACKUP_TIME, manifest
 def running_on(data_dir: str, *, data: bool) -> NodeState:
     seen = node_with_etcd(data=data)
     return replace(
-        seen, units={name: replace(unit, told={"data-dir": data_dir}) for name, unit in seen.units.items()}
+        seen, units={name: replace(unit, merged_flags={"data-dir": data_dir}) for name, unit in seen.units.items()}
     )
 
 

@@ -214,7 +214,7 @@ def test_servers_without_etcd_are_refused() -> None:
 
 def test_replay_needs_etcd_from_the_daemons_machine() -> None:
     settings, node = parse_cluster("etcd: {", "etcd: {programs: /opt/etcd, "), read_sample("frozen")
-    unit = replace(node.units["k3s.service"], told={"client-transport-security.cert-file": "/tls/server.crt"})
+    unit = replace(node.units["k3s.service"], merged_flags={"client-transport-security.cert-file": "/tls/server.crt"})
     node = replace(node, units={"k3s.service": unit})
     assert build_temporary_etcd(settings, settings.members[0], node).release == "/opt/etcd"
     with pytest.raises(BadInput, match=r"set etcd\.programs"):
@@ -231,7 +231,7 @@ def test_replay_needs_etcd_from_the_daemons_machine() -> None:
 )
 def test_replay_takes_only_an_etcd_with_the_minor_version_of_the_data(printed: str, reason: str) -> None:
     settings, node = parse_cluster("etcd: {", "etcd: {programs: /opt/etcd, "), read_sample("frozen")
-    unit = replace(node.units["k3s.service"], told={"client-transport-security.cert-file": "/tls/server.crt"})
+    unit = replace(node.units["k3s.service"], merged_flags={"client-transport-security.cert-file": "/tls/server.crt"})
     node = replace(node, units={"k3s.service": unit}, tools={settings.etcd.restore_tool: "3.6.7"})
     scratch = build_temporary_etcd(settings, settings.members[0], node)
     scratch.check_version("etcd Version: 3.6.14\nGit SHA: none\n")
@@ -247,7 +247,7 @@ def test_replay_is_refused_if_the_copy_would_be_served_without_tls() -> None:
 
 def plan_from_survivor(etcd: EtcdStatus | NoAnswer, etcd_program: Answer[Passed]) -> Plan:
     settings, node = parse_cluster("etcd: {", "etcd: {programs: /opt/etcd, "), read_sample("running")
-    unit = replace(node.units["k3s.service"], told={"client-transport-security.cert-file": "/tls/server.crt"})
+    unit = replace(node.units["k3s.service"], merged_flags={"client-transport-security.cert-file": "/tls/server.crt"})
     paths = {**node.paths, f"{DATA_DIR}/member/snap/db": PathState("regular file", "root:root", "600", "1", 4096)}
     node = replace(node, units={"k3s.service": unit}, paths=paths, tools={settings.etcd.restore_tool: "3.6.7"})
     log = LogPosition(etcd_status().cluster_id, "a1", term=5, index=950, commit=950)

@@ -85,7 +85,7 @@ def test_upgrade_is_refused_by_one_gate(gate, versions, more) -> None:
 
 
 def nodes_with_settings(flags: dict[str, str], *arguments: str) -> dict[str, NodeState]:
-    return {name: etcd_node(name, flags=arguments, told=flags) for name in "abc"}
+    return {name: etcd_node(name, flags=arguments, merged_flags=flags) for name in "abc"}
 
 
 @pytest.mark.parametrize(

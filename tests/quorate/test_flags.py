@@ -74,5 +74,5 @@ def test_secret_flag_values_are_masked(word: str, flag: dict[str, str]) -> None:
     [((ETCD,), {}, 0), ((ETCD,), {"enable-v2": "false"}, 1), ((ETCD, "--enable-v2=true"), {}, 1)],
 )
 def test_variable_with_a_digit_that_an_older_backup_lacks_is_no_difference(argv, then, count: int) -> None:
-    now = UnitState("etcd.service", argv=argv, told={"enable-v2": "true"})
+    now = UnitState("etcd.service", argv=argv, merged_flags={"enable-v2": "true"})
     assert len(list(list_changed_flags(now, then))) == count

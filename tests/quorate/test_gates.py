@@ -151,7 +151,7 @@ def test_wal_directory_must_match_between_inventory_and_etcd(
 ) -> None:
     told = effective_flags.merge_flags((*ETCD_UNIT.argv, *flags.split()), {}, None, read=False)
     settings = cluster_with(tmp_path, wal_dir=inventory_says)
-    runs = replace(RESTORABLE_NODE, units={"etcd.service": replace(ETCD_UNIT, told=told)}, spaces=ROOMY)
+    runs = replace(RESTORABLE_NODE, units={"etcd.service": replace(ETCD_UNIT, merged_flags=told)}, spaces=ROOMY)
     seen = replace(CLUSTER_DOWN, nodes=dict.fromkeys("abc", runs))
     found = {gate.id: gate.evidence for gate in list_restore_gates(settings, seen, seen.manifests[-1])}
     assert found.get("config-differs", "").partition("; ")[0] == (f"a: {message}" if message else "")
@@ -212,7 +212,7 @@ def test_etcd_flags_are_compared_with_inventory_by_meaning(flags: str, message: 
 
 
 def test_unreadable_start_script_refuses_restore(tmp_path: Path) -> None:
-    unit = UnitState("etcd.service", "loaded", told={"unreadable": "/opt/start.sh"})
+    unit = UnitState("etcd.service", "loaded", merged_flags={"unreadable": "/opt/start.sh"})
     assert (
         f"/opt/start.sh starts its etcd, whose flags cannot be read there: make sure that it uses {LIVE}"
         in differing(cluster_with(tmp_path), unit)

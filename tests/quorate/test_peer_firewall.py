@@ -33,7 +33,7 @@ def test_pod_with_metrics_port_and_unit_with_corruption_check_get_peer_firewall(
 ) -> None:
     settings = inventory(tmp_path).clusters["demo"].model_copy(update={"etcd": etcd})
     member = settings.members[0].model_copy(update={"peer_urls": ("https://10.0.0.1:2380",)})
-    assert build_peer_firewall(settings, member, UnitState(etcd.process, told=flags)) == firewall
+    assert build_peer_firewall(settings, member, UnitState(etcd.process, merged_flags=flags)) == firewall
 
 
 def test_digest_leaves_out_peer_firewall() -> None:
@@ -46,5 +46,5 @@ def test_digest_leaves_out_peer_firewall() -> None:
 @pytest.mark.parametrize("url", ["http://127.0.0.1:$(METRICS_PORT)", "http://[::1:2381", "http://127.0.0.1:238100"])
 def test_unreadable_metrics_url_does_not_prevent_plan(tmp_path: Path, etcd: EtcdSettings, url: str) -> None:
     settings = inventory(tmp_path).clusters["demo"].model_copy(update={"etcd": etcd})
-    unit = UnitState(etcd.process, told={"listen-metrics-urls": url})
+    unit = UnitState(etcd.process, merged_flags={"listen-metrics-urls": url})
     assert build_peer_firewall(settings, settings.members[0], unit) is None

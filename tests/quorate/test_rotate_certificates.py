@@ -159,8 +159,8 @@ def test_pairs_are_found_in_flags_and_configuration_files(dry: OperationsOnFakes
     api = {"etcd-certfile": "/k/etcd.crt", "etcd-keyfile": "/k/etcd.key", "tls-cert-file": "/k/api.crt"}
     node = NodeState(
         units={
-            "etcd.service": UnitState("etcd.service", told=told, folder="/srv"),
-            "kube-apiserver.service": UnitState("kube-apiserver.service", told=api, folder="/"),
+            "etcd.service": UnitState("etcd.service", merged_flags=told, folder="/srv"),
+            "kube-apiserver.service": UnitState("kube-apiserver.service", merged_flags=api, folder="/"),
         }
     )
     assert [(each.use, each.cert) for each in list_leaf_places(dry.settings, node)] == [

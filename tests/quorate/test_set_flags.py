@@ -177,7 +177,9 @@ def test_new_flag_has_no_place_in_a_list_on_one_line():
 def test_configuration_file_that_is_newer_than_the_process_is_noticed(changed_s, printed, tmp_path):
     (tmp_path / "etcd.yaml").touch()
     os.utime(tmp_path / "etcd.yaml", (time.time() + changed_s,) * 2)
-    query = build_newer_file_query(UnitState("etcd", pid=os.getpid(), told={"config-file": f"{tmp_path}/etcd.yaml"}))
+    query = build_newer_file_query(
+        UnitState("etcd", pid=os.getpid(), merged_flags={"config-file": f"{tmp_path}/etcd.yaml"})
+    )
     assert subprocess.check_output(query.argv, text=True) == printed
 
 

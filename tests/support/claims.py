@@ -1,6 +1,6 @@
 """Write down what a node keeps of an operation: `python -m tests.support.claims DIRECTORY`, at a release's commit.
 
-The claims are written by the node's own guard, the plans by the real planners, for machines of memory.
+The claims are written by the node's own guard, the plans by the real planners, for in-memory machines.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""A daemon's figures as a scrape sees them: a store and records on disk, etcd of memory."""
+"""A daemon's figures as a scrape sees them: a store and records on disk, in-memory etcd."""
 
 import asyncio
 import time

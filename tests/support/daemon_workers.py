@@ -1,4 +1,4 @@
-"""A daemon's workers for what is due, on the real server: real workflows on a cluster and a store of memory."""
+"""A daemon's workers for what is due, on the real server: real workflows on a cluster and an in-memory store."""
 
 import asyncio
 import time

@@ -1,4 +1,4 @@
-"""Data directories on a machine of memory, and one attempt of a step on them."""
+"""Data directories on an in-memory machine, and one attempt of a step on them."""
 
 import hashlib
 from dataclasses import replace

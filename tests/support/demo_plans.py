@@ -149,7 +149,7 @@ def plan_with_tool_from_image(*programs: str) -> Plan:
     return replace(whole, chosen=replace(whole.chosen, shares=shares, steps=add_node_steps(RESTORE_STEPS, shares)))
 
 
-TOOL_PROGRAM = "3.6.14"  # a program of memory is what it says to `version`
+TOOL_PROGRAM = "3.6.14"  # an in-memory program is what it says to `version`
 STORED_TOOL = StoredTool(
     "tools/3.6.14-x86_64/etcdutl.backup-1-1.zst",
     "etcdutl",

@@ -1,4 +1,4 @@
-"""Every way in which an operation ends, from the real workflows against machines and stores of memory.
+"""Every way in which an operation ends, from the real workflows against machines and in-memory stores.
 
 Each function begins an operation, does what a person would do about it, and returns its handle. Its name is the
 ending; the type of the workflow says of which runbook.

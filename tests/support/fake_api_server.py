@@ -1,4 +1,4 @@
-"""An API server of memory with the leases of controllers, and the step that checks it."""
+"""An in-memory API server with the leases of controllers, and the step that checks it."""
 
 from dataclasses import dataclass, field, replace
 

@@ -1,4 +1,4 @@
-"""An audit trail of memory."""
+"""An in-memory audit trail."""
 
 from dataclasses import dataclass, field
 

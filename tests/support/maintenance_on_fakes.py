@@ -1,4 +1,4 @@
-"""Maintaining machines of memory, also as a schedule starts it: with everything that the step `backup` needs."""
+"""Maintaining in-memory machines, also as a schedule starts it: with everything that the step `backup` needs."""
 
 from dataclasses import dataclass, replace
 from typing import Any

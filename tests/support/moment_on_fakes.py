@@ -1,4 +1,4 @@
-"""The restore of a moment, on machines of memory."""
+"""The restore of a moment, on in-memory machines."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""Freezing, thawing and restoring machines of memory, by plans that the real planners make of what is seen there."""
+"""Freezing, thawing and restoring in-memory machines, by plans that the real planners make of what is seen there."""
 
 import asyncio
 import hashlib
@@ -102,7 +102,7 @@ def machine_without_scheduler(name: str) -> Machine:
 
 
 def node_leaves(ends: float = YEAR_S) -> NodeLeaves:
-    """A server's certificate, and the key of its authority. The clocks of machines of memory stand at 0."""
+    """A server's certificate, and the key of its authority. The clocks of in-memory machines stand at 0."""
     found = Certificate("CN=etcd", 0, ends, ("127.0.0.1",), serial="0A", public_key="ff")
     pair = LeafPlace(SERVER, f"{PKI}/server.crt", f"{PKI}/server.key")
     return NodeLeaves(
@@ -114,7 +114,7 @@ def node_leaves(ends: float = YEAR_S) -> NodeLeaves:
 
 @dataclass(frozen=True)
 class MachineSurvey:
-    """A survey of machines of memory: an etcd answers where it runs."""
+    """A survey of in-memory machines: an etcd answers where it runs."""
 
     machines: dict[str, Machine]
 

@@ -1,4 +1,4 @@
-"""A daemon that answers queries for plans on a real server. Its survey is of machines of memory."""
+"""A daemon that answers queries for plans on a real server. Its survey is of in-memory machines."""
 
 import uuid
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,7 @@
 """Record what a release writes: `unshare --uts python -m tests.support.record_release DIRECTORY alone|demo|prod`.
 
 Run it at the commit that is released, in its own checkout and environment. `alone` is a cluster of one member on this
-machine, `demo` one of memory with a bundle, `prod` a lab of real nodes. Everything lies below one directory, so that
+machine, `demo` one in memory with a bundle, `prod` a lab of real nodes. Everything lies below one directory, so that
 no path of the machine is in it.
 """
 

@@ -1,4 +1,4 @@
-"""A real restore of machines of memory that writes its record, and that the console finds as it finds any."""
+"""A real restore of in-memory machines that writes its record, and that the console finds as it finds any."""
 
 import threading
 import time

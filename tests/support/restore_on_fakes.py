@@ -1,4 +1,4 @@
-"""The real workflow and the real node activities, on the real server, against machines of memory."""
+"""The real workflow and the real node activities, on the real server, against in-memory machines."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""A front end that is not the command line: it restores machines of memory through `worker.service` alone.
+"""A front end that is not the command line: it restores in-memory machines through `worker.service` alone.
 
 Run it with the path of Temporal's program and an empty directory. It prints what it has observed as JSON.
 """
@@ -36,7 +36,7 @@ WAITING = Waiting(timeout_s=90, poll_s=0.1)
 
 @dataclass(frozen=True)
 class PlanningOnFakes:
-    """The real planners, with a survey of the machines of memory."""
+    """The real planners, with a survey of the in-memory machines."""
 
     fakes: OperationsOnFakes
 

@@ -1,4 +1,4 @@
-"""The console blocks of runbooks/: what the real deciders run on a machine of memory.
+"""The console blocks of runbooks/: what the real deciders run on an in-memory machine.
 
 Prose is written by hand. A step of a restore that acts on a node has one console block: what is run on node a
 of the example inventory (tests/support/demo_cluster.py). What goes through an API has a `sh` block, also written by
@@ -112,7 +112,7 @@ CONSOLE_BLOCK = re.compile(r"^```console\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 @dataclass
 class RecordingHosts:
-    """Hosts of memory, and every command that ran on them as a person would type it."""
+    """In-memory hosts, and every command that ran on them as a person would type it."""
 
     hosts: FakeHosts
     lines: list[str] = field(default_factory=list)
@@ -162,7 +162,7 @@ def format_typed(act: Command) -> str:
 
 @dataclass
 class StepRunner:
-    """A restore of one node of memory, a step at a time."""
+    """A restore of one in-memory node, a step at a time."""
 
     root: Path
     machine: Machine = field(default_factory=lambda: healthy_machine("a"))

@@ -1,4 +1,4 @@
-"""The services of activities: whatever a test does not name is of memory and empty."""
+"""The services of activities: whatever a test does not name is in memory and empty."""
 
 import time
 

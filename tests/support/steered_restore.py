@@ -1,4 +1,4 @@
-"""A restore of machines of memory, on the real server and with a real record, that people steer in a console."""
+"""A restore of in-memory machines, on the real server and with a real record, that people steer in a console."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""A cluster of memory with a backup, and the survey of it."""
+"""An in-memory cluster with a backup, and the survey of it."""
 
 from dataclasses import dataclass, field
 from pathlib import Path

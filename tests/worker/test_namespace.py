@@ -41,7 +41,7 @@ def test_temporal_names_contain_inventory_id(id_: str, root: str, runs: str) -> 
     names = ServerNames.of(id_)
     assert (names.steps_queue, names.streams_queue) == (f"{root}-steps", f"{root}-streams")
     assert names.schedule(parse_schedule_cluster(id_), parse_schedule_task(id_)) == id_
-    assert names.lays(id_)
+    assert names.owns_schedule(id_)
     assert get_run_workflow_id(id_) == runs
     assert get_run_workflow_type(id_) in runs
 
@@ -50,8 +50,8 @@ def test_temporal_names_without_id_equal_release_0_1_0() -> None:
     names = ServerNames()
     assert (names.steps_queue, names.streams_queue) == ("quorate-steps", "quorate-streams")
     assert names.workflow("demo", "op") == "quorate/demo/op"
-    assert not names.lays(NAMED)
-    assert not names.lays("their/own/backup")
+    assert not names.owns_schedule(NAMED)
+    assert not names.owns_schedule("their/own/backup")
 
 
 def settings(

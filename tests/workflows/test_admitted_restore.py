@@ -55,7 +55,7 @@ Handle = WorkflowHandle[Restore, OperationResult]
 
 @dataclass
 class AdmittingDaemon:
-    """The workers of a daemon whose inventory demands two people, on machines of memory."""
+    """The workers of a daemon whose inventory demands two people, on in-memory machines."""
 
     fakes: RestoreOnFakes
     path: Path

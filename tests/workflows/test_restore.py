@@ -1,4 +1,4 @@
-"""The real workflow on the real server; the machines are of memory, and refuse what real ones refuse."""
+"""The real workflow on the real server; the machines are in memory, and refuse what real ones refuse."""
 
 import asyncio
 import random

@@ -1,4 +1,4 @@
-"""The course of a rotation of certificates, on machines of memory."""
+"""The course of a rotation of certificates, on in-memory machines."""
 
 from pathlib import Path
 

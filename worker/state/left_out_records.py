@@ -90,7 +90,7 @@ def read_membership_change(
         return MembershipChange(directory.name, (str(replaced),)) if outcome == "replaced" else None
     if outcome != Outcome.RESTORED and not (outcome in {"", Outcome.HELD} and has_started_etcd(directory)):
         return None
-    members = tuple(str(share["member"]) for share in approved_plan.get("shares") or ())
+    members = tuple(str(node_plan["member"]) for node_plan in approved_plan.get("shares") or ())
     former_cluster_id = (
         approved_plan.get("cluster_id") or (approved_plan.get("snapshot") or {}).get("cluster_id") or ""
     )

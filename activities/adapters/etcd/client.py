@@ -241,7 +241,9 @@ class GrpcEtcd:
             answer = self._call("KV/Range", request, rpc.RangeResponse, page_s)
             revision, more = revision or answer.header.revision, answer.more
             after = answer.kvs[-1].key + b"\0" if answer.kvs else b""
-            leased = self._leased(start, after, revision, page_s) if fast and after else find_leased_keys(answer)
+            leased = (
+                self._list_leased_keys(start, after, revision, page_s) if fast and after else find_leased_keys(answer)
+            )
             yield tuple(
                 KeyRecord(each.key.decode(errors="backslashreplace"), each.mod_revision, each.key in leased)
                 for each in answer.kvs
@@ -253,7 +255,7 @@ class GrpcEtcd:
         status = self._call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse, self.look_s)
         return parse_vendor_version(status.version) >= (3, 7, 0)
 
-    def _leased(self, start: bytes, end: bytes, revision: int, deadline_s: float) -> set[bytes]:
+    def _list_leased_keys(self, start: bytes, end: bytes, revision: int, deadline_s: float) -> set[bytes]:
         """Return the keys with a lease. Sorting by value makes etcd read the values, and with them the leases."""
         request = rpc.RangeRequest(
             key=start,

@@ -41,7 +41,7 @@ class EtcdMetrics:
     links: MeasuredLinks = field(default_factory=MeasuredLinks)
 
     def read(self, target: EtcdTarget) -> DiskStats:
-        return parse_disk(self._told(target), f"metrics of {target.name}")
+        return parse_disk(self._read_metrics(target), f"metrics of {target.name}")
 
     @contextmanager
     def connect(self, target: EtcdTarget) -> Iterator[Callable[[], DiskStats]]:
@@ -49,11 +49,11 @@ class EtcdMetrics:
             yield lambda: parse_disk(read_text(pool, target), f"metrics of {target.name}")
 
     def latencies(self, target: EtcdTarget) -> MemberLatencies:
-        text = self._told(target)
+        text = self._read_metrics(target)
         return replace(parse_latencies(text), database=parse_database_figures(text))
 
     def read_cluster_view(self, target: EtcdTarget) -> ClusterView:
-        text = self._told(target)
+        text = self._read_metrics(target)
         return ClusterView(next(iter(CLUSTER_VERSION.findall(text)), ""), frozenset(ACTIVE_PEER.findall(text)))
 
     def has_v2_keys(self, target: EtcdTarget) -> bool:
@@ -73,7 +73,7 @@ class EtcdMetrics:
             return tuple(str(url) for each in members for url in each.get("clientURLs") or ())
         return ()
 
-    def _told(self, target: EtcdTarget) -> str:
+    def _read_metrics(self, target: EtcdTarget) -> str:
         with self._open_pool(target) as pool:
             return read_text(pool, target)
 

@@ -41,7 +41,7 @@ class SqliteRevisionSamples:
 
     def add_many(self, ticks: Iterable[tuple[str, RevisionSample]]) -> None:
         """Add samples, each with its cluster, in one write. They are on disk when this returns."""
-        with self.writing, self._opened() as database:
+        with self.writing, self._open_transaction() as database:
             database.executescript(CREATE_TABLE)
             database.executemany(
                 f"INSERT INTO ticks (cluster, {COLUMNS}) VALUES (?, ?, ?, ?, ?, ?)",  # noqa: S608 - our words
@@ -52,21 +52,21 @@ class SqliteRevisionSamples:
         """Return samples, the oldest first."""
         if not self.path.exists():
             return ()
-        with self._opened() as database:
+        with self._open_transaction() as database:
             return read_samples(database, "cluster = ? AND heard >= ?", (cluster, at))
 
     def heights(self, cluster: str) -> dict[str, int]:
         """Return the highest revision of each cluster id that the cluster has had."""
         if not self.path.exists():
             return {}
-        with self._opened() as database:
+        with self._open_transaction() as database:
             asked = "SELECT cluster_id, max(revision) FROM ticks WHERE cluster = ? AND cluster_id != '' GROUP BY 1"
             return {str(cluster_id): int(revision) for cluster_id, revision in database.execute(asked, (cluster,))}
 
     def last(self, cluster: str) -> RevisionSample | None:
         if not self.path.exists():
             return None
-        with self._opened() as database:
+        with self._open_transaction() as database:
             found = read_samples(
                 database, "cluster = ? AND heard = (SELECT max(heard) FROM ticks WHERE cluster = ?)", (cluster,) * 2
             )
@@ -80,19 +80,19 @@ class SqliteRevisionSamples:
             self.thinned_at.get(cluster, -math.inf) - DENSE_SPAN_S - SPARSE_EVERY_S,
             now - DENSE_SPAN_S + SPARSE_EVERY_S,
         )
-        with self.writing, self._opened() as database:
+        with self.writing, self._open_transaction() as database:
             old = read_samples(
                 database,
                 "cluster = ? AND (heard BETWEEN ? AND ? OR heard < ?)",
                 (cluster, *aged, now - FORGET_AFTER_S),
             )
         gone = [(cluster, tick.heard, tick.cluster_id) for tick in select_expired_samples(old, now)]
-        with self.writing, self._opened() as database:
+        with self.writing, self._open_transaction() as database:
             database.executemany("DELETE FROM ticks WHERE cluster = ? AND heard = ? AND cluster_id = ?", gone)
         self.thinned_at[cluster] = now
 
     @contextmanager
-    def _opened(self) -> Iterator[sqlite3.Connection]:
+    def _open_transaction(self) -> Iterator[sqlite3.Connection]:
         """Open a connection for one transaction; every thread has its own."""
         try:
             with closing(sqlite3.connect(self.path, timeout=WAIT_S)) as database, database:

@@ -52,7 +52,7 @@ class SqliteStoreCache:
             with self._read() as database:
                 return read_remembered(database, place, cluster, last)
         except UnusableDatabase as error:
-            self._removed()
+            self._remove_file()
             return CachedStore(said=f"{error}; it is rebuilt from the store")
 
     def writes(self, place: str, cluster: str) -> int:
@@ -86,7 +86,7 @@ class SqliteStoreCache:
             )
             for each in noted
         ]
-        with self._written() as database:
+        with self._open_for_writing() as database:
             database.execute(INSERT_PLACE, (place, cluster))
             database.executemany("INSERT OR REPLACE INTO manifests VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", rows)
             before, now = database.execute(
@@ -112,13 +112,13 @@ class SqliteStoreCache:
 
     def judge(self, place: str, cluster: str, trust: str, doubts: Mapping[str, str]) -> None:
         rows = [(trust, doubt, place, cluster, key) for key, doubt in doubts.items()]
-        with self._written() as database:
+        with self._open_for_writing() as database:
             database.executemany(
                 "UPDATE manifests SET trust = ?, doubt = ? WHERE place = ? AND cluster = ? AND key = ?", rows
             )
 
     def wrote(self, place: str, cluster: str) -> None:
-        with self._written() as database:
+        with self._open_for_writing() as database:
             database.execute(INSERT_PLACE, (place, cluster))
             database.execute(
                 "UPDATE places SET compared = 0, writes = writes + 1 WHERE place = ? AND cluster = ?",
@@ -128,7 +128,7 @@ class SqliteStoreCache:
     def forget(self, place: str, cluster: str) -> None:
         if not self.path.exists():
             return
-        with self._written() as database:
+        with self._open_for_writing() as database:
             database.execute("DELETE FROM manifests WHERE place = ? AND cluster = ?", (place, cluster))
             database.execute(
                 "UPDATE places SET listing = '[]', newest = '[]', older = 0, objects = 0, compared = 0 "
@@ -138,16 +138,16 @@ class SqliteStoreCache:
 
     @contextmanager
     def _read(self) -> Iterator[sqlite3.Connection]:
-        with self._opened("ro") as database:
+        with self._open_transaction("ro") as database:
             if database.execute("PRAGMA user_version").fetchone()[0] != VERSION:
                 raise UnusableDatabase(f"the local catalogue, {self.path}, is from another version")
             yield database
 
     @contextmanager
-    def _written(self) -> Iterator[sqlite3.Connection]:
+    def _open_for_writing(self) -> Iterator[sqlite3.Connection]:
         """Open a connection for one transaction. An unusable file is recreated first."""
         try:
-            with self._opened("rwc") as database:
+            with self._open_transaction("rwc") as database:
                 found = database.execute("PRAGMA user_version").fetchone()[0]
                 if found not in {0, VERSION}:
                     raise UnusableDatabase(f"the local catalogue, {self.path}, is from another version")
@@ -156,11 +156,11 @@ class SqliteStoreCache:
                     database.execute("BEGIN IMMEDIATE")
                 yield database
         except UnusableDatabase:
-            self._removed()
+            self._remove_file()
             raise
 
     @contextmanager
-    def _opened(self, mode: str) -> Iterator[sqlite3.Connection]:
+    def _open_transaction(self, mode: str) -> Iterator[sqlite3.Connection]:
         try:
             if mode != "ro" and not self.path.exists():
                 with suppress(FileExistsError):
@@ -175,7 +175,7 @@ class SqliteStoreCache:
         except OSError as error:
             raise Failed(f"the local catalogue, {self.path}: {error.strerror}") from error
 
-    def _removed(self) -> None:
+    def _remove_file(self) -> None:
         with suppress(OSError):
             self.path.unlink()
 

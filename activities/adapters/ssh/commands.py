@@ -224,7 +224,7 @@ class SshHost:
         return self.hosts.links.get_link(self.node.host)
 
     def look(self) -> NodeState:
-        output = self._answered("look", Command(("sh", "-c", self._probe)), (), ignore_tick)
+        output = self._run_guarded("look", Command(("sh", "-c", self._probe)), (), ignore_tick)
         if output is None:
             raise CommandFailed(f"{self.node.name}: it could not be inspected under the claim of this operation")
         return parse_node_state(self.node, output)
@@ -233,7 +233,7 @@ class SshHost:
         tick(describe_acts(acts))
         started = time.time()
         script = Command(("sh", "-c", batch.build_batch_script(acts, self._probe)))
-        output = self._answered("do", script, [act.stdin.encode() for act in acts if act.stdin], tick)
+        output = self._run_guarded("do", script, [act.stdin.encode() for act in acts if act.stdin], tick)
         if output is None:
             return ActsDone((ActRun(str(acts[0]), None),))
         try:
@@ -245,23 +245,23 @@ class SshHost:
     def send(self, command: Command, chunks: Iterable[bytes], tick: Heartbeat) -> ActRun:
         started, began = time.time(), time.monotonic()
         exit_code, output = self._run("send", command, tick, chunks)
-        ended = None if self._refused(exit_code, output) else exit_code
+        ended = None if self._is_refused_by_guard(exit_code, output) else exit_code
         return ActRun(str(command), ended, get_output_tail(output), started, time.monotonic() - began)
 
     @property
     def _probe(self) -> str:
         return _build_survey_script(self.node, self.looks)
 
-    def _answered(self, how: str, command: Command, chunks: Iterable[bytes], tick: Heartbeat) -> str | None:
+    def _run_guarded(self, how: str, command: Command, chunks: Iterable[bytes], tick: Heartbeat) -> str | None:
         """Return the output; None if only a precondition of the guard no longer held."""
         exit_code, output = self._run(how, command, tick, chunks)
-        if self._refused(exit_code, output):
+        if self._is_refused_by_guard(exit_code, output):
             return None
         if exit_code:
             raise CommandFailed(f"{self.node.name}: the inspection exited {exit_code}: {get_output_tail(output)}")
         return output
 
-    def _refused(self, exit_code: int, output: str) -> bool:
+    def _is_refused_by_guard(self, exit_code: int, output: str) -> bool:
         """Whether the guard prevented the command. Its reason is raised, unless a new look is needed."""
         if not guard.is_guard_refusal(output, exit_code):
             return False
@@ -323,7 +323,7 @@ def read_output(channel: paramiko.Channel, marks: OutputMarkers, command: str) -
 
 def send_input(channel: paramiko.Channel, chunks: Iterable[bytes], tick: Heartbeat, waiting: WaitCheck) -> bool:
     """Send the input. False if the command ended before it had read everything; its output gives the reason."""
-    sent, told = 0, time.monotonic()
+    sent, reported_at = 0, time.monotonic()
     for chunk in chunks:
         view, sent_at = memoryview(chunk), time.monotonic()
         while view:
@@ -336,8 +336,8 @@ def send_input(channel: paramiko.Channel, chunks: Iterable[bytes], tick: Heartbe
             except OSError:
                 return False
             view, sent = view[count:], sent + count
-            if time.monotonic() - told >= 1:
-                told = time.monotonic()
+            if time.monotonic() - reported_at >= 1:
+                reported_at = time.monotonic()
                 tick(f"{sent} bytes sent")
     return True
 

@@ -169,7 +169,7 @@ class SshConnections:
         None if the key itself is pinned, an error if neither is.
         """
         with map_ssh_errors(node):
-            transport, found = self._greeted(node)
+            transport, found = self._connect_and_verify_host(node)
             close_transport(transport)
         return found
 
@@ -203,7 +203,7 @@ class SshConnections:
         return HostKey(key.get_name(), key.get_base64())
 
     def _connect(self, node: Node) -> SshConnection:
-        transport, _ = self._greeted(node)
+        transport, _ = self._connect_and_verify_host(node)
         try:
             with open_keys(node, self.secrets, self.agent) as keys:
                 log_in(transport, node, keys)
@@ -217,7 +217,7 @@ class SshConnections:
             disable_send_delay(transport)
         return transport
 
-    def _greeted(self, node: Node) -> tuple[SshConnection, HostKey | None]:
+    def _connect_and_verify_host(self, node: Node) -> tuple[SshConnection, HostKey | None]:
         """Connect, and verify the host key against pinned keys and authorities. There is no login yet."""
         known = read_pins(node)
         transport = self._open_transport(node, node.ssh.connect_timeout_s)

@@ -442,7 +442,7 @@ class S3Store:
         with map_s3_errors(f"uploads below {self._url(prefix)}"):
             rows = self._uploads(self._key(prefix)) or (self._uploads("") if self.settings.endpoint else [])
             return tuple(
-                IncompleteUpload(self._relative(row["Key"]), row["UploadId"], self._moved(row))
+                IncompleteUpload(self._relative(row["Key"]), row["UploadId"], self._read_last_part_time(row))
                 for row in rows
                 if row["Key"].startswith(self._key(prefix))
             )
@@ -455,7 +455,7 @@ class S3Store:
         with map_s3_errors(f"abandon {self._url(upload.key)}"):
             self._abort(self._key(upload.key), upload.id)
 
-    def _moved(self, upload: "MultipartUploadTypeDef") -> float:
+    def _read_last_part_time(self, upload: "MultipartUploadTypeDef") -> float:
         """Return the time of the latest part; an upload that is being completed has none."""
         at = [upload["Initiated"]]
         try:

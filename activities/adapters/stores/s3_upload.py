@@ -83,11 +83,11 @@ class PartUpload:
                 whole = part if length == len(part) else part[:length]
                 self.under_way.append((pool.submit(self._part, number, whole), part))
                 self.sent_bytes += length
-                part = free.pop() if free else self._settled(tick)
+                part = free.pop() if free else self._wait_for_oldest_part(tick)
                 if not (length := cutter.fill(part)):
                     break
             while self.under_way:
-                self._settled(tick)
+                self._wait_for_oldest_part(tick)
         finally:
             pool.shutdown(wait=True, cancel_futures=True)
 
@@ -112,7 +112,7 @@ class PartUpload:
 
         return self.abilities.asked(sent)
 
-    def _settled(self, tick: Heartbeat) -> bytearray:
+    def _wait_for_oldest_part(self, tick: Heartbeat) -> bytearray:
         """Wait for the oldest part, and return its buffer."""
         future, part = self.under_way[0]
         while not wait([future], TICK_S).done:

@@ -41,10 +41,10 @@ def list_leader_elections(settings: Cluster, node: NodeState) -> Iterator[Leader
             yield found
 
 
-def parse_leader_election(role: str, told: dict[str, str]) -> LeaderElection | None:
-    if is_same_value(told.get("leader-elect", "true"), "false"):
+def parse_leader_election(role: str, flags: dict[str, str]) -> LeaderElection | None:
+    if is_same_value(flags.get("leader-elect", "true"), "false"):
         return LeaderElection(role)
-    name = told.get("leader-elect-resource-name", role)
-    namespace = told.get("leader-elect-resource-namespace", LEASE_NAMESPACE)
-    lease, certain = name if namespace == LEASE_NAMESPACE else f"{namespace}/{name}", "config" not in told
+    name = flags.get("leader-elect-resource-name", role)
+    namespace = flags.get("leader-elect-resource-namespace", LEASE_NAMESPACE)
+    lease, certain = name if namespace == LEASE_NAMESPACE else f"{namespace}/{name}", "config" not in flags
     return None if lease == role and certain else LeaderElection(role, lease, certain)

@@ -289,13 +289,17 @@ class DataDir:
         return *restored.additions, *finish
 
     def finished(
-        self, db: DirectoryOwnership, wal: DirectoryOwnership | None, seen: NodeState, told: tuple[Command, ...] = ()
+        self,
+        db: DirectoryOwnership,
+        wal: DirectoryOwnership | None,
+        seen: NodeState,
+        extra_commands: tuple[Command, ...] = (),
     ) -> tuple[Command, ...]:
         """Sync the built data and rename it. The database comes last: its name means that everything is staged."""
         return (
             *(self._finish_wal(self.wal, wal, seen) if self.wal and wal else ()),
             *self.db.dressed(db, seen),
-            *told,
+            *extra_commands,
             build_tree_sync(self.part, self.home),
             *self.db.named(),
             Command(("sync", "-d", *self.folders), given=(self.staged,)),
@@ -342,11 +346,13 @@ class DataDir:
         half_way = any(each.kept in seen.paths for each in self.swapped)
         if inodes == staged if restored else not (half_way or set(inodes) & set(staged)):
             return
-        told = ", ".join(
+        description = ", ".join(
             f"{each.live} is {'missing' if not inode else 'restored' if inode in staged else 'the previous one'}"
             for each, inode in zip(self.swapped, inodes, strict=True)
         )
-        raise Refusal(f"will not start etcd: its write-ahead log and its database do not belong together: {told}")
+        raise Refusal(
+            f"will not start etcd: its write-ahead log and its database do not belong together: {description}"
+        )
 
 
 def build_cache_warm_up(database: str) -> Command:

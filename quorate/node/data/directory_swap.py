@@ -70,7 +70,7 @@ class DirectorySwap:
     def named(self) -> tuple[Command, ...]:
         return (
             Command(("mv", "-T", self.built, self.staged), given=(self.part, f"!{self.staged}")),
-            *((self._emptied(),) if self.inner else ()),
+            *((self._build_remove_part(),) if self.inner else ()),
         )
 
     def unlike(self, looks: DirectoryOwnership, seen: NodeState) -> tuple[Command, ...]:
@@ -78,7 +78,7 @@ class DirectorySwap:
         there = seen.paths[self.staged]
         owner = () if there.is_owned_by(looks.owner) else (Command(("chown", looks.owner, self.staged)),)
         mode = () if there.mode == looks.mode else (Command(("chmod", looks.exact_mode, self.staged)),)
-        rest = (self._emptied(),) if self.inner and self.part in seen.paths else ()
+        rest = (self._build_remove_part(),) if self.inner and self.part in seen.paths else ()
         return (*owner, *mode, *rest)
 
     def swap(self, seen: NodeState) -> tuple[Command, ...]:
@@ -122,7 +122,7 @@ class DirectorySwap:
         script = 'chcon -R "$(matchpathcon -n "$1")" "$2"'
         return (Command(("sh", "-c", script, "label", self.live, self.built), given=(self.part,)),)
 
-    def _emptied(self) -> Command:
+    def _build_remove_part(self) -> Command:
         return Command(("rmdir", self.part), given=(self.staged,))
 
     def _mark(self) -> Command:

@@ -99,15 +99,15 @@ class UnitFiles:
         """Return the flags that its etcd would use."""
         if found.script:
             return {UNREADABLE_FLAG_KEY: found.script}
-        told = merge_flags(found.argv, convert_environment(found.environment), None, read=False)
-        if path := told.get(CONFIG_FILE_FLAG, ""):
+        flags = merge_flags(found.argv, convert_environment(found.environment), None, read=False)
+        if path := flags.get(CONFIG_FILE_FLAG, ""):
             return merge_flags(
                 found.argv,
                 convert_environment(found.environment),
                 parse_config_file(self.settings.get(path, "")),
                 read=True,
             )
-        return told
+        return flags
 
 
 def parse_unit_files(rows: list[list[str]]) -> dict[str, UnitFiles]:
@@ -192,9 +192,11 @@ def merge_flags(
 
 def get_manifest_flags(manifest: PodManifest) -> dict[str, str]:
     """Return the flags that the etcd of a static pod would use. A configuration file in its container is not read."""
-    told = merge_flags(manifest.argv, convert_environment(dict(manifest.environment)), None, read=False)
+    flags = merge_flags(manifest.argv, convert_environment(dict(manifest.environment)), None, read=False)
     return (
-        {CONFIG_FILE_FLAG: told[CONFIG_FILE_FLAG], UNREADABLE_FLAG_KEY: "true"} if CONFIG_FILE_FLAG in told else told
+        {CONFIG_FILE_FLAG: flags[CONFIG_FILE_FLAG], UNREADABLE_FLAG_KEY: "true"}
+        if CONFIG_FILE_FLAG in flags
+        else flags
     )
 
 

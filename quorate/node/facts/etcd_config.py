@@ -28,5 +28,5 @@ def add_usual_etcd(cluster: Cluster, node: NodeState) -> NodeState:
     if not files.etcd_tls or unit is None or unit.flags:
         return node
     argv = (files.etcd_program,) if files.etcd_program in node.paths else ()
-    usual = replace(unit, argv=argv, told={**dict(files.etcd_tls), "client-cert-auth": "true"})
+    usual = replace(unit, argv=argv, merged_flags={**dict(files.etcd_tls), "client-cert-auth": "true"})
     return replace(node, units={**node.units, unit.unit: usual})

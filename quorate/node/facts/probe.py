@@ -112,7 +112,7 @@ class UnitState:
     argv: tuple[str, ...] = ()  # of the process if it runs, else from the unit
     result: str = "success"
     queued: bool = False  # systemd has a job for it that has not begun
-    told: dict[str, str] | None = None  # flags from all sources; None if only the command line was read
+    merged_flags: dict[str, str] | None = None  # flags from all sources; None if only the command line was read
     manifest: PodManifest | None = None  # of a static pod, if it was read
     file_state: str = "enabled"  # systemd may forget a unit in any other state when it does not run
     pod: str = ""  # name of a static pod's pod in the CRI
@@ -125,7 +125,7 @@ class UnitState:
     @property
     def flags(self) -> dict[str, str]:
         """Flags that the process really uses, from any source."""
-        return effective_flags.parse_arguments(self.argv) if self.told is None else self.told
+        return effective_flags.parse_arguments(self.argv) if self.merged_flags is None else self.merged_flags
 
     @property
     def written_argv(self) -> tuple[str, ...]:
@@ -136,9 +136,9 @@ class UnitState:
         """Translate a path in a pod's container to the path on the node; return any other value unchanged."""
         return self.manifest.on_host(value) if self.manifest and value.startswith("/") else value
 
-    def directory(self, told: str) -> str:
+    def directory(self, flag_value: str) -> str:
         """Return the path on the node of a directory in the flags; "" if it is unknown."""
-        path = posixpath.join(self.folder, told)
+        path = posixpath.join(self.folder, flag_value)
         return normalize_path(self.on_host(path)) if path.startswith("/") else ""
 
     @property
@@ -160,8 +160,8 @@ class UnitState:
     @property
     def whole(self) -> bool:
         """Whether all flags are known: variables without a known value may hold more."""
-        told = (*(self.argv if self.told is None else ()), *self.flags.values())
-        return bool(self.flags) and "unreadable" not in self.flags and not any("$" in word for word in told)
+        words = (*(self.argv if self.merged_flags is None else ()), *self.flags.values())
+        return bool(self.flags) and "unreadable" not in self.flags and not any("$" in word for word in words)
 
     @property
     def gone(self) -> bool:
@@ -210,7 +210,7 @@ class NodeState:
         """The operation that has claimed the node, or ""."""
         return next(iter(self.claim.split()), "")
 
-    def lies(self, path: str) -> DirectoryState:
+    def get_directory_state(self, path: str) -> DirectoryState:
         """Return the state of a directory; its path is taken as real if it was not read."""
         return self.directories.get(path, DirectoryState(path))
 
@@ -269,7 +269,7 @@ def _apply_etcd_configs(units: dict[str, UnitState], rows: list[list[str]]) -> d
     """Give units the flags of their etcd. Their own arguments are dropped, because a token may be among them."""
     configs = {r[1]: r[2] for r in rows if r[0] == "etcd-config" and len(r) == 3 and r[1] in units}
     return units | {
-        name: replace(units[name], argv=units[name].argv[:1], told=_parse_etcd_config(text))
+        name: replace(units[name], argv=units[name].argv[:1], merged_flags=_parse_etcd_config(text))
         for name, text in configs.items()
     }
 
@@ -347,7 +347,12 @@ class ProcessFlags:
         def describe_process(pid: str) -> UnitState:
             user, _, group = self.accounts.get(pid, "").partition(":")
             return UnitState(
-                "", user=user, group=group, argv=self.argv[pid], told=self.flags(pid), folder=self.folders[pid]
+                "",
+                user=user,
+                group=group,
+                argv=self.argv[pid],
+                merged_flags=self.flags(pid),
+                folder=self.folders[pid],
             )
 
         return {
@@ -373,24 +378,27 @@ def _with_path(argv: tuple[str, ...], program: str) -> tuple[str, ...]:
 
 def _parse_pods(rows: list[list[str]]) -> dict[str, UnitState]:
     """Parse static pods into unit states that are named by their manifests."""
-    told, written = ProcessFlags.of(rows), {each.path: each for each in processes.parse_programs(rows).manifests}
+    process_flags, written = (
+        ProcessFlags.of(rows),
+        {each.path: each for each in processes.parse_programs(rows).manifests},
+    )
     return {
-        manifest: _parse_pod(manifest, pod, told, written)
+        manifest: _parse_pod(manifest, pod, process_flags, written)
         for manifest, pod in static_pod_state.parse_pods(rows).items()
     }
 
 
 def _parse_pod(
-    manifest: str, pod: static_pod_state.PodState, told: ProcessFlags, written: dict[str, PodManifest]
+    manifest: str, pod: static_pod_state.PodState, process_flags: ProcessFlags, written: dict[str, PodManifest]
 ) -> UnitState:
     """Build the state of a static pod. If no process is known to belong to it, the flags come from its manifest."""
     pid = (
-        told.of_container(pod.container_id)
+        process_flags.of_container(pod.container_id)
         if static_pod_state.get_container_name(manifest) == processes.ETCD_PROGRAM
         else ""
     )
     would = written.get(manifest)
-    argv = told.argv[pid] if pid else would.argv if would else ()
+    argv = process_flags.argv[pid] if pid else would.argv if would else ()
     return UnitState(
         unit=manifest,
         load="loaded" if pod.there or pod.parked else "not-found",
@@ -399,14 +407,18 @@ def _parse_pod(
         stale=pod.moved,
         assert_failed=pod.parked and not pod.there,
         argv=argv,
-        told=told.flags(pid) if pid else effective_flags.get_manifest_flags(would) if would else None,
+        merged_flags=process_flags.flags(pid)
+        if pid
+        else effective_flags.get_manifest_flags(would)
+        if would
+        else None,
         manifest=would,
         pod=pod.name,
-        folder=told.folders.get(pid, "/"),
+        folder=process_flags.folders.get(pid, "/"),
     )
 
 
-def _parse_units(lines: list[str], told: ProcessFlags) -> dict[str, UnitState]:
+def _parse_units(lines: list[str], process_flags: ProcessFlags) -> dict[str, UnitState]:
     """Parse the output of `systemctl show`: one block per unit, with an empty line between blocks."""
     blocks: list[dict[str, str]] = [{}]
     for line in lines:
@@ -415,12 +427,12 @@ def _parse_units(lines: list[str], told: ProcessFlags) -> dict[str, UnitState]:
             blocks[-1][key] = value
         elif not line:
             blocks.append({})
-    return {block["Id"]: _parse_unit(block, told) for block in blocks if "Id" in block}
+    return {block["Id"]: _parse_unit(block, process_flags) for block in blocks if "Id" in block}
 
 
-def _parse_unit(block: dict[str, str], told: ProcessFlags) -> UnitState:
+def _parse_unit(block: dict[str, str], process_flags: ProcessFlags) -> UnitState:
     pid = int(block.get("MainPID", "0") or 0)
-    argv, flags, folder = _get_unit_command(block, told)
+    argv, flags, folder = _get_unit_command(block, process_flags)
     if find_unit_distribution(block["Id"]) and argv and not is_program(argv[0], (processes.ETCD_PROGRAM,)):
         flags = {}  # they are the distribution's, and not those of etcd
     return UnitState(
@@ -435,7 +447,7 @@ def _parse_unit(block: dict[str, str], told: ProcessFlags) -> UnitState:
         stale=block.get("NeedDaemonReload") == "yes",
         assert_failed=block.get("AssertResult") == "no" and block.get("AssertTimestampMonotonic", "0") != "0",
         argv=argv,
-        told=flags,
+        merged_flags=flags,
         folder=folder,
         result=block.get("Result", ""),
         queued=block.get("Job", "0") not in {"", "0"},
@@ -443,12 +455,14 @@ def _parse_unit(block: dict[str, str], told: ProcessFlags) -> UnitState:
     )
 
 
-def _get_unit_command(block: dict[str, str], told: ProcessFlags) -> tuple[tuple[str, ...], dict[str, str], str]:
+def _get_unit_command(
+    block: dict[str, str], process_flags: ProcessFlags
+) -> tuple[tuple[str, ...], dict[str, str], str]:
     """Return command line, flags and directory of the running process, else of what the unit would start."""
     words = _parse_exec_start(block.get("ExecStart", ""))
-    if pid := told.of_unit(block["Id"], block.get("MainPID", "0")):
-        return told.argv[pid], told.flags(pid), told.folders.get(pid, "")
-    if there := told.units.get(block["Id"]):
+    if pid := process_flags.of_unit(block["Id"], block.get("MainPID", "0")):
+        return process_flags.argv[pid], process_flags.flags(pid), process_flags.folders.get(pid, "")
+    if there := process_flags.units.get(block["Id"]):
         found = there.started(words, processes.CLUSTER_PROGRAMS)
         return found.argv, there.flags(found), there.folder
     found = resolve_unit_command(words, processes.CLUSTER_PROGRAMS)

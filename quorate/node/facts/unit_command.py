@@ -90,7 +90,7 @@ class _ShellText:
 
     def commands(self, text: str) -> Iterator[StartedProgram]:
         for line in re.sub(r"\\\r?\n", " ", text).splitlines():
-            for words in _split_commands(self._filled(_OUTPUT.sub(lambda _: UNREAD_SCRIPT, line))):
+            for words in _split_commands(self._fill_in_variables(_OUTPUT.sub(lambda _: UNREAD_SCRIPT, line))):
                 assigned = _parse_assignments(words)
                 rest = [word for word in words if word.startswith("-") or not _ASSIGNMENT.fullmatch(word)]
                 if not rest or rest[0] in {"export", "declare", "readonly", "local"}:
@@ -101,7 +101,7 @@ class _ShellText:
                 elif (at := _find_program(rest, self.programs)) is not None:
                     yield StartedProgram(tuple(rest[at:]), {**self.environment, **assigned})
 
-    def _filled(self, line: str) -> str:
+    def _fill_in_variables(self, line: str) -> str:
         """Replace known variables. Unknown ones stay as they are and are reported as unknown later."""
 
         def value(found: re.Match[str]) -> str:

@@ -51,7 +51,10 @@ class JoinForecast:
         """Give the pods that the node does not have yet the flags and mounts that they will have."""
         units = {
             path: replace(
-                node.units.get(path, UnitState(path)), argv=pod.argv, told=get_manifest_flags(pod), manifest=pod
+                node.units.get(path, UnitState(path)),
+                argv=pod.argv,
+                merged_flags=get_manifest_flags(pod),
+                manifest=pod,
             )
             for path, text in self.manifests.items()
             for pod in parse_pod_manifest(path, base64.b64encode(text.encode()).decode())

@@ -159,12 +159,12 @@ def build_joining_etcd(
     return JoiningEtcd(settings.etcd.process, binary, unit.user, flags)
 
 
-def list_join_flags(member: Member, told: Mapping[str, str], others: Mapping[str, tuple[str, ...]]) -> Iterator[str]:
+def list_join_flags(member: Member, flags: Mapping[str, str], others: Mapping[str, tuple[str, ...]]) -> Iterator[str]:
     """List the member's usual flags, with those of a first start added and with clients restricted to loopback."""
-    tls = list_client_tls_flags(told)
+    tls = list_client_tls_flags(flags)
     clients = f"{'https' if tls else 'http'}://127.0.0.1:{CLIENT_PORT}"
     own = {"listen-peer-urls": member.peer_urls, "advertise-client-urls": member.client_urls}
-    known = {name: told.get(name) or ",".join(own.get(name, ())) for name in COPIED_FLAGS}
+    known = {name: flags.get(name) or ",".join(own.get(name, ())) for name in COPIED_FLAGS}
     everybody = {**others, member.name: member.peer_urls}
     yield f"--name={member.name}"
     yield f"--initial-cluster={','.join(f'{name}={url}' for name, urls in everybody.items() for url in urls)}"
@@ -173,12 +173,12 @@ def list_join_flags(member: Member, told: Mapping[str, str], others: Mapping[str
     yield f"--listen-client-urls={clients}"
     yield from (f"--{name}={value}" for name, value in known.items() if value)
     yield from tls
-    yield from list_peer_tls_flags(told)
+    yield from list_peer_tls_flags(flags)
 
 
-def list_peer_tls_flags(told: Mapping[str, str]) -> Iterator[str]:
+def list_peer_tls_flags(flags: Mapping[str, str]) -> Iterator[str]:
     """List the flags with the member's peer certificate, from its command line or its configuration file."""
     for name in PEER_TLS_FLAGS:
         flag = PEER_FLAG_NAMES.get(name, f"peer-{name}")
-        if value := told.get(flag) or told.get(f"{PEER_TLS_SECTION}.{name}", ""):
+        if value := flags.get(flag) or flags.get(f"{PEER_TLS_SECTION}.{name}", ""):
             yield f"--{flag}={value}"

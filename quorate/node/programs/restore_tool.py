@@ -200,9 +200,9 @@ class ImagePrograms:
         if self.folder not in seen.paths:
             return self.list_copy_commands()
         require_executable(seen, self.tool)
-        told, named = seen.tools.get(self.tool, ""), parse_image_version(self.image)
-        if self.tool and get_minor_version(told) != get_minor_version(named):
-            says = f"is etcd {told}" if told else "does not run"
+        tool_version, named = seen.tools.get(self.tool, ""), parse_image_version(self.image)
+        if self.tool and get_minor_version(tool_version) != get_minor_version(named):
+            says = f"is etcd {tool_version}" if tool_version else "does not run"
             raise Refusal(f"{self.tool}, copied from {self.image}, {says}, but the image name says {named}")
         return ()
 
@@ -266,9 +266,9 @@ class UploadedTool:
         if self.path not in seen.paths:
             raise CommandFailed(f"{self.path} is missing after the upload")
         require_executable(seen, self.path)
-        told = seen.tools.get(self.path, "")
-        if get_minor_version(told) != get_minor_version(self.tool.version):
-            says = f"reports that it is etcd {told}" if told else "does not run"
+        tool_version = seen.tools.get(self.path, "")
+        if get_minor_version(tool_version) != get_minor_version(self.tool.version):
+            says = f"reports that it is etcd {tool_version}" if tool_version else "does not run"
             raise Refusal(f"{self.path}, from {self.tool.key}, {says}, but it was stored as {self.tool.version}")
         return ()
 

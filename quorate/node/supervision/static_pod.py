@@ -125,7 +125,7 @@ class StaticPod(ProcessKind):
 
         A pod that `freeze` had parked before the operation stays parked.
         """
-        return self._back() if self._parked(seen) and self.before != FROZEN_STATE else ()
+        return self._back() if self._is_parked(seen) and self.before != FROZEN_STATE else ()
 
     def fence(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         """Move the manifest away, stop the container, and check that the kubelet starts no new one."""
@@ -159,7 +159,7 @@ class StaticPod(ProcessKind):
         """Restore the state of before the fence: running, trying to start, or parked."""
         if self.before == "active":
             return self.start(seen, waited_s)
-        return self._back() if self._parked(seen) and self.before != FROZEN_STATE else ()
+        return self._back() if self._is_parked(seen) and self.before != FROZEN_STATE else ()
 
     def frozen(self, seen: NodeState) -> bool:
         """Whether the manifest is parked and no container of the pod runs."""
@@ -167,7 +167,7 @@ class StaticPod(ProcessKind):
         only_sandbox = pod.state == "deactivating" and pod.sub == "dead" and pod.stale
         return pod.assert_failed and (pod.gone or only_sandbox)
 
-    def _parked(self, seen: NodeState) -> bool:
+    def _is_parked(self, seen: NodeState) -> bool:
         return seen.has(self.manifest, self.parked) == (False, True)
 
     def locate_while_fenced(self, path: str) -> str:

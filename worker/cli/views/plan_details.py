@@ -113,11 +113,11 @@ def render_replace_plan(plan: Plan, colour: TextColours) -> str:
 def render_lay_plan(plan: Plan, colour: TextColours) -> str:
     """List every file by name, so that the person who approves knows what the node gets."""
     chosen = plan.chosen
-    (share,) = chosen.shares
+    (node_plan,) = chosen.shares
     starts = describe_lay_starts(plan)
     return "\n\n".join(
         (
-            colour(f"LAY {chosen.cluster} {share.member}", "bold"),
+            colour(f"LAY {chosen.cluster} {node_plan.member}", "bold"),
             "state now:\n" + "\n".join(f"  {line}" for line in plan.seen),
             format_section(describe_laid_files(plan)),
             f"{starts.heading}: {', '.join(starts.lines)}",

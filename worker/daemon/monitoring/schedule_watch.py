@@ -92,7 +92,9 @@ class ScheduleWatch:
         pauses: dict[str, bool] = {}
         while True:
             page = await client.workflow_service.list_schedules(request, retry=True, timeout=RPC_TIMEOUT)
-            pauses |= {each.schedule_id: each.info.paused for each in page.schedules if names.lays(each.schedule_id)}
+            pauses |= {
+                each.schedule_id: each.info.paused for each in page.schedules if names.owns_schedule(each.schedule_id)
+            }
             if not page.next_page_token:
                 return pauses
             request.next_page_token = page.next_page_token

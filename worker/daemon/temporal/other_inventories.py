@@ -40,7 +40,9 @@ async def refuse_collisions(settings: Settings, operations: OperationsClient, pr
 async def compare_schedules(settings: Settings, operations: OperationsClient, ownership: NamespaceOwnership) -> None:
     schedule_ids = {each.id async for each in await operations.client.list_schedules(rpc_timeout=RPC_TIMEOUT)}
     if settings.inventory.id:
-        await refuse_same_id(settings, operations, ownership, sorted(filter(ownership.names.lays, schedule_ids)))
+        await refuse_same_id(
+            settings, operations, ownership, sorted(filter(ownership.names.owns_schedule, schedule_ids))
+        )
     for schedule_id in sorted(schedule_ids):
         cluster = parse_schedule_cluster(schedule_id)
         is_new = cluster in settings.inventory.clusters and ownership.names.schedule(cluster) not in schedule_ids

@@ -65,7 +65,7 @@ def describe_gate(name: str, gate: Gate) -> DoctorCheck:
 
 def check_restore_writes(wiring: Wiring, node: Node, cluster: Cluster, state: NodeState) -> Iterator[DoctorCheck]:
     """Report the first directory in which a restore could not write. It builds beside the data, or inside a mount."""
-    data, *logs = map(state.lies, cluster.etcd.directories)
+    data, *logs = map(state.get_directory_state, cluster.etcd.directories)
     beside_data = data.real if data.mounted else get_parent(data.real)
     beside_logs = (get_parent(each.real) for each in logs if not is_inside(each.real, data.real))
     for directory in dict.fromkeys((cluster.lock_dir, beside_data, *beside_logs)):

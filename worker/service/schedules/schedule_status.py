@@ -46,7 +46,7 @@ SchedulesById = Mapping[str, tuple[WantedSchedule | None, "ScheduleStatus | None
 async def list_schedule_ids(client: Client, names: ServerNames) -> tuple[str, ...]:
     """List the ids of schedules with these names. The server's list may lag for a moment."""
     schedules = [each async for each in await client.list_schedules(rpc_timeout=RPC_TIMEOUT)]
-    return tuple(sorted(each.id for each in schedules if names.lays(each.id)))
+    return tuple(sorted(each.id for each in schedules if names.owns_schedule(each.id)))
 
 
 async def describe_schedule(client: Client, schedule_id: str) -> ScheduleDescription | None:

@@ -46,10 +46,10 @@ def show_line_breaks(plan: Plan) -> Plan:
 def list_plan_actions(plan: Plan) -> list[PlanSection]:
     """Say what the plan does, and where. Its source, its losses and its steps are described apart."""
     changes, quorum = PlanSection("what changes", plan.changes), PlanSection("the quorum", plan.quorum)
-    shares = plan.chosen.shares
+    node_plans = plan.chosen.shares
     match plan.chosen.runbook:
         case "restore":
-            heading = "at the new site" if any(share.site for share in shares) else "since the backup"
+            heading = "at the new site" if any(node_plan.site for node_plan in node_plans) else "since the backup"
             sections = [PlanSection(heading, plan.changes), describe_restored_hosts(plan)]
         case "replace-member":
             sections = [describe_replacement(plan), quorum]
@@ -64,10 +64,10 @@ def list_plan_actions(plan: Plan) -> list[PlanSection]:
                 PlanSection("what you do by hand", plan.changes),
             ]
         case "freeze" | "thaw":
-            hosts = [describe_frozen_host(plan, share) for share in shares]
+            hosts = [describe_frozen_host(plan, node_plan) for node_plan in node_plans]
             sections = [PlanSection(HOSTS_HEADING, hosts), changes, quorum]
         case "rotate-certificates":
-            renewals = [line for share in shares for line in describe_renewals(share)]
+            renewals = [line for node_plan in node_plans for line in describe_renewals(node_plan)]
             sections = [PlanSection("certificates that are renewed, with their keys", renewals), changes, quorum]
         case _:
             sections = [changes, quorum]
@@ -88,7 +88,7 @@ def describe_restore_source(plan: Plan, now: float) -> list[str]:
         facts = f"{describe_snapshot(snapshot, now)}, etcd {snapshot.etcd_version or 'unknown'}"
         return [f"{'file    ' if plan.chosen.file else 'snapshot'} {facts}", f"sha256 {snapshot.sha256}"]
     if source.scratch is None:
-        runs_on = any(share.etcd.runs_control_plane for share in plan.chosen.shares)
+        runs_on = any(node_plan.etcd.runs_control_plane for node_plan in plan.chosen.shares)
         when = "before the servers are stopped" if runs_on else "after the control plane was stopped"
         return [f"from {source.member}: it answers, and its snapshot is taken {when}"]
     state = f"data kept by {source.operation}" if source.operation else "it does not run"
@@ -106,50 +106,50 @@ def describe_snapshot(snapshot: SnapshotRef, now: float) -> str:
 def describe_restored_hosts(plan: Plan) -> PlanSection:
     """List the hosts; those with the same actions share a line."""
     hosts_by_actions: dict[tuple[str, ...], list[str]] = {}
-    for share in plan.chosen.shares:
-        hosts_by_actions.setdefault(tuple(describe_restore_actions(plan, share)), []).append(name_host(share))
+    for node_plan in plan.chosen.shares:
+        hosts_by_actions.setdefault(tuple(describe_restore_actions(plan, node_plan)), []).append(name_host(node_plan))
     lines: list[str] = []
     for actions, names in hosts_by_actions.items():
         lines += [f"{', '.join(names)}:", *(f"  {each}" for each in actions)]
     return PlanSection(HOSTS_HEADING, lines)
 
 
-def name_host(share: NodePlan) -> str:
-    return f"{share.member} ({share.node.host})"
+def name_host(node_plan: NodePlan) -> str:
+    return f"{node_plan.member} ({node_plan.node.host})"
 
 
-def describe_restore_actions(plan: Plan, share: NodePlan) -> Iterator[str]:
-    if share.site:
-        yield from describe_site_actions(share, share.site)
+def describe_restore_actions(plan: Plan, node_plan: NodePlan) -> Iterator[str]:
+    if node_plan.site:
+        yield from describe_site_actions(node_plan, node_plan.site)
     else:
-        data_dir = share.get_data_dir(plan.operation).live
-        yield f"Quorate stops {', '.join(unit.unit for unit in (share.etcd, *share.control))}."
+        data_dir = node_plan.get_data_dir(plan.operation).live
+        yield f"Quorate stops {', '.join(unit.unit for unit in (node_plan.etcd, *node_plan.control))}."
         yield f"It renames and keeps {data_dir}, and puts the restored data in its place."
-    if tool := share.pushed:
+    if tool := node_plan.pushed:
         origin = "Quorate's machine" if tool.is_local else "the store"
         yield f"temporarily gets {tool.program} {tool.version} from {origin}: {tool.key}"
-    if share.image:
-        yield f"temporarily copied from {share.image}: {', '.join(share.programs)}"
+    if node_plan.image:
+        yield f"temporarily copied from {node_plan.image}: {', '.join(node_plan.programs)}"
 
 
-def describe_site_actions(share: NodePlan, site: SiteMove) -> Iterator[str]:
+def describe_site_actions(node_plan: NodePlan, site: SiteMove) -> Iterator[str]:
     """List every file by name, so that the person who approves knows what a new machine gets."""
-    template = site.get_new_machine(share.member).template
-    certificates = "" if share.etcd.distribution else " and with certificates for them"
+    template = site.get_new_machine(node_plan.member).template
+    certificates = "" if node_plan.etcd.distribution else " and with certificates for them"
     yield f"It gets the files of {template}, with the new addresses{certificates}:"
-    yield from (f"  {show_on_one_line(path)}" for _, path in share.lays)
-    yield f"Quorate puts the restored data into {share.data_dir}."
-    yield f"It starts {', '.join(unit.unit for unit in (share.etcd, *share.control))}."
+    yield from (f"  {show_on_one_line(path)}" for _, path in node_plan.lays)
+    yield f"Quorate puts the restored data into {node_plan.data_dir}."
+    yield f"It starts {', '.join(unit.unit for unit in (node_plan.etcd, *node_plan.control))}."
     if site.stopped_controllers:
         yield f"These stay stopped until `quorate thaw`: {', '.join(site.stopped_controllers)}."
 
 
 def describe_replacement(plan: Plan) -> PlanSection:
-    share = next(share for share in plan.chosen.shares if share.member == get_replaced_member(plan))
+    node_plan = next(node_plan for node_plan in plan.chosen.shares if node_plan.member == get_replaced_member(plan))
     former_id = (plan.chosen.replaced and plan.chosen.replaced.former) or "(no longer listed)"
-    data_dir = share.get_data_dir(plan.operation).live
+    data_dir = node_plan.get_data_dir(plan.operation).live
     lines = [
-        f"{name_host(share)}: {share.etcd.unit} stops; member {former_id} is removed and a learner added;",
+        f"{name_host(node_plan)}: {node_plan.etcd.unit} stops; member {former_id} is removed and a learner added;",
         f"  {data_dir} is renamed and kept, and the data from the other members takes its place",
     ]
     return PlanSection("what happens", [*lines, *plan.changes])
@@ -157,34 +157,34 @@ def describe_replacement(plan: Plan) -> PlanSection:
 
 def describe_laid_files(plan: Plan) -> PlanSection:
     """List every file by name, so that the person who approves knows what the node gets."""
-    (share,) = plan.chosen.shares
-    heading = f"files for {name_host(share)}, from the bundle of {plan.chosen.snapshot.id}"
-    return PlanSection(heading, [path for path, _ in share.lays])
+    (node_plan,) = plan.chosen.shares
+    heading = f"files for {name_host(node_plan)}, from the bundle of {plan.chosen.snapshot.id}"
+    return PlanSection(heading, [path for path, _ in node_plan.lays])
 
 
 def describe_lay_starts(plan: Plan) -> PlanSection:
-    (share,), steps = plan.chosen.shares, {step.key for step in plan.chosen.steps}
-    units = (*((share.etcd,) if "start" in steps else ()), *(share.control if "start-api" in steps else ()))
+    (node_plan,), steps = plan.chosen.shares, {step.key for step in plan.chosen.steps}
+    units = (*((node_plan.etcd,) if "start" in steps else ()), *(node_plan.control if "start-api" in steps else ()))
     return PlanSection("then starts, if it does not run", [unit.unit for unit in units] or ["nothing"])
 
 
-def describe_frozen_host(plan: Plan, share: NodePlan) -> str:
-    units = (share.etcd, *share.control)
-    if share.member in plan.members:  # only the release of held controllers has a step for each member
-        actions = f"{share.etcd.unit} restarts with its controllers"
+def describe_frozen_host(plan: Plan, node_plan: NodePlan) -> str:
+    units = (node_plan.etcd, *node_plan.control)
+    if node_plan.member in plan.members:  # only the release of held controllers has a step for each member
+        actions = f"{node_plan.etcd.unit} restarts with its controllers"
     elif plan.chosen.runbook == "thaw":
         actions = ", ".join(
             f"{unit.unit} {'starts' if unit.before != 'inactive' else 'stays stopped'}" for unit in units
         )
     else:
         actions = f"{', '.join(unit.unit for unit in units)} stop and cannot start until `quorate thaw`"
-    return f"{name_host(share)}: {actions}"
+    return f"{name_host(node_plan)}: {actions}"
 
 
-def describe_renewals(share: NodePlan) -> Iterator[str]:
+def describe_renewals(node_plan: NodePlan) -> Iterator[str]:
     """List the certificates that a node gets anew, with the addresses that the old ones lack."""
-    yield f"{name_host(share)}:"
-    for each in share.renews:
+    yield f"{name_host(node_plan)}:"
+    for each in node_plan.renews:
         adds = f", also for {', '.join(each.adds)}" if each.adds else ""
         yield f"  {each.cert}{adds}, signed with {each.signer.key}"
 

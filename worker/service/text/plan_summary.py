@@ -108,7 +108,7 @@ def format_title(plan: Plan) -> str:
         return f"Replace the member {get_replaced_member(plan)} of {chosen.cluster}"
     if chosen.undeletion:
         return f"Undelete in {chosen.cluster}: {describe_undelete_scope(plan)}"
-    members = join_names([share.member for share in chosen.shares])
+    members = join_names([node_plan.member for node_plan in chosen.shares])
     stepped = join_names(plan.members) if plan.members else "a member"
     return TITLES[chosen.runbook].format(cluster=chosen.cluster, members=members, stepped=stepped)
 
@@ -163,17 +163,17 @@ def list_action_facts(plan: Plan) -> Iterator[PlanFact]:
     chosen = plan.chosen
     match chosen.runbook:
         case "restore":
-            yield PlanFact("state", plan.seen if any(share.site for share in chosen.shares) else ())
+            yield PlanFact("state", plan.seen if any(node_plan.site for node_plan in chosen.shares) else ())
             yield PlanFact("without", [join_names(chosen.without)] if chosen.without else (), True)
             yield PlanFact("declared off", chosen.powered_off, True)
         case "lay":
-            paths = [path for share in chosen.shares for path, _ in share.lays]
+            paths = [path for node_plan in chosen.shares for path, _ in node_plan.lays]
             yield PlanFact("files", [f"{len(paths)} from the bundle of {chosen.snapshot.id}", shorten_names(paths)])
             yield PlanFact("starts", [", ".join(describe_lay_starts(plan).lines)])
         case "thaw":
-            yield PlanFact("nodes", [describe_frozen_host(plan, share) for share in chosen.shares])
+            yield PlanFact("nodes", [describe_frozen_host(plan, node_plan) for node_plan in chosen.shares])
         case "rotate-certificates":
-            renewals = [each for share in chosen.shares for each in share.renews]
+            renewals = [each for node_plan in chosen.shares for each in node_plan.renews]
             added = sorted({address for each in renewals for address in each.adds})
             also = f", also for {', '.join(added)}" if added else ""
             yield PlanFact("renews", [f"{len(renewals)} certificates, with their keys{also}"])
