@@ -2,10 +2,9 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from functools import partial
 
-from activities.backup.tool_upload import ProgramUpload, abandon_dead_uploads, upload_unless_stalled
+from activities.backup.program_upload import ProgramUpload, abandon_dead_uploads, upload_unless_stalled
 from activities.cluster.queries import ask_all
 from activities.engine.audited import AuditedHosts
 from activities.engine.services import Services
@@ -79,27 +78,21 @@ class ImageProgramUpload:
         raise Refusal(f"the store has no trusted {wanted}, and no node has it in an image ({survey.describe()})")
 
     def _store(self, found: ImageProgram, tick: Heartbeat) -> ProgramRecord:
-        ticket, clock = self.ticket, self.services.clock
+        ticket = self.ticket
         command = build_image_read_command(found.image, found.program)
         upload = ProgramUpload(partial(self.services.hosts.read, found.node, command), self.store, tick)
         attempt = f"{ticket.operation}-{ticket.turn}-{ticket.attempt}"
         prefix = format_program_prefix(self.cluster, found)
         # An upload that stalled may have left its object. Without this, every backup would leave another.
-        left = max((each.key for each in self.store.ls(prefix) if each.key.endswith(".zst")), default="")
-        stored = upload.finished(left) or upload.put(f"{prefix}{attempt}.zst")
+        leftover_key = max((each.key for each in self.store.ls(prefix) if each.key.endswith(".zst")), default="")
+        stored = upload.store_program(f"{prefix}{attempt}.zst", leftover_key=leftover_key)
         record = ProgramRecord(
-            key=stored.key,
+            **stored.build_record_fields(ticket.operation, self.services.clock),
             program=found.program,
             version=found.version,
             architecture=found.architecture,
-            size_bytes=stored.program.size_bytes,
-            sha256=stored.program.sha256,
-            stored_bytes=stored.packed.size_bytes,
-            stored_sha256=stored.packed.sha256,
             image=found.image,
             node=found.node.name,
-            operation=ticket.operation,
-            created_at=datetime.fromtimestamp(int(clock.time()), UTC),
         )
         self.store.put(f"{prefix}{attempt}{RECORD_SUFFIX}", (record.sign(self.services.load_key()),), tick)
         return record

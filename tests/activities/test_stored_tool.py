@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 import pytest
 import zstandard
 
-from activities.backup import tool_upload
+from activities.backup import program_upload
 from quorate.backup.restore_tools import (
     NodeTool,
     find_stored_tool,
@@ -91,7 +91,7 @@ def test_hanging_node_prevents_tool_upload_but_not_backup(monkeypatch: pytest.Mo
         yield b""
 
     monkeypatch.setattr(FakeHosts, "read", hanging)
-    monkeypatch.setattr(tool_upload, "POLL_S", 0.01)
+    monkeypatch.setattr(program_upload, "POLL_S", 0.01)
     backup_run.clock = Passing()
     result = backup_run.publish(task)
     over.set()
