@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cache, cached_property, partial
 from itertools import filterfalse
 
 from activities.undelete.former_records import SYSTEM_NAMESPACE_SUFFIX, Records, SelectedRecords
@@ -10,20 +10,18 @@ from activities.undelete.live_objects import LiveObjects
 from quorate.continuous.object_keys import ObjectKey, decode_key, format_object_key, parse_object_key
 from quorate.engine.undeletion import FormerState, ObjectName, Omission, UndeleteChoice, Undeletion, Untouched
 from quorate.etcd.transactions import BATCH_KEYS
-from quorate.kubernetes.encryption import KMS, parse_envelope
+from quorate.kubernetes.encryption import parse_envelope
 from quorate.kubernetes.finished_objects import is_finished
 from quorate.kubernetes.kinds import KubeObject, get_annotations
 from quorate.kubernetes.recreation import RecreatedObject, Recreation
 from quorate.kubernetes.storage_names import REGISTRY_PREFIX
 from quorate.ports import EtcdClient
 from quorate.undelete.comparison import (
-    DEFINITION_KIND,
     LiveState,
     compare_objects,
     drop_orphans,
     index_bound_claims,
     index_objects,
-    is_terminating,
     list_compared_names,
     list_owner_uids,
     name_volume,
@@ -31,6 +29,7 @@ from quorate.undelete.comparison import (
 )
 from quorate.undelete.job_clocks import EXPIRED_REASON, find_expired
 from quorate.undelete.record_keys import SEALED_FIELD, RecordKeys
+from quorate.undelete.record_problems import FormerRecord, find_record_problem
 from quorate.undelete.selection import (
     ACCOUNT_UID,
     build_recreation,
@@ -46,7 +45,6 @@ CREATED_RESOURCES = frozenset(
     {"ipaddresses", "nodes", "persistentvolumes", "pods", "resourceclaims", "services", "volumeattachments"}
 )
 RESOURCES_WITH_MANAGERS = CREATED_RESOURCES | {"persistentvolumeclaims", "serviceaccounts"}
-SEALED_REASON = "no key on the nodes opens its record, so it cannot be created through the API"
 
 
 @dataclass(frozen=True)
@@ -134,29 +132,20 @@ class DeletedRecords:
     ) -> dict[str, str]:
         """Say of each object why the cluster may be unable to read its record; "" if it can."""
         unserved, through_api = set(live.list_unserved(self.objects, present)), set(undeletion.through_api)
-        known_kms_keys, problems = dict[tuple[str, bytes], bool](), dict[str, str]()
+        has_kms_key = cache(partial(has_record_with_kms_key, etcd))
+        problems = dict[str, str]()
         for name in undeletion.creates:
-            key, stored_key = self.parse_key(name), self.get_key(name)
-            former, value = self.objects[name].former, self.records[stored_key].value
-            if name in through_api:  # no API server reads its former record
-                problem = SEALED_REASON if SEALED_FIELD in former else ""
-            else:
-                problem = self.keys.explain_unreadable(key, stored_key, value, former)
-            envelope = parse_envelope(value)
-            if envelope.provider == KMS and not problem:
-                if (kms_key := (envelope.name, envelope.kms_key_id)) not in known_kms_keys:
-                    known_kms_keys[kms_key] = has_record_with_kms_key(etcd, key.resource, *kms_key)
-                problem = "" if known_kms_keys[kms_key] else "no present record shows that the KMS still has its key"
-            if name in unserved or (key.is_custom and not self._is_stored_version(name, key, present)):
-                problem = problem or f"the cluster no longer stores and serves {name.kind} in {name.api_version}"
-            if is_terminating(former) and name not in through_api:
-                problem = problem or "it was already being deleted in this state"
-            problems[name.format_outside(undeletion.namespace)] = problem
+            key = self.get_key(name)
+            record = FormerRecord(name, key, self.parse_key(name), self.records[key].value, self.objects[name].former)
+            problems[name.format_outside(undeletion.namespace)] = find_record_problem(
+                record,
+                self.keys,
+                present,
+                has_kms_key,
+                is_served=name not in unserved,
+                is_written=name not in through_api,
+            )
         return problems
-
-    def _is_stored_version(self, name: ObjectName, key: ObjectKey, present: LiveState) -> bool:
-        definition = present.get(ObjectName("apiextensions.k8s.io/v1", DEFINITION_KIND, "", key.resource))
-        return definition is None or name.api_version.rpartition("/")[2] in definition["status"]["storedVersions"]
 
 
 def is_retained(volume: KubeObject | None) -> bool:

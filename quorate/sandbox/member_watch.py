@@ -11,6 +11,17 @@ BAD_READINGS_MAX = 3  # in a row; a single slow write or an election ends nothin
 STALLED_S = 1.0  # a few fsyncs that take so long together are enough to call a disk slow
 
 
+@dataclass(frozen=True, slots=True)
+class DiskVerdict:
+    """What one reading says about the member's disk."""
+
+    problem: str = ""  # how slow the disk is, if it is slow
+    is_known: bool = True
+
+
+UNKNOWN_DISK = DiskVerdict(is_known=False)
+
+
 @dataclass(slots=True)
 class MemberReadings:
     """The readings so far. Each fsync counts in only one of them, so one slow fsync makes one bad reading."""
@@ -24,33 +35,34 @@ class MemberReadings:
 
     def judge_reading(self, disk: DiskStats | None, statuses: MemberStatuses) -> str:
         """Add a reading, and say why the sandbox has to end; "" if it may go on."""
-        disk_problem = self._judge_disk(disk, statuses[self.placement.member])
+        verdict = self._judge_disk(disk, statuses[self.placement.member])
         leader = find_leader(statuses)
         self.last_disk, self.last_leader_index = disk, leader.raft_index if leader else 0
-        if disk_problem is not None:
-            self.slow_readings = self.slow_readings + 1 if disk_problem else 0
-        if disk_problem and self.slow_readings >= BAD_READINGS_MAX:
-            return disk_problem
+        if verdict.is_known:
+            self.slow_readings = self.slow_readings + 1 if verdict.problem else 0
+        if verdict.problem and self.slow_readings >= BAD_READINGS_MAX:
+            return verdict.problem
         spare_problem = find_spare_problem(self.placement.member, statuses)
         self.needed_readings = self.needed_readings + 1 if spare_problem else 0
         return spare_problem if self.needed_readings >= BAD_READINGS_MAX else ""
 
-    def _judge_disk(self, disk: DiskStats | None, status: EtcdStatus | NoAnswer) -> str | None:
-        """Say how slow the disk is; "" if it is fast, and None if this reading does not tell."""
+    def _judge_disk(self, disk: DiskStats | None, status: EtcdStatus | NoAnswer) -> DiskVerdict:
         if disk is None:
-            return None
+            return UNKNOWN_DISK
         before = self.judged_disk
         if before is None or disk.fsyncs < before.fsyncs:  # the member has restarted
             self.judged_disk = disk
-            return None
+            return UNKNOWN_DISK
         # etcd counts an fsync when it ends. So a disk that hangs shows only as a member that falls behind.
         is_behind = isinstance(status, EtcdStatus) and status.raft_applied < self.last_leader_index
         if is_behind and self.last_disk and self.last_disk.fsyncs == disk.fsyncs:
-            return f"a write to disk does not end in the etcd of {self.placement.member}, which falls behind"
+            return DiskVerdict(
+                f"a write to disk does not end in the etcd of {self.placement.member}, which falls behind"
+            )
         if not can_judge_disk(before, disk):
-            return None
+            return UNKNOWN_DISK
         self.judged_disk = disk
-        return find_disk_problem(self.placement, before, disk)
+        return DiskVerdict(find_disk_problem(self.placement, before, disk))
 
 
 def can_judge_disk(before: DiskStats, now: DiskStats) -> bool:
