@@ -30,7 +30,6 @@ with workflow.unsafe.imports_passed_through():
         select_steady_checks,
     )
     from quorate.drill.verdict import build_drill_result
-    from quorate.engine.decisions import CANCEL_EFFECT_BY_KIND, build_reason_option
     from quorate.engine.recovery_times import Check, CreatedResource, ProbeResult
     from quorate.errors import Refusal
     from quorate.runbooks import lay
@@ -62,7 +61,6 @@ with workflow.unsafe.imports_passed_through():
     )
     from quorate.scenario.fault import HiddenFiles, format_manual_removal
     from quorate.scenario.fields import Stage
-    from quorate.text.released_strings import CANCELLED, encode_decision
     from workflows import timeouts
     from workflows.child_operations import format_error
     from workflows.drill_stages import CHILD_ATTEMPTS, DrillStages
@@ -77,6 +75,9 @@ SANDBOX_CHECK_REASON = "a drill is refused if its sandbox cannot be used"
 
 @workflow.defn(name=RUNBOOK.name)
 class Drill(DrillStages):
+    kind = RUNBOOK.name
+    idle_message = "no fault is active: the drill is starting or about to end"
+
     @workflow.init
     def __init__(self, request: DrillRequest) -> None:
         super().__init__(request)
@@ -130,7 +131,7 @@ class Drill(DrillStages):
             self.work.cancel()
             await asyncio.gather(self.work, return_exceptions=True)
         except asyncio.CancelledError:
-            self.add_observations(stopped=self.cancellation or encode_decision(CANCELLED, "Temporal"))
+            self.add_observations(stopped=self.cancellation)
             self.work.cancel()
             await asyncio.gather(self.work, return_exceptions=True)
         if self.cancelled_by:
@@ -396,20 +397,6 @@ class Drill(DrillStages):
                 estimate = account.estimate(account.ended_before)
                 loss = DataLoss(estimate.least_s, estimate.most_s)
             self.observations = replace(self.observations, lost=loss)
-
-    @workflow.update
-    def cancel(self, actor: str, login: str = "", reason: str = "") -> str:
-        """Stop the drill. Faults are lifted first; the verdict is `stopped`."""
-        assert self.work, "the validator has checked it"
-        self.cancelled_by, self.cancellation = actor, encode_decision(CANCELLED, actor, login=login, reason=reason)
-        self.decision_log.note_decision("cancel", *build_reason_option(reason), actor=actor, login=login)
-        self.work.cancel()
-        return CANCEL_EFFECT_BY_KIND[RUNBOOK.name]
-
-    @cancel.validator
-    def validate_cancel(self, actor: str, login: str = "", reason: str = "") -> None:  # noqa: ARG002 - a validator has the parameters of its Update
-        if self.work is None or self.work.done():
-            raise ApplicationError("no fault is active: the drill is starting or about to end", type=Refusal.kind)
 
 
 def read_last_probe(error: ActivityError, now: float) -> ProbeResult | None:

@@ -20,10 +20,10 @@ with workflow.unsafe.imports_passed_through():
     )
     from quorate.drill.targets import replace_store_endpoint
     from quorate.engine.operation import OperationProgress, OperationResult, StepRecord
+    from quorate.engine.operation_lock import Lock
     from quorate.engine.operation_records import RecordFile
     from quorate.engine.options import LayOptions, ReplacementOptions, RestoreOptions
     from quorate.engine.recovery_times import Check
-    from quorate.engine.runbook import Lock
     from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
     from quorate.runbooks.drill import (
         DRILL_STEPS,
@@ -41,6 +41,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.scenario.fields import Stage
     from quorate.schedule.due_runs import ScheduleSituation
     from workflows import timeouts
+    from workflows.cancellable_work import CancellableWork
     from workflows.child_operations import (
         BOUND_CHILD,
         ChildRequest,
@@ -48,7 +49,6 @@ with workflow.unsafe.imports_passed_through():
         make_operation_id,
         start_child_operation,
     )
-    from workflows.decision_log import DecisionLog
     from workflows.uncancellable import finish_despite_cancel
 
 T = TypeVar("T")
@@ -56,19 +56,17 @@ CHILD_ATTEMPTS = 3
 CONFIRMATION_REASON = "the request of a restore contains the approval of the drill"
 
 
-class DrillStages:
+class DrillStages(CancellableWork):
     """The state of a drill. It is complete before `run`, because an Update may arrive in the very first task."""
 
     def __init__(self, request: DrillRequest) -> None:
+        super().__init__(request.operation, request.cluster)
         self.request = request
         self.turn = 0
         self.observations = DrillObservations(began=0.0)
         self.steps: dict[tuple[str, str], StepRecord] = {}
         self.titles: dict[str, str] = {}
         self.title = DRILL_STEPS[0].title
-        self.work: asyncio.Task[None] | None = None
-        self.cancelled_by = self.cancellation = ""
-        self.decision_log = DecisionLog(request.operation, request.cluster)
         self.bundle_snapshot = ""  # the backup from whose bundle hidden files are laid
 
     def use_request(self, request: DrillRequest) -> None:

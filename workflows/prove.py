@@ -10,9 +10,8 @@ from temporalio.exceptions import ActivityError, ApplicationError
 
 with workflow.unsafe.imports_passed_through():
     from quorate.continuous.changes import Moment
-    from quorate.engine.decisions import CANCEL_EFFECT_BY_KIND, build_reason_option
     from quorate.engine.operation import OperationProgress, StepRecord
-    from quorate.errors import Busy, Corrupt, Failed, Refusal
+    from quorate.errors import Busy, Corrupt, Failed
     from quorate.runbooks.prove import (
         CLEAR_ACTIVITY,
         PROVE_STEPS,
@@ -31,10 +30,9 @@ with workflow.unsafe.imports_passed_through():
         describe_sandbox_leftover,
     )
     from quorate.sandbox.api_server import COUNTED_KINDS
-    from quorate.text.released_strings import CANCELLED, encode_decision
     from workflows import timeouts
+    from workflows.cancellable_work import CancellableWork
     from workflows.child_operations import format_error
-    from workflows.decision_log import DecisionLog
     from workflows.linear import STEP_ATTEMPTS, LinearOperation
     from workflows.uncancellable import finish_despite_cancel
 
@@ -44,17 +42,17 @@ STEPS_BY_KEY = {step.key: step for step in PROVE_STEPS}
 
 
 @workflow.defn(name=RUNBOOK.name)
-class Prove(LinearOperation):
+class Prove(LinearOperation, CancellableWork):
+    kind = RUNBOOK.name
+    idle_message = "there is nothing to remove from the sandbox: the proof is starting or about to end"
     steps = PROVE_STEPS
 
     @workflow.init
     def __init__(self, request: ProveRequest) -> None:
+        super().__init__(request.operation, request.cluster)
         self.task: ProveStepInput = ProveStepInput(request, PROVE_STEPS[0].key, 0)
         self.finished_steps: list[str] = []
         self.has_claim = False
-        self.work: asyncio.Task[str] | None = None
-        self.cancelled_by = self.cancellation = ""
-        self.decision_log = DecisionLog(request.operation, request.cluster)
 
     @workflow.run
     async def run(self, _: ProveRequest) -> ProveResult:
@@ -88,7 +86,7 @@ class Prove(LinearOperation):
         if isinstance(cause, ApplicationError):
             message, kind, details = cause.message, cause.type, cause.details
         else:
-            message, kind, details = self.cancellation or encode_decision(CANCELLED, "Temporal"), Failed.kind, ()
+            message, kind, details = self.cancellation, Failed.kind, ()
         return ApplicationError(
             "; ".join(filter(None, (message, leftovers))), *details, type=kind, non_retryable=True
         )
@@ -220,23 +218,6 @@ class Prove(LinearOperation):
         self.finished_steps = [*(each for each in self.finished_steps if each != key), key]
         self.task = replace(self.task, times={**self.task.times, key: workflow.time()})
         return answer
-
-    @workflow.update
-    def cancel(self, actor: str, login: str = "", reason: str = "") -> str:
-        """Stop. The sandbox is emptied as after any other outcome."""
-        assert self.work, "the validator has checked it"
-        self.cancelled_by, self.cancellation = actor, encode_decision(CANCELLED, actor, login=login, reason=reason)
-        self.decision_log.note_decision("cancel", *build_reason_option(reason), actor=actor, login=login)
-        self.work.cancel()
-        return CANCEL_EFFECT_BY_KIND[RUNBOOK.name]
-
-    @cancel.validator
-    def validate_cancel(self, actor: str, login: str = "", reason: str = "") -> None:  # noqa: ARG002 - a validator has the parameters of its Update
-        if self.work is None or self.work.done():
-            raise ApplicationError(
-                "there is nothing to remove from the sandbox: the proof is starting or about to end",
-                type=Refusal.kind,
-            )
 
     @workflow.query
     def progress(self) -> OperationProgress:

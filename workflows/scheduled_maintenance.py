@@ -7,7 +7,7 @@ from temporalio.exceptions import ActivityError, ChildWorkflowError, WorkflowAlr
 
 with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationResult
-    from quorate.engine.runbook import Lock
+    from quorate.engine.operation_lock import Lock
     from quorate.runbooks.maintain import RUNBOOK
     from quorate.schedule.due_runs import (
         DUE_MAINTENANCE_WORKFLOW,

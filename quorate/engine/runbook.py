@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Protocol
 
+from quorate.engine.operation_lock import Lock, get_lock, moves_backups
+
 if TYPE_CHECKING:  # every command reads this file, and most of them need nothing of these
     from quorate.cluster.state import ClusterState
     from quorate.engine.approved_plan import Step
@@ -29,20 +31,6 @@ class RunbookResult(Protocol):
 
     @property
     def outcome(self) -> str: ...
-
-
-class Lock(StrEnum):
-    """Operations of one cluster with the same lock exclude each other. The value is part of their workflow id.
-
-    A runbook with a name from this list has that lock; all others change nodes and share NODES.
-    """
-
-    NODES = "op"
-    BACKUP = "backup"
-    VERIFY = "verify"
-    PRUNE = "prune"
-    PROVE = "prove"
-    DRILL = "drill"
 
 
 class Judgement(StrEnum):
@@ -127,12 +115,3 @@ class Runbook:
     def get_ending(self, outcome: str) -> Ending:
         """Return the ending with this outcome; an unknown one of a later version counts as failed."""
         return next((each for each in self.endings if each.outcome == outcome), FAILED_ENDING)
-
-
-def get_lock(runbook: str) -> Lock:
-    return next((lock for lock in Lock if lock == runbook), Lock.NODES)
-
-
-def moves_backups(runbook: str) -> bool:
-    """Tell whether its steps read or write whole backups. They have a queue of their own."""
-    return get_lock(runbook) not in {Lock.NODES, Lock.DRILL}

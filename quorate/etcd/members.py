@@ -13,9 +13,6 @@ from quorate.remote.command import Node, build_node
 
 # Members may hold different data after a crash under load (fixed in 3.5.3): etcd's CHANGELOG-3.5.md.
 CORRUPTING_VERSIONS = ("3.5.0", "3.5.1", "3.5.2")
-BUMP_MIN = 1_000_000_000  # etcd's op-guide/recovery.md: a week of less than 1,500 writes a second
-BUMP_MARGIN = 1_000_000
-BUMP_STEP = 10_000_000  # rounding: the plan stays the same while a running cluster goes on writing
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,20 +170,6 @@ def compute_cluster_id(member_ids: Iterable[str]) -> str:
     ids = sorted(int(each, 16) for each in member_ids)
     digest = sha1(b"".join(each.to_bytes(8, "big") for each in ids), usedforsecurity=False).digest()
     return f"{int.from_bytes(digest[:8], 'big'):x}"
-
-
-def compute_revision_bump(snapshot_revision: int, high_water: int) -> int:
-    """Compute how much to add to the snapshot's revision so that no revision is ever served twice."""
-    needed = high_water - snapshot_revision + BUMP_MARGIN
-    amount = max(BUMP_MIN, -(-needed // BUMP_STEP) * BUMP_STEP)
-    assert snapshot_revision + amount > high_water
-    return amount
-
-
-def can_bump_revision(version: str) -> bool:
-    """Whether the version has `--bump-revision`: from 3.4.27, 3.5.10 and 3.6.0 on (their CHANGELOGs)."""
-    major, minor, patch = parse_version(version)
-    return (major, minor) >= (3, 6) or (minor, patch) >= (5, 10) or (minor == 4 and patch >= 27)
 
 
 def parse_version(version: str) -> tuple[int, int, int]:

@@ -20,7 +20,8 @@ from quorate.cluster.state import ClusterState
 from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids, list_gates
 from quorate.engine.plan import Gate
 from quorate.errors import LoginRefused
-from quorate.etcd.members import can_bump_revision, get_minor_version, parse_vendor_version
+from quorate.etcd.members import get_minor_version, parse_vendor_version
+from quorate.etcd.revision_bump import can_bump_revision
 from quorate.etcd.tunable_flags import is_tunable
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster

@@ -35,7 +35,7 @@ from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Outcome, Runbook
 from quorate.errors import BadInput, NoAnswer, Refusal, Unreachable
 from quorate.etcd.data_loss import LossAccount, RestoreSource
-from quorate.etcd.members import compute_revision_bump
+from quorate.etcd.revision_bump import compute_revision_bump
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.controllers.controller_hold import ControllerHold

@@ -16,7 +16,8 @@ from quorate.engine.plan import Gate, HoldChoice, Plan, split_gates
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import NoAnswer
 from quorate.etcd.consistency_checks import find_wrong_revision
-from quorate.etcd.members import can_bump_revision, compute_cluster_id, compute_member_id, compute_revision_bump
+from quorate.etcd.members import compute_cluster_id, compute_member_id
+from quorate.etcd.revision_bump import can_bump_revision, compute_revision_bump
 from quorate.node.facts.probe import DirectoryState, NodeState, PathState, UnitState, parse_probe_output
 from quorate.restore.canary_writes import (
     PUTS_MAX,

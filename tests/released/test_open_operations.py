@@ -20,9 +20,9 @@ from activities.streams.compression import decompress_zstd
 from quorate.converge import Receipt
 from quorate.engine.approval import APPROVAL_NAMESPACE, check_passkey_origin
 from quorate.engine.operation import Hold, HoldResolution, OperationResult
+from quorate.engine.operation_lock import Lock
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import HoldChoice, Plan
-from quorate.engine.runbook import Lock
 from quorate.engine.undeletion import UndeletedObjects
 from quorate.errors import NotApproved
 from quorate.runbooks.adopt import PLAN_FILE, TAKEN_FILE, NodeTraces, find_adoption_point, parse_claim

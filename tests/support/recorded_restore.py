@@ -11,9 +11,9 @@ from activities.adapters.local.audit_files import FileJournals
 from activities.engine.record_writer import RecordWriter
 from quorate.converge import Receipt
 from quorate.engine.operation import OperationProgress, OperationRequest, StepRecord
+from quorate.engine.operation_lock import Lock
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
-from quorate.engine.runbook import Lock
 from quorate.engine.step_input import NodeStepInput
 from quorate.operation_ids import format_operation_id
 from tests.support.console import RunningConsole

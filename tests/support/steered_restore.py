@@ -11,8 +11,8 @@ from temporalio.service import RPCError
 from activities.engine.record_writer import RecordWriter
 from quorate.engine.approval import format_expiry
 from quorate.engine.operation import OperationRequest
+from quorate.engine.operation_lock import Lock
 from quorate.engine.options import RestoreOptions
-from quorate.engine.runbook import Lock
 from quorate.inventory.people import Approval
 from tests.support.console import RunningConsole, run_console
 from tests.support.demo_cluster import inventory

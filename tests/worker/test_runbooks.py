@@ -74,6 +74,7 @@ def test_every_workflow_has_a_runbook_page_and_vice_versa() -> None:
         "rolling-operation",
         "timeouts",
         "uncancellable",
+        "cancellable-work",
         "decision-log",
         "child-operations",
         "drill-stages",

@@ -18,7 +18,7 @@ from activities.cluster.survey import has_leader
 from activities.engine.store_wrappers import TimeLimitedStore
 from quorate.backup.catalogue import select_manifests
 from quorate.backup.cluster_listing import list_cluster_objects
-from quorate.engine.runbook import get_lock
+from quorate.engine.operation_lock import get_lock
 from quorate.errors import Busy, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus, build_etcd_target
 from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult

@@ -4,7 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from quorate.engine.runbook import Lock, Runbook, get_lock, moves_backups
+from quorate.engine.operation_lock import Lock, get_lock, moves_backups
+from quorate.engine.runbook import Runbook
 from quorate.runbooks import find_runbook
 
 if TYPE_CHECKING:  # it would delay the start of an operation

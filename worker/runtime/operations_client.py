@@ -33,7 +33,8 @@ from temporalio.runtime import Runtime, TelemetryConfig
 from temporalio.service import RPCError, RPCStatusCode
 
 from quorate.advice import NO_ADVICE, Advice, advise, decode_advice
-from quorate.engine.runbook import Lock, RunbookResult, get_lock, moves_backups
+from quorate.engine.operation_lock import Lock, get_lock, moves_backups
+from quorate.engine.runbook import RunbookResult
 from quorate.errors import (
     BadInput,
     Busy,

@@ -12,9 +12,10 @@ from pydantic import ValidationError
 from activities.private_directory import make_private_directory
 from quorate.comparison.descriptions import Regression
 from quorate.engine.operation import OperationResult
+from quorate.engine.operation_lock import Lock, get_lock
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.record_layout import CLUSTER_FILE
-from quorate.engine.runbook import Lock, Outcome, get_lock
+from quorate.engine.runbook import Outcome
 from worker.state.record_names import list_record_names
 
 CLOSED_DIRECTORY = "regressions"  # in the state directory; a file for each operation, a line for each closed entry

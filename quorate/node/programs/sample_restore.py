@@ -5,7 +5,7 @@ import gzip
 import shlex
 
 from quorate.database.sample_snapshot import build_sample_snapshot
-from quorate.etcd.members import BUMP_MIN, can_bump_revision
+from quorate.etcd.revision_bump import BUMP_MIN, can_bump_revision
 from quorate.node.data.data_directory import NodeClaim, RestoreCommand
 from quorate.node.data.directory_swap import DirectoryOwnership
 from quorate.node.facts.probe import NodeState

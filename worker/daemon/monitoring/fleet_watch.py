@@ -11,7 +11,7 @@ from quorate.backup.catalogue import BackupIndex
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.member_polls import MemberStatuses, fingerprint_members
 from quorate.drill.coverage import DrillCoverage
-from quorate.engine.runbook import Lock, get_lock
+from quorate.engine.operation_lock import Lock, get_lock
 from quorate.errors import Failed, QuorateError
 from quorate.etcd.data_loss import LossEstimate
 from quorate.monitoring.obstacles import BackupObstacle

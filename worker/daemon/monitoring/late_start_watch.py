@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from quorate.comparison.descriptions import describe_difference
 from quorate.comparison.regressions import Difference, Verdict
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.engine.runbook import Lock, get_lock
+from quorate.engine.operation_lock import Lock, get_lock
 from quorate.monitoring.metrics import RunOutcome
 from quorate.monitoring.notifications import WHY_MAX, WORSE_OUTCOME, Notification
 from worker.runtime.open_regressions import START_S, build_observer, close_mended, select_due

@@ -28,7 +28,7 @@ from quorate.diagnosis.remedy_guards import (
 from quorate.diagnosis.remedy_wait import RemedyWait
 from quorate.engine.gates import list_gates
 from quorate.engine.operation import OperationRequest
-from quorate.engine.runbook import Lock
+from quorate.engine.operation_lock import Lock
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, build_etcd_target
 from quorate.inventory.models import Cluster

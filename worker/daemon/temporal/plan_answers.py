@@ -10,9 +10,9 @@ from temporalio import activity
 
 from quorate.engine.before_and_after import LOOK_S
 from quorate.engine.operation import OperationError
+from quorate.engine.operation_lock import Lock
 from quorate.engine.plan import Plan
 from quorate.engine.plan_query import ANSWER_ACTIVITY, PlanAnswer, PlanQuery
-from quorate.engine.runbook import Lock
 from quorate.errors import QuorateError, Refusal
 from quorate.runbooks import get_runbook
 from worker.daemon.temporal.admission import AdmissionActivity

@@ -10,8 +10,9 @@ from typing import Any, cast
 from temporalio.client import WorkflowQueryFailedError
 from temporalio.service import RPCError
 
+from quorate.engine.operation_lock import get_lock
 from quorate.engine.plan import Plan
-from quorate.engine.runbook import Outcome, get_lock
+from quorate.engine.runbook import Outcome
 from worker.runtime.operations_client import STATUS_TIMEOUT, OperationRun, OperationsClient, OperationStatus
 from worker.service.health.fleet import Fleet
 from worker.service.operations.operations_list import read_time_span

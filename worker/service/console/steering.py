@@ -12,8 +12,8 @@ from quorate.advice import Advice, advise
 from quorate.engine.approval import APPROVAL_NAMESPACE, find_browser_refusal, format_expiry
 from quorate.engine.decisions import CANCEL_EFFECT_BY_KIND, describe_consequence
 from quorate.engine.operation import GivenApproval, describe_cancel, find_approval_refusal
+from quorate.engine.operation_lock import get_lock
 from quorate.engine.plan import HoldChoice
-from quorate.engine.runbook import get_lock
 from quorate.errors import BadInput, NotApproved, Refusal, Unreachable
 from quorate.passkeys import PasskeyAssertion, build_challenge, find_passkey_signer, is_passkey_for
 from quorate.ports import SignatureVerifier

@@ -51,7 +51,7 @@ async def start_after_own_backup(
         try:
             return await client.start_operation(kind, request)
         except Busy:
-            from quorate.engine.runbook import get_lock  # these would delay every start
+            from quorate.engine.operation_lock import get_lock  # these would delay every start
             from quorate.schedule.due_runs import FOLLOWER_ACTOR, SCHEDULE_ACTOR
 
             holder = await client.read_latest_run(client.names.workflow(request.cluster, get_lock(kind)))
