@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, TypeVar
@@ -28,7 +27,7 @@ from quorate.node.facts.endpoint_pods import build_endpoint_pod_listing
 from quorate.node.facts.file_listing import parse_file_listing
 from quorate.node.facts.probe import Probe
 from quorate.node.flags.flag_edit import build_newer_file_query, build_settings_listing
-from quorate.node.flags.k3s_arguments import build_config_listing, find_config_path, get_added_path
+from quorate.node.flags.k3s_arguments import build_added_path_query, build_config_listing, find_config_path
 from quorate.node.speed_test import RoundTrips, build_network_test, parse_network_test
 from quorate.node.supervision.supervised_processes import build_process_probe, get_etcd_process
 from quorate.ports import ApiServerClient, EtcdClients, ReleaseFiles, RemoteNodes
@@ -138,7 +137,7 @@ class RollingSurveyor:
                 unit_files = parse_file_listing(self._read(case, name, listing))
                 config = find_config_path(unit_files)
                 texts = parse_file_listing(self._read(case, name, build_config_listing(config))) | unit_files
-                added_files[name] = get_added_path(config)
+                added_files[name] = self._read(case, name, build_added_path_query(config)).rstrip("\n")
             else:
                 texts = parse_file_listing(self._read(case, name, build_settings_listing(case.get_unit(name))))
             files[name, process] = texts
@@ -223,8 +222,11 @@ class RollingSurveyor:
         plan = planner(request)
         verbs = {step.verb for step in plan.chosen.steps}
         if not plan.refusals and RECORD_STEP.verb in verbs:
-            with suppress(*(Unreachable,) * (DISARM_STEP.verb in verbs)):  # under NOSPACE no API server may answer
+            try:
                 self._ask_any_api(request, require_kubeadm_rights)
+            except Unreachable:
+                if DISARM_STEP.verb not in verbs:  # under NOSPACE no API server may answer
+                    raise
         return plan
 
     def _ask_api(self, case: RollingContext, ask: Callable[[ApiServerClient], T]) -> T | None:

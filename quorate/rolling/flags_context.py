@@ -23,7 +23,7 @@ class FlagsContext(RollingContext):
     outdated: frozenset[str] = frozenset()  # members whose configuration file is newer than their process
 
     @property
-    def values(self) -> dict[str, str]:
+    def requested_values(self) -> dict[str, str]:
         return dict(self.request.options.flags)
 
     @property
@@ -42,9 +42,8 @@ class FlagsContext(RollingContext):
         approved = next((each.detail.serving for each in steps if each.detail and each.detail.serving), ())
         return approved if set(approved) == set(names) else names
 
-    @property
-    def edits(self) -> dict[str, SettingsEdit]:
-        """The edit of each member that needs a restart, in their order."""
+    def plan_edits(self) -> dict[str, SettingsEdit]:
+        """Plan the edit of each member that needs a restart, in their order."""
         edits = {name: self._plan_edit(name) for name in self.serving if name in self.seen.reachable}
         return {name: each for name, each in edits.items() if each.flags}
 
@@ -59,7 +58,7 @@ class FlagsContext(RollingContext):
     def spell_values(self, name: str) -> dict[str, str]:
         flags = self.get_unit(name).flags
         in_file = CONFIG_FILE_FLAG in flags or name in self.added_files
-        return spell_flags(self.values, self.get_version(name), flags, in_file=in_file)
+        return spell_flags(self.requested_values, self.get_version(name), flags, in_file=in_file)
 
     def get_future_flags(self, name: str) -> dict[str, str]:
         return self.get_unit(name).flags | self.spell_values(name)
@@ -68,7 +67,7 @@ class FlagsContext(RollingContext):
         return get_quota_bytes(self.settings, self.seen, name, self.get_node(name))
 
     def get_future_quota_bytes(self, name: str) -> int:
-        return int(self.values.get(QUOTA_FLAG, 0)) or self.get_present_quota_bytes(name)
+        return int(self.requested_values.get(QUOTA_FLAG, 0)) or self.get_present_quota_bytes(name)
 
     def _plan_edit(self, name: str) -> SettingsEdit:
         """A flag is left out only if both the process and its files have the value."""

@@ -29,27 +29,27 @@ def check_values(case: FlagsContext) -> str:
 
 def list_value_problems(case: FlagsContext, name: str) -> Iterator[str]:
     version, flags = case.get_version(name), case.get_future_flags(name)
-    for flag in case.values:
+    for flag in case.requested_values:
         if parse_vendor_version(version) < (since := TUNABLE_FLAGS[flag].since):
             yield f"etcd {version} does not have {flag}; it came with {'.'.join(map(str, since))}"
-    if case.values.keys().isdisjoint({RETENTION_FLAG, MODE_FLAG}):
+    if case.requested_values.keys().isdisjoint({RETENTION_FLAG, MODE_FLAG}):
         return
     retention, counts_revisions = flags.get(RETENTION_FLAG, "0"), flags.get(MODE_FLAG) == "revision"
     had_revisions = case.get_unit(name).flags.get(MODE_FLAG) == "revision"
-    if counts_revisions != had_revisions and RETENTION_FLAG not in case.values and retention.strip("0hms"):
+    if counts_revisions != had_revisions and RETENTION_FLAG not in case.requested_values and retention.strip("0hms"):
         yield f"another {MODE_FLAG} changes the meaning of {RETENTION_FLAG}={retention}: set both"
     elif counts_revisions and not retention.isdigit() and retention.strip("0hms"):
         yield f"with {MODE_FLAG}=revision, {RETENTION_FLAG} is a number of revisions, not {retention}"
     elif not counts_revisions and retention.isdigit() and int(retention):
         yield f"etcd takes {RETENTION_FLAG}={retention} as hours: write {retention}h, or set {MODE_FLAG}=revision"
-    elif retention.isdigit() and RETENTION_FLAG in case.values and name in case.added_files:
+    elif retention.isdigit() and RETENTION_FLAG in case.requested_values and name in case.added_files:
         yield f"the etcd of K3s rejects a plain number: give {RETENTION_FLAG} a unit, as in 1h or 0s"
 
 
 def check_timeouts(case: FlagsContext) -> str:
     """Refuse what etcd refuses: on each member, the election timeout has to last five heartbeats."""
     found: dict[tuple[int, int], list[str]] = {}
-    for name in case.serving if case.values.keys() & DEFAULT_TIMEOUTS_MS else ():
+    for name in case.serving if case.requested_values.keys() & DEFAULT_TIMEOUTS_MS else ():
         flags = DEFAULT_TIMEOUTS_MS | case.get_future_flags(name)
         heartbeat, election = flags[HEARTBEAT_FLAG], flags[ELECTION_FLAG]
         if heartbeat.isdigit() and election.isdigit() and int(election) < HEARTBEATS_MIN * int(heartbeat):
@@ -63,7 +63,7 @@ def check_timeouts(case: FlagsContext) -> str:
 
 def check_quota_size(case: FlagsContext) -> str:
     """Refuse a quota that the database fills. Under NOSPACE that holds for the present one too."""
-    if QUOTA_FLAG not in case.values and not case.nospace:
+    if QUOTA_FLAG not in case.requested_values and not case.nospace:
         return ""
     full = [
         (each.db_bytes, quota_bytes, name)

@@ -47,7 +47,7 @@ AT_ONCE_LOSSES = (
 def plan_set_flags(case: FlagsContext) -> Plan:
     """Plan the restarts; Refusal if everything has the values already."""
     gates = tuple(list_gates(AT_ONCE_GATES if case.restarts_at_once else FLAGS_GATES, case))
-    edits, recorded = case.edits, list_recorded_flags(case)
+    edits, recorded = case.plan_edits(), list_recorded_flags(case)
     if not (edits or case.nospace or gates or (recorded and case.kubeadm_config)):
         raise Refusal("nothing to do: every member runs with these values")
     members = (each for each in case.members if each.name in case.serving and each.name in case.seen.reachable)
@@ -70,7 +70,7 @@ def list_flag_steps(case: FlagsContext, edits: dict[str, SettingsEdit], recorded
         yield from (assign_step(CHECK_STEP, name, each) for name, each in details.items())
     else:
         yield from (assign_step(SWITCH_STEP, name, each) for name, each in details.items())
-    if case.nospace or QUOTA_FLAG in case.values:  # a full database may raise the alarm before its turn
+    if case.nospace or QUOTA_FLAG in case.requested_values:  # a full database may raise the alarm before its turn
         yield replace(CLEAR_ALARM_STEP, detail=detail)
     if recorded:
         yield replace(RECORD_STEP, detail=replace(detail, edit=SettingsEdit((), tuple(recorded.items()))))
@@ -124,8 +124,8 @@ def warn_of_old_names(recorded: dict[str, str]) -> Iterator[str]:
 
 def announce_values(case: FlagsContext, recorded: dict[str, str]) -> Iterator[Announcement]:
     yield from (Announcement(Kind.KUBEADM, name=f"{ETCD_ARGUMENTS_FIELD}.{flag}") for flag in recorded)
-    if QUOTA_FLAG in case.values:
-        yield Announcement(Kind.QUOTA, new=case.values[QUOTA_FLAG])
+    if QUOTA_FLAG in case.requested_values:
+        yield Announcement(Kind.QUOTA, new=case.requested_values[QUOTA_FLAG])
 
 
 RUNBOOK = Runbook(

@@ -4,6 +4,7 @@ import os
 import subprocess
 import time
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 import yaml
@@ -14,10 +15,11 @@ from quorate.etcd.space_usage import choose_larger_quota
 from quorate.etcd.tunable_flags import parse_assignments
 from quorate.kubernetes.kubeadm_fields import RunningImages, correct_etcd_arguments
 from quorate.kubernetes.kubeadm_record import read_etcd_arguments, set_etcd_arguments
+from quorate.node.facts.file_listing import parse_file_listing
 from quorate.node.facts.probe import UnitState
 from quorate.node.flags.flag_edit import build_newer_file_query, plan_changes
 from quorate.node.flags.installers import find_installer
-from quorate.node.flags.k3s_arguments import find_config_path
+from quorate.node.flags.k3s_arguments import build_added_path_query, build_config_listing, find_config_path
 from quorate.rolling.flags_context import FlagsContext
 from quorate.runbooks.set_flags import plan_set_flags
 from tests.support.demo_cluster import LIVE
@@ -202,6 +204,23 @@ def test_k3s_gets_only_the_entries_that_reach_its_etcd():
     assert edited["/k3s.service"] == texts["/k3s.service"].replace("=3", "=9")
     assert yaml.safe_load(edited["/c.d/z"]) == {"etcd-arg+": ["snapshot-count=9", "log-level=9"]}
     assert edit.apply(texts | edited) == {}
+
+
+def test_second_change_keeps_the_flags_of_the_first_below_a_linked_directory(tmp_path):
+    (tmp_path / "real").mkdir()
+    (tmp_path / "link").symlink_to("real")
+    config = f"{tmp_path}/link/config.yaml"
+    for flags in ({"snapshot-count": "9"}, {"log-level": "warn"}):
+        listing, added = (
+            subprocess.check_output(each(config).argv, text=True)
+            for each in (build_config_listing, build_added_path_query)
+        )
+        texts = parse_file_listing(listing)
+        for path, text in plan_changes(texts, flags, running={}, added_file=added.rstrip()).apply(texts).items():
+            Path(path).parent.mkdir(exist_ok=True)
+            Path(path).write_text(text)
+    (file,) = Path(f"{config}.d").iterdir()
+    assert yaml.safe_load(file.read_text()) == {"etcd-arg+": ["snapshot-count=9", "log-level=warn"]}
 
 
 @pytest.mark.parametrize(

@@ -34,8 +34,9 @@ def build_config_listing(config: str) -> Command:
     return Command(("sh", "-c", script, "settings", config))
 
 
-def get_added_path(config: str) -> str:
-    return f"{config}.d/{ADDED_FILE}"
+def build_added_path_query(config: str) -> Command:
+    """Print the real path of the added file, by which a listing names it. It need not exist yet."""
+    return Command(("readlink", "-m", "--", f"{config}.d/{ADDED_FILE}"))
 
 
 def find_arguments(texts: Mapping[str, str], flag: str) -> dict[str, list[re.Match[str]]]:
