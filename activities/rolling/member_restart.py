@@ -140,7 +140,7 @@ def restart_other_etcd(other: RollingCluster, *, undoes: bool) -> None:
         return  # it still runs with the former files
     if not begun:
         other.settle(0.0)
-    elif undoes and len(other.shares) > 2:
+    elif undoes and len(other.node_plans) > 2:
         other.without(name).settle(0.0)
     restart_process(other, restart, tuple[Command, ...])
     other.settle(0.0)

@@ -139,7 +139,7 @@ def remove_member(cluster: RollingCluster, member_id: str) -> None:
 
 def dial_member(cluster: RollingCluster) -> None:
     test = build_network_test(cluster.task.detail.urls, connections=3)
-    for name in cluster.without(cluster.task.member).shares:
+    for name in cluster.without(cluster.task.member).node_plans:
         for address, trips in parse_network_test(cluster.read_output(name, test)).items():
             if not trips.open:
                 raise Refusal(f"{name} cannot connect to {address}; the cluster was not told this address")
