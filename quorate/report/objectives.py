@@ -29,6 +29,14 @@ COMMAND_SENTENCES = {  # outcomes of commands that do their work themselves; all
 }
 
 NOT_COUNTED = "not counted: the drill did not prove what it was meant to prove"
+JUDGEMENT_SIGNS = {
+    Judgement.PASSED: ("✓", "good"),
+    Judgement.FINDINGS: ("!", "warn"),
+    Judgement.FAILED: ("✕", "bad"),
+    Judgement.STOPPED: ("■", "bad"),
+    Judgement.NOTHING: ("=", "warn"),
+    Judgement.OPEN: ("…", "warn"),
+}
 
 
 def judge_outcome(kind: str, outcome: str, findings: Sequence[object]) -> Judgement:

@@ -18,8 +18,7 @@ from quorate.audit import canonical_json
 from quorate.errors import Corrupt, NotApproved
 from quorate.ports import KeySigner, SignatureVerifier
 from quorate.report.document import REPORT_ADAPTER, Report, ReportVerdict, encode_report
-from quorate.report.formats import render_report
-from quorate.report.html_markup import build_tag
+from quorate.report.markdown import render_markdown
 from quorate.ssh_signatures import format_fingerprint, format_signature, parse_signature
 
 REPORT_NAMESPACE = "quorate-report"
@@ -65,10 +64,7 @@ def seal_report(report: Report, form: str, signing: KeySigner, back_path: str = 
 
     A page that the console shows links to `back_path`. The seal covers that link too.
     """
-    head, tail = split_rendered_report(report, form)
-    if back_path and form == "html":
-        link = build_tag("nav", build_tag("a", "Back to the operation", href=back_path))
-        head = head.replace("<body>", f"<body>{link}", 1)
+    head, tail = split_rendered_report(report, form, back_path)
     around = hash_seal_surroundings(head, tail)
     data: dict[str, Any] = {"form": form, "around": around}
     if form in SHORT_FORMS:
@@ -83,12 +79,15 @@ def build_report_summary(report: Report) -> ReportSummary:
     return ReportSummary(report.operation, report.title, report.verdict, report.sealed_by)
 
 
-def split_rendered_report(report: Report, form: str) -> tuple[str, str]:
+def split_rendered_report(report: Report, form: str, back_path: str = "") -> tuple[str, str]:
     """Return the text before and after the seal; the seal's delimiters belong to that text."""
-    (begin, end), text = SEAL_MARKS_BY_FORM[form], render_report(report, form)
+    begin, end = SEAL_MARKS_BY_FORM[form]
     if form == "html":
-        head, body, tail = text.rpartition("</body>")
+        from quorate.report.html_page import render_html_page  # noqa: PLC0415 - only HTML needs Jinja
+
+        head, body, tail = render_html_page(report, back_path).rpartition("</body>")
         return f"{head}{begin}", f"{end}{body}{tail}"
+    text = render_markdown(report) if form == "md" else ""  # JSON has no text beside the document
     return f"{text}{begin}", f"{end}\n"
 
 

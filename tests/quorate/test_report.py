@@ -13,6 +13,7 @@ from quorate.engine.recovery_times import TIME_DEFINITIONS, Check, CreatedResour
 from quorate.engine.runbook import Judgement
 from quorate.monitoring.metrics import list_outcomes
 from quorate.report.builder import build_report
+from quorate.report.chart_layout import CHART_LEFT, CHART_WIDTH
 from quorate.report.compliance import SECTION_HEADINGS
 from quorate.report.document import REPORT_ADAPTER, Deviation, Report, encode_report
 from quorate.report.html_page import render_html_page
@@ -20,7 +21,6 @@ from quorate.report.html_style import PAGE_STYLE
 from quorate.report.input import CANARY_LEASE, ReportInput, get_recovery_times
 from quorate.report.markdown import render_markdown
 from quorate.report.objectives import build_compared_operation, judge_outcome
-from quorate.report.svg_charts import CHART_LEFT, CHART_WIDTH
 from quorate.report.trends import build_trends
 from quorate.runbooks import get_runbook
 from quorate.runbooks.drill import DataLoss
@@ -111,6 +111,15 @@ class TestPage:
         assert {key for key, _ in bad.attributes} <= {key for key, _ in plain.attributes}
         assert "<script" not in render_html_page(report) and "<img" not in render_html_page(report)
         assert "alert(1)" in bad.text
+
+    def test_html_report_escapes_link_to_console(self) -> None:
+        seen = Seen(render_html_page(report_of_drill(drill_result()), HOSTILE))
+        assert ("href", HOSTILE.replace("\u202e", "\\u202e")) in seen.attributes
+        assert not {"script", "img"} & set(seen.tags)
+
+    def test_html_report_keeps_template_syntax_and_line_breaks_of_external_text(self) -> None:
+        name = "{{ 7 * 7 }}\n{% raw %} it's &#39; &#34;"
+        assert name in Seen(render_html_page(replace(report_of_drill(drill_result()), title=name))).text
 
     def test_report_shows_invisible_characters_by_code_point(self) -> None:
         for rendered in (render_html_page(hostile()), render_markdown(hostile())):

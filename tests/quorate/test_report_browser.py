@@ -6,9 +6,8 @@ from pathlib import Path
 import pytest
 
 from deploy.lab.chromium import Chromium, make_chromium
-from quorate.report.html_markup import build_tag
+from quorate.report.html_page import TEMPLATES
 from quorate.report.html_style import PAGE_STYLE
-from quorate.report.svg_charts import draw_patterns, draw_time_shares
 from tests.support.sample_reports import REPORTS, make_file
 
 pytestmark = pytest.mark.server
@@ -93,7 +92,8 @@ def test_html_report_prints_on_a4(chromium: Chromium, site: Path, name: str) -> 
 
 def test_report_patterns_are_distinguishable_in_grey(chromium: Chromium, site: Path) -> None:
     """What a printer without colours makes of it."""
-    drawn = build_tag("body", draw_patterns(), draw_time_shares(1.0, 1.0))
+    source = "{% import 'charts.html' as chart %}<body>{{ chart.patterns() }}{{ chart.time_shares(1.0, 1.0) }}</body>"
+    drawn = TEMPLATES.from_string(source).render()
     (site / "grey.html").write_text(f"<!doctype html><style>{PAGE_STYLE}</style>{drawn}")
     chromium.run(f"--print-to-pdf={site / 'grey.pdf'}", (site / "grey.html").as_uri(), profile=site / "profile")
     chromium.program("pdftoppm", "-gray", "-r", "144", "-singlefile", str(site / "grey.pdf"), str(site / "grey"))

@@ -29,11 +29,12 @@ from quorate.errors import BadInput, Corrupt
 from quorate.inventory.parser import parse_inventory
 from tests.support.demo_cluster import INVENTORY
 from tests.support.manifests import BACKUP_TIME
+from tests.support.repository import ROOT
 from worker.__main__ import run_command_line
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
 from worker.service.kit.archive import export_kit, list_kept_tools, open_kit
-from worker.service.kit.wheels import build_wheel
+from worker.service.kit.wheels import PACKAGES, build_wheel
 
 pytestmark = pytest.mark.server  # slow: each packs all that is installed
 DAY_S = 86400.0
@@ -117,6 +118,15 @@ class TestExport:
         brought = {name.split("-")[0] for name in found if name.startswith("wheels/")}
         assert {"wheels/quorate", "wheels/botocore", "wheels/temporalio", "wheels/pydantic_core"} <= brought
         assert "wheels/pytest" not in brought
+
+    def test_wheel_in_kit_contains_every_template(self, site: Site) -> None:
+        (wheel,) = (
+            data for name, data in inside(site.root / "kit.zip").items() if name.startswith("wheels/quorate-")
+        )
+        templates = {path.relative_to(ROOT).as_posix() for name in PACKAGES for path in (ROOT / name).rglob("*.html")}
+        with zipfile.ZipFile(io.BytesIO(wheel)) as archive:
+            assert "quorate/report/templates/report.html" in templates
+            assert templates <= set(archive.namelist())
 
     def test_kit_has_signed_tools_only_and_a_cluster_named_tools_does_not_spoil_them(self, tmp_path: Path) -> None:
         site = Site(tmp_path)

@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.demo_cluster import INVENTORY
 from tests.support.loaded_modules import list_loaded_modules
+from tests.support.sample_reports import GOLDEN
 
 ROOT = Path(__file__).parents[2]
 KNOW_STORE_KINDS = ("quorate/inventory/stores.py", "activities/adapters/stores/")
@@ -69,3 +70,10 @@ def test_command_loads_no_needless_module(tmp_path: Path, command: str, needed: 
     (record / "outcome.json").write_text('{"outcome": "passed"}')
     loaded = list_loaded_modules(config, command)
     assert loaded & {needed, *needless, *DAEMON_MODULES, "rich"} == {needed}
+
+
+def test_unchanged_html_report_is_verified_without_jinja(tmp_path: Path) -> None:
+    config = tmp_path / "quorate.yaml"
+    config.write_text(INVENTORY.format(state=tmp_path, store=tmp_path))
+    loaded = list_loaded_modules(config, f"report verify {GOLDEN / 'drill.html'}")
+    assert loaded & {"quorate.report.seal", "jinja2", "markupsafe"} == {"quorate.report.seal"}

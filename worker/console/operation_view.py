@@ -18,9 +18,8 @@ from quorate.engine.plan import Plan
 from quorate.engine.runbook import Outcome
 from quorate.errors import QuorateError
 from quorate.report.audit_acts import count_attempts, read_recorded_acts
-from quorate.report.html_elements import JUDGEMENT_SIGNS
 from quorate.report.input import get_operation_title
-from quorate.report.objectives import explain_outcome, judge_outcome
+from quorate.report.objectives import JUDGEMENT_SIGNS, explain_outcome, judge_outcome
 from quorate.text.released_strings import CANCELLED, format_actor, parse_decision
 from quorate.undelete.rejections import cut_after_denial
 from worker.console.step_rows import PhaseRow, StepRow, build_recorded_progress, list_phase_rows, list_step_rows

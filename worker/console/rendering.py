@@ -1,4 +1,4 @@
-"""The templates, and what they may call. Every value is escaped, and its invisible characters are shown."""
+"""The console's templates, and what they may call."""
 
 import re
 import time
@@ -7,11 +7,10 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import Literal
 
-import jinja2
 from markupsafe import Markup
 
 from quorate.advice import advise, split_comment
-from quorate.report.html_markup import SafeMarkup
+from quorate.report.html_environment import build_environment
 from quorate.text.control_characters import show_invisible
 from quorate.text.quantities import format_seconds, format_size
 from quorate.text.released_strings import mark_decision, mark_unproved
@@ -34,14 +33,6 @@ STATE_MARK = Markup('<span class="mark {}"><span class="sign" aria-hidden="true"
 def render_state_mark(word: str, tone: str = "") -> Markup:
     tone = tone or TONE_BY_WORD.get(word.lower(), "note")
     return STATE_MARK.format(tone, SIGN_BY_TONE[tone], show_invisible(word))
-
-
-def prepare_value(value: object) -> object:
-    if isinstance(value, Markup):
-        return value
-    if isinstance(value, SafeMarkup):
-        return Markup(value)  # noqa: S704 - the reports' builder has escaped all text in it
-    return show_invisible(str(value))
 
 
 def render_prose(text: str) -> Markup:
@@ -77,32 +68,17 @@ def format_page_time(moment: datetime | float) -> str:
     return f"{moment:%H:%M:%S}Z" if moment.date() == datetime.now(UTC).date() else f"{moment:%Y-%m-%d %H:%M:%S}Z"
 
 
-def build_environment() -> jinja2.Environment:
-    """Read all templates at once, so that an upgrade of the files does not change the daemon that runs."""
-    files = Path(__file__).with_name("templates").glob("*.html")
-    environment = jinja2.Environment(
-        loader=jinja2.DictLoader({path.name: path.read_text("utf-8") for path in files}),
-        autoescape=True,
-        undefined=jinja2.StrictUndefined,
-        finalize=prepare_value,
-        trim_blocks=True,
-        lstrip_blocks=True,
-        auto_reload=False,
-    )
-    environment.filters.update(
-        iso=format_iso_second,
-        ago=partial(render_live_duration, "ago"),
-        left=partial(render_live_duration, "left"),
-        clock=format_page_time,
-        duration=format_seconds,
-        prose=render_prose,
-        actor=mark_unproved,
-        decision=mark_decision,
-        size=format_size,
-        split_comment=split_comment,
-    )
-    environment.globals.update(mark=render_state_mark, advise=advise)
-    return environment
-
-
-TEMPLATES = build_environment()
+TEMPLATES = build_environment(Path(__file__).with_name("templates"))
+TEMPLATES.filters.update(
+    iso=format_iso_second,
+    ago=partial(render_live_duration, "ago"),
+    left=partial(render_live_duration, "left"),
+    clock=format_page_time,
+    duration=format_seconds,
+    prose=render_prose,
+    actor=mark_unproved,
+    decision=mark_decision,
+    size=format_size,
+    split_comment=split_comment,
+)
+TEMPLATES.globals.update(mark=render_state_mark, advise=advise)

@@ -7,7 +7,8 @@ from datetime import UTC, date, datetime, timedelta
 
 from quorate.report.recovery_months import MeasuredRecovery, RecoverySummary, summarize_months, summarize_recoveries
 from quorate.report.time_format import format_elapsed
-from worker.console.charts.time_axis import DAY_S, AxisBand, TimeAxis
+from quorate.report.time_scale import AxisBand
+from worker.console.charts.time_axis import DAY_S, TimeAxis
 
 LEVELS_S = (0.1, 1, 3, 10, 30, 60, 180, 600, 1800, 3600, 3 * 3600, 12 * 3600, 2 * DAY_S, 30 * DAY_S)
 FAILED_Y, TOP_Y, BOTTOM_Y = 14, 44, 224  # in pixels

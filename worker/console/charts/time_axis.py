@@ -4,6 +4,8 @@ import math
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from quorate.report.time_scale import AxisBand, AxisTick, TimeScale
+
 DAY_S = 86400
 TICKS_MAX = 12  # a phone shows the label of every second one
 TICK_STEPS_S = (60, 120, 300, 1800, 7200, 21600, DAY_S, 3 * DAY_S, 7 * DAY_S)
@@ -11,28 +13,9 @@ LABEL_MARGIN = 4.0  # a label that is nearer to an end of the axis would stick o
 
 
 @dataclass(frozen=True, slots=True)
-class AxisTick:
-    x: float
-    label: str
-    is_minor: bool
-
-
-@dataclass(frozen=True, slots=True)
-class AxisBand:
-    x: float
-    width: float
-
-
-@dataclass(frozen=True, slots=True)
-class TimeAxis:
-    since: float
-    until: float
-
-    def __contains__(self, at: float) -> bool:
-        return self.since <= at <= self.until
-
+class TimeAxis(TimeScale):
     def place_time(self, at: float) -> float:
-        return round(100 * min(max((at - self.since) / (self.until - self.since), 0), 1), 3)
+        return round(min(max(self.scale_time(at), 0), 100), 3)
 
     def place_span(self, since: float, until: float, *, least_width: float = 0.0) -> AxisBand:
         x = min(self.place_time(since), 100 - least_width)

@@ -5,7 +5,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from quorate.continuous.log_index import Gap, RestorableRange
-from worker.console.charts.time_axis import DAY_S, AxisBand, TimeAxis
+from quorate.report.time_scale import AxisBand
+from worker.console.charts.time_axis import DAY_S, TimeAxis
 from worker.service.backups.timeline import BurstSearch, ListedBackup, ListedBurst, LogCoverage
 from worker.service.backups.timeline_events import TimelineEvent
 

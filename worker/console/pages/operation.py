@@ -1,7 +1,5 @@
 """The page of one operation, and its sealed report."""
 
-import base64
-import hashlib
 from collections.abc import Awaitable
 from typing import Any
 
@@ -9,7 +7,7 @@ from starlette.responses import HTMLResponse, Response
 
 from quorate.advice import advise
 from quorate.errors import BadInput, Missing, NoAnswer, Unreachable
-from quorate.report.html_style import PAGE_STYLE
+from quorate.report.html_page import PAGE_POLICY
 from worker.console.operation_cache import DETAIL_AGE_S, read_detail, read_fresh_detail, read_stores
 from worker.console.operation_view import OperationPageView, build_page_view
 from worker.console.pages.steering import build_steering_values
@@ -23,11 +21,7 @@ from worker.state.operation_record import OperationRecord
 
 REPORT_S = 30.0
 # The style of a report is inside its sealed text, so the policy of the other pages would forbid it.
-STYLE_HASH = base64.b64encode(hashlib.sha256(PAGE_STYLE.encode()).digest()).decode()
-REPORT_POLICY = (
-    f"default-src 'none'; style-src 'sha256-{STYLE_HASH}'; "
-    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
-)
+REPORT_POLICY = f"{PAGE_POLICY}; frame-ancestors 'none'"
 REPORT_TYPES = {"html": "text/html", "md": "text/markdown", "json": "application/json"}
 
 

@@ -8,8 +8,7 @@ from typing import Any
 from starlette.responses import Response
 
 from quorate.errors import BadInput
-from quorate.report.html_elements import JUDGEMENT_SIGNS
-from quorate.report.objectives import judge_outcome
+from quorate.report.objectives import JUDGEMENT_SIGNS, judge_outcome
 from worker.console.charts.recovery_plot import RecoveryPlot, build_recovery_plot
 from worker.console.lists import read_choice, read_number, select_page
 from worker.console.request import ConsoleRequest

@@ -17,6 +17,7 @@ from worker.scenarios import list_shipped_scenarios
 
 OWN_PACKAGE = "quorate"
 PACKAGES = ("quorate", "activities", "workflows", "worker")
+DATA_FOLDERS = ("quorate/report/templates", "worker/console/static", "worker/console/templates")
 PACKAGE_NAME = re.compile(r"^[A-Za-z0-9._-]+")
 WRITTEN_BY_PIP = {"INSTALLER", "REQUESTED", "direct_url.json", "RECORD", "uv_cache.json"}
 ZIP_EPOCH = (1980, 1, 1, 0, 0, 0)  # a fixed time: equal contents give equal bytes
@@ -95,8 +96,8 @@ def read_own_files() -> dict[str, bytes]:
     """Read Quorate's own files, also if it runs from its sources."""
     root = Path(worker.__file__).parent.parent
     paths = {path.relative_to(root).as_posix(): path for name in PACKAGES for path in (root / name).rglob("*.py")}
-    for folder in ("static", "templates"):
-        paths |= {path.relative_to(root).as_posix(): path for path in (root / "worker/console" / folder).iterdir()}
+    for folder in DATA_FOLDERS:
+        paths |= {path.relative_to(root).as_posix(): path for path in (root / folder).iterdir()}
     paths |= {f"worker/pages/{name}": path for name, path in list_pages().items()}
     paths |= {f"worker/pages/drills/{path.name}": path for path in list_shipped_scenarios().values()}
     return {name: path.read_bytes() for name, path in paths.items()}

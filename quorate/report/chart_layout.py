@@ -1,0 +1,150 @@
+"""Lay out the charts of a report, which `templates/charts.html` draws."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from statistics import median
+
+from quorate.engine.recovery_times import ProbeResult, ProbeTries
+from quorate.report.document import ClockReading, TimelineBar
+from quorate.report.time_format import format_elapsed, format_time_of_day
+from quorate.report.time_scale import AxisBand, AxisTick, TimeScale
+
+CHART_WIDTH, CHART_LEFT, AXIS_WIDTH, BAR_HEIGHT = 960.0, 326.0, 542.0, 26.0
+LABEL_HEIGHT, LETTER_WIDTH = 14.0, 7.0  # a row of labels above the lanes, and the width of a small letter
+BOX_WIDTH_MIN = 1.5
+LABEL_MAX = 42
+PROBE_LANES = (("etcd", "read"), ("etcd", "write"), ("apiserver", "read"), ("apiserver", "write"))
+
+
+@dataclass(frozen=True, slots=True)
+class ElapsedAxis(TimeScale):
+    """An axis whose ticks count from its beginning."""
+
+    left: float = CHART_LEFT
+    width: float = AXIS_WIDTH
+
+    def place_span(self, since: float, until: float) -> AxisBand:
+        return place_box(self.scale_time(since), self.scale_time(until))
+
+    def list_ticks(self) -> list[AxisTick]:
+        labels = (
+            format_time_of_day(self.since),
+            *(f"+{format_elapsed(self.duration_s * n / 4)}" for n in range(1, 5)),
+        )
+        return [AxisTick(self.left + self.width * number / 4, label) for number, label in enumerate(labels)]
+
+
+@dataclass(frozen=True, slots=True)
+class BoxCaption:
+    """The text of a box. If it is inside the box, it lies on a plate."""
+
+    text: str
+    x: float
+    anchor: str = ""
+    plate_width: float = 0.0
+
+
+def place_box(x: float, end: float) -> AxisBand:
+    return AxisBand(round(x, 2), round(max(end - x, BOX_WIDTH_MIN), 2))
+
+
+def place_caption(text: str, x: float, end: float, *, prefers_inside: bool = False) -> BoxCaption:
+    """Place the text of a box: after it if there is room, else in it, else before it."""
+    width = len(text) * LETTER_WIDTH + 12
+    fits_after = end + width <= CHART_WIDTH
+    if width < end - x and (prefers_inside or not fits_after):
+        return BoxCaption(text, (x + end) / 2, "middle", width)
+    return BoxCaption(text, end + 6) if fits_after else BoxCaption(text, x - 6, "end")
+
+
+def fit_axis(bars: Sequence[TimelineBar]) -> ElapsedAxis:
+    return ElapsedAxis(min(bar.since for bar in bars), max(bar.until for bar in bars))
+
+
+def is_squeezed(bars: Sequence[TimelineBar]) -> bool:
+    """Whether people took so long that the steps of machines would be too small to see."""
+    steps = [bar for bar in bars if bar.who == "machine"]
+    if len(steps) < 3 or len(steps) == len(bars):
+        return False
+    part, whole = fit_axis(steps), fit_axis(bars)
+    return part.until - part.since < (whole.until - whole.since) / 2
+
+
+def merge_machine_bars(bars: Sequence[TimelineBar]) -> list[TimelineBar]:
+    """Merge all steps of machines into one bar."""
+    steps = [bar for bar in bars if bar.who == "machine"]
+    axis = fit_axis(steps)
+    state = "failed" if any(bar.state == "failed" for bar in steps) else "done"
+    together = TimelineBar(f"All {len(steps)} steps", "machine", axis.since, axis.until, state)
+    return sorted((*(bar for bar in bars if bar.who == "people"), together), key=lambda bar: bar.since)
+
+
+def label_bar(bar: TimelineBar) -> tuple[str, str]:
+    """Return the name of a bar, and the number of its places if there is room for it."""
+    label = bar.label if len(bar.label) <= LABEL_MAX else bar.label[: LABEL_MAX - 1] + "…"
+    noun = "places" if any("://" in place for place in bar.places) else "nodes"
+    return label, f" · {len(bar.places)} {noun}" if len(bar.places) > 1 and len(label) < LABEL_MAX - 9 else ""
+
+
+def place_bar_caption(bar: TimelineBar, axis: ElapsedAxis) -> BoxCaption:
+    text = format_elapsed(bar.until - bar.since) + (f" {bar.state}" if bar.state != "done" else "")
+    x = axis.scale_time(bar.since)
+    end = x + max(axis.scale_time(bar.until) - x, BOX_WIDTH_MIN)
+    return place_caption(f"{text} (people)" if bar.who == "people" else text, x, end)
+
+
+def list_lanes(probe: ProbeResult) -> list[ProbeTries]:
+    tried: dict[tuple[str, str], ProbeTries] = {(each.surface, each.verb): each for each in probe.tries}
+    return [tried[lane] for lane in PROBE_LANES if lane in tried]
+
+
+def place_outages(probe: ProbeResult, lane: ProbeTries, axis: ElapsedAxis) -> list[tuple[AxisBand, BoxCaption]]:
+    outages = []
+    for gap in probe.gaps:
+        if (gap.surface, gap.verb) == (lane.surface, lane.verb):
+            until, suffix = (probe.ended, " and continuing") if gap.until is None else (gap.until, "")
+            text = f"unavailable {format_elapsed(until - gap.since)}{suffix}"
+            x, end = axis.scale_time(gap.since), axis.scale_time(until)
+            outages.append((place_box(x, end), place_caption(text, x, end, prefers_inside=True)))
+    return outages
+
+
+@dataclass(frozen=True, slots=True)
+class ReadingLabel:
+    name: str
+    x: float
+    row: int
+
+
+def place_readings(probe: ProbeResult, clock: Sequence[ClockReading], axis: ElapsedAxis) -> list[ReadingLabel]:
+    """Place each label above the lanes, in the first row that has room for it."""
+    readings = [(mark.at, mark.name.replace("_", " ")) for mark in clock if mark.at]
+    readings += [((since + until) / 2, "unwatched") for since, until in probe.unwatched]
+    row_ends: list[float] = []
+    labels = []
+    for at, name in sorted(each for each in readings if each[0] in axis):
+        x, half = axis.scale_time(at), len(name) * LETTER_WIDTH / 2
+        row = next((number for number, end in enumerate(row_ends) if end < x - half - 6), len(row_ends))
+        row_ends[row : row + 1] = [x + half]
+        labels.append(ReadingLabel(name, round(x, 1), row))
+    return labels
+
+
+@dataclass(frozen=True, slots=True)
+class TrendPoint:
+    x: float
+    y: float
+    value_s: float
+
+
+def place_trend(values_s: Sequence[float | None]) -> tuple[list[TrendPoint], TrendPoint] | None:
+    """Place the known values from left to right, and their median; None if fewer than two are known."""
+    known = {number: value for number, value in enumerate(values_s) if value is not None}
+    if len(known) < 2:
+        return None
+    top_s, step = max(known.values()) or 1.0, AXIS_WIDTH / (len(values_s) - 1)
+
+    def place_point(number: int, value_s: float) -> TrendPoint:
+        return TrendPoint(CHART_LEFT + step * number, 58 - 36 * value_s / top_s, value_s)
+
+    return [place_point(*each) for each in known.items()], place_point(0, median(known.values()))
