@@ -1,1 +1,1 @@
-"""Upload snapshots to a store, verify and remove them there."""
+"""Take, verify, prune, copy and import backups."""

@@ -1,1 +1,1 @@
-"""Survey clusters: query every node and member at the same time, and change nothing."""
+"""Survey clusters, make plans, read the catalogue of a store, and run `defrag`."""

@@ -1,1 +1,1 @@
-"""Activities of drills, and of the etcd and the API server in the sandbox."""
+"""Cause faults, and run the probe and the sandbox."""

@@ -1,1 +1,1 @@
-"""Common parts of all steps: ticket, audit trail, approval, time budget, errors."""
+"""What all steps share: connections, registration, the audit trail, approvals and errors."""

@@ -1,1 +1,1 @@
-"""The work of an undelete: read objects from a backup, compare them with the cluster, and create the missing ones."""
+"""Bring deleted objects back, as records in etcd or through the API, and write former versions."""

@@ -1,1 +1,1 @@
-"""Backups in a store: manifests, marks, bundles, restore tools, retention."""
+"""Backups in a store: manifests, marks, bundles, the kit, the choice of a member, retention and trust."""

@@ -1,1 +1,1 @@
-"""The state of a cluster: all its nodes and members, observed at one moment."""
+"""A cluster as a survey has seen it, whose data each member holds, and what only looks like a lost quorum."""

@@ -1,1 +1,1 @@
-"""Continuous backup: the change log of a cluster, its moments, and how a moment becomes a snapshot."""
+"""The change log: its segments, chains and moments, how a moment becomes a snapshot, and how mistakes are found."""

@@ -1,1 +1,1 @@
-"""Readers for etcd's files: pages, records and logs, mostly while the bytes are streamed."""
+"""Read etcd's pages, records and logs, mostly while the bytes are streamed, and write a new database."""

@@ -1,1 +1,1 @@
-"""Findings about a cluster: what is wrong, the evidence, and what to do about it."""
+"""Findings about a cluster, the ways to recover, the one next command, and the remedies that the daemon may start."""

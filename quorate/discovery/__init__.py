@@ -1,1 +1,1 @@
-"""Draft the inventory of a cluster from what its nodes say."""
+"""Draft the inventory that `quorate init` writes, or add a cluster to an existing one."""

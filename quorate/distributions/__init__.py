@@ -1,1 +1,1 @@
-"""The checks of K3s and RKE2 at the start of a server: its settings, its token, and the keys in its data."""
+"""Whether a server of K3s or RKE2 would start on some data, and how it joins again."""

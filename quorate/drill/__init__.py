@@ -1,1 +1,1 @@
-"""Drills: faults, scenarios, permissions, and the verdict."""
+"""The targets, checks and verdict of a drill."""

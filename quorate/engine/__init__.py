@@ -1,1 +1,1 @@
-"""The parts that every operation has: request, options, plan, digest, approval, step inputs, records, adoption."""
+"""The parts of every operation: request, options, plan, digest, gates, approval, results, records and adoption."""

@@ -1,1 +1,1 @@
-"""Data from etcd's API: members, ids, hashes, revisions, health."""
+"""The answers of etcd's API, such as ids, members and hashes, and the checks of a restored cluster."""

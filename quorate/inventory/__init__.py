@@ -1,1 +1,1 @@
-"""The inventory: its fields, a parser that reports line numbers, and a writer."""
+"""The inventory: its fields and defaults with one file for each topic, its parser, its checks, and a writer."""

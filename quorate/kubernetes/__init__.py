@@ -1,1 +1,1 @@
-"""Kubernetes objects: their kinds, which of them a person must create again, and how."""
+"""Kubeconfigs, stored Kubernetes objects, and how an object is prepared to be created again."""

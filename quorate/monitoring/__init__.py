@@ -1,1 +1,1 @@
-"""Metrics and notifications."""
+"""Metrics, the messages for webhooks, which failures are one incident, and which records may be removed."""

@@ -1,1 +1,1 @@
-"""Reading and changing nodes: probe, claim, data directory, systemd, static pods, firewall."""
+"""The commands that read and change a node. `probe_script.py` reads a node in one round trip."""

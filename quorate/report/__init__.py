@@ -1,1 +1,1 @@
-"""The report of an operation: figures, output formats, seal."""
+"""The report of an operation: RTO and RPO, its formats, and its seal."""

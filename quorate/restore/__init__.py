@@ -1,1 +1,1 @@
-"""The gates of a restore and of a member replacement, and the rules behind them."""
+"""The gates of a restore and of a member replacement, each node's part, and the disk space."""

@@ -1,1 +1,1 @@
-"""Work on one member after another while the cluster serves: what was seen for it, and its gates."""
+"""The gates of work on one member after another, and the limits for slow disks and networks."""

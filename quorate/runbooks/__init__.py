@@ -1,4 +1,4 @@
-"""The runbooks, one file each: steps, plan, and the value RUNBOOK with everything that is said about it elsewhere.
+"""One file for each runbook: its steps, its plan, and the value `RUNBOOK` with its outcomes and exit codes.
 
 The file is named after the runbook: `replace_member.py` is `replace-member`. Commands look up the one that they need,
 because loading all of them takes a tenth of a second.

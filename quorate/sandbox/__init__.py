@@ -1,1 +1,1 @@
-"""The sandbox: etcd and an API server that are started from a backup."""
+"""The etcd and the API server that are started from a backup, and which member can spare its node for them."""

@@ -1,1 +1,1 @@
-"""Schedules of backups, drills and maintenance."""
+"""What each schedule starts, and its names on the Temporal server."""

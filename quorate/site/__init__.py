@@ -1,1 +1,1 @@
-"""The restore of a backup onto other machines, after the loss of a site."""
+"""The plan of a restore onto new machines: their inventory entry, addresses, files, certificates and gates."""

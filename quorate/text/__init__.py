@@ -1,1 +1,1 @@
-"""Text that others wrote: its encoding, YAML within limits, and characters that must not be shown as they are."""
+"""Parse and format text: encodings, YAML, control characters, times, sizes, and the strings in records."""

@@ -1,1 +1,1 @@
-"""The rules of an undelete: what is missing, in which order it is created, and which rights that needs."""
+"""The rules of an undelete: which objects it creates, whether it may write records, and what is not back."""

@@ -1,4 +1,4 @@
-"""The generated tables of docs/reference say what the code says."""
+"""The generated tables of the manual say what the code says."""
 
 from pathlib import Path
 
@@ -6,9 +6,14 @@ import pytest
 from pydantic import BaseModel
 
 from docs.tools.tables.fields import list_field_rows
+from docs.tools.tables.folders import read_summary
+from docs.tools.tables.json_fields import format_section
 from docs.tools.tables.markdown import format_block, format_table, replace_blocks
 from docs.tools.tables.pages import TABLES_BY_PAGE, render_page
 from quorate.inventory.file_schema import build_schema
+from worker.service.json.fields.declaration import Field, JsonObject
+from worker.service.json.fields.shared import GATE
+from worker.service.json.fields.standard import CLUSTER
 
 
 class HalfExplained(BaseModel):
@@ -42,6 +47,36 @@ def test_page_needs_exactly_one_block_for_each_table(blocks: tuple[str, ...], ad
 def test_inventory_field_without_a_meaning_is_refused() -> None:
     with pytest.raises(ValueError, match="write a docstring below HalfExplained.host"):
         list(list_field_rows(HalfExplained, HalfExplained.model_json_schema()))
+
+
+def test_standard_json_field_is_named_without_a_row() -> None:
+    rows = Field("rows", "list", "The rows.", fields=(CLUSTER, Field("node", "string?", "Its own meaning.")))
+    assert format_section(JsonObject("quorate rows", (CLUSTER, rows))).splitlines()[2:] == [
+        "[Standard fields](#standard-fields): `cluster`.",
+        "",
+        "| field | type | meaning |",
+        "|---|---|---|",
+        "| `rows` | list | The rows. [Standard fields](#standard-fields): `cluster`. |",
+        "| `rows[].node` | string? | Its own meaning. |",
+    ]
+
+
+@pytest.mark.parametrize(
+    "section",
+    [JsonObject("a", includes=(GATE,)), JsonObject("a", (Field("refusals", "list", "The gates.", holds=GATE),))],
+)
+def test_shared_json_object_without_a_link_is_refused(section: JsonObject) -> None:
+    with pytest.raises(ValueError, match="add the link .*#a-gate"):
+        format_section(section)
+
+
+def test_folder_is_described_by_the_first_paragraph_of_its_docstring(tmp_path: Path) -> None:
+    module = tmp_path / "__init__.py"
+    module.write_text('"""One.\nTwo.\n\nThree.\n"""')
+    assert read_summary(module) == "One. Two."
+    module.write_text("")
+    with pytest.raises(ValueError, match="write a docstring"):
+        read_summary(module)
 
 
 @pytest.mark.parametrize("included", [False, True])

@@ -1,4 +1,4 @@
-"""The fields of docs/reference/json.md and the exit codes of cli.md, to compare them with real answers."""
+"""The declared JSON fields and the exit codes of cli.md, to compare them with real answers."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -7,14 +7,14 @@ from functools import cache
 from typing import Any
 
 from docs.tools.tables.commands import list_named_commands
+from docs.tools.tables.json_fields import SECTIONS_BY_BLOCK, format_inner_prefix
 from tests.support.repository import ROOT
+from worker.service.json.fields.declaration import Field, JsonObject
+from worker.service.json.fields.standard import EVERY_COMMAND
 
-ROW = re.compile(r"\| `([^`]+)` \| (.+?) \| (.+) \|")
-LINK_ON_PAGE = re.compile(r"\]\(#([\w-]+)\)")
 EXIT_PARAGRAPH = re.compile(r"^The exit code is .+$", re.MULTILINE)
 EXIT_CODE = re.compile(r"\b(\d+) (?:if|after|whatever) ")
 TYPES = {str: "string", int: "integer", float: "number", bool: "boolean", list: "list", dict: "object"}
-COMMON_FIELDS = "Fields of every command"
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,25 +49,29 @@ def documented_exit_codes() -> dict[str, list[int]]:
 @cache
 def documented_rows() -> dict[str, tuple[FieldRow, ...]]:
     """Return the fields by command. Those of every command are under the empty name."""
-    sections = read_sections("json.md")
     found = {
-        command: tuple(read_rows(text))
-        for heading, text in sections.items()
-        for command in list_named_commands(heading)
+        command: tuple(walk_object(section))
+        for sections in SECTIONS_BY_BLOCK.values()
+        for section in sections
+        for command in list_named_commands(section.heading)
     }
-    return {"": tuple(read_rows(sections[COMMON_FIELDS])), **found}
+    return {"": tuple(walk_object(EVERY_COMMAND)), **found}
 
 
-def read_rows(text: str, prefix: str = "") -> Iterator[FieldRow]:
-    """Yield the rows of a section, and of the sections that it links to: below the field whose row has the link."""
-    by_anchor = {heading.lower().replace(" ", "-"): each for heading, each in read_sections("json.md").items()}
-    for line in text.splitlines():
-        below = prefix
-        if row := ROW.fullmatch(line):
-            yield FieldRow(prefix + row[1], row[2], row[3])
-            below = f"{prefix}{row[1]}{'[]' if row[2].startswith('list') else ''}."
-        for anchor in LINK_ON_PAGE.findall(line):
-            yield from read_rows(by_anchor[anchor], below)
+def walk_object(declared: JsonObject, prefix: str = "") -> Iterator[FieldRow]:
+    """Yield a row for each field of an object, at every depth, and for those of the objects that it includes."""
+    for included in declared.includes:
+        yield from walk_object(included, prefix)
+    yield from walk_fields(declared.fields, prefix)
+
+
+def walk_fields(fields: Sequence[Field], prefix: str) -> Iterator[FieldRow]:
+    for field in fields:
+        yield FieldRow(prefix + field.name, field.type, field.meaning)
+        below = format_inner_prefix(field, prefix)
+        if field.holds:
+            yield from walk_object(field.holds, below)
+        yield from walk_fields(field.fields, below)
 
 
 def undocumented(answer: dict[str, Any], rows: Sequence[FieldRow], prefix: str = "") -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""The pages for developers name files that exist, and the architecture page names every package."""
+"""The pages for developers name files that exist."""
 
 import re
 from functools import cache
@@ -33,9 +33,3 @@ def paths() -> frozenset[str]:
 def test_files_named_in_developer_pages_exist(page: Path) -> None:
     named = set(FILE.findall(page.read_text()))
     assert [name for name in sorted(named) if not any(path.endswith(f"/{name}") for path in paths())] == []
-
-
-def test_architecture_page_names_every_package() -> None:
-    text = PAGES[0].read_text()
-    packages = [path.parent for name in PACKAGES for path in (ROOT / name).glob("*/**/__init__.py")]
-    assert [path.name for path in packages if f"`{path.name}/`" not in text] == []

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from quorate.inventory.parser import parse_inventory
-from quorate.runbooks import get_runbook, list_runbooks
-from tests.support.documented_answers import documented_rows, read_sections, undocumented
+from quorate.runbooks import list_runbooks
+from tests.support.documented_answers import documented_rows, undocumented
 from tests.support.documented_commands import FENCE, commands, every_flag, unknown_words
 from tests.support.interface import commands as every_command
 from tests.support.interface import promised_answers
@@ -17,7 +17,7 @@ from tests.support.repository import ROOT
 from worker.cli import (
     preflight,
 )
-from worker.service.json import backups, defrag, drills, keys, plans, reports, schedules
+from worker.service.json import backups, defrag, drills, plans, schedules
 from worker.service.kit.wheels import list_pages
 from worker.service.page_index import read_page_index
 
@@ -30,6 +30,12 @@ PAGES = [ROOT / "README.md", *DOCS, *RUNBOOKS]
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 LISTED_FOLDERS = {"guides", "variants", "steps", "gates", "findings", "checks"}
 FLAGS_OF_ETCD = {"--name", "--wal-dir"}
+COMMAND_BY_RUNBOOK = {
+    "drill": "drill start",
+    "prove": "snapshots verify",
+    "prune": "snapshots prune",
+    "verify": "snapshots verify",
+}
 
 every_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 
@@ -147,46 +153,29 @@ class TestCommands:
     @pytest.mark.parametrize(
         ("command", "fields"),
         [
-            ("backup", get_runbook("backup").json_fields),
-            ("restore", get_runbook("restore").json_fields),
-            ("freeze", get_runbook("freeze").json_fields),
-            ("thaw", get_runbook("freeze").json_fields),
-            ("tidy", get_runbook("freeze").json_fields),
-            ("lay", get_runbook("lay").json_fields),
-            *((each.name, each.json_fields) for each in list_runbooks() if each.serves),
-            ("rotate-certificates", get_runbook("rotate-certificates").json_fields),
+            *((COMMAND_BY_RUNBOOK.get(each.name, each.name), each.json_fields) for each in list_runbooks()),
             ("preflight", preflight.FIELDS),
             ("plan replace-member", plans.REPLACEMENT_FIELDS),
             ("plan restore", plans.RESTORE_FIELDS),
             ("defrag", defrag.DEFRAG_FIELDS),
-            ("snapshots prune", get_runbook("prune").json_fields),
-            ("snapshots verify", (*get_runbook("verify").json_fields, *backups.VERIFY_FIELDS)),
+            ("snapshots verify", backups.VERIFY_FIELDS),
             ("snapshots pull", backups.VERIFY_FIELDS),
-            ("snapshots protect", backups.PROTECT_FIELDS),
-            ("snapshots extract", backups.EXTRACT_FIELDS),
-            ("keys ls", keys.LS_FIELDS),
-            ("keys test", keys.TEST_FIELDS),
-            ("keys rotate", keys.ROTATE_FIELDS),
-            ("drill start", get_runbook("drill").json_fields),
             ("drill ls", (*drills.LS_FIELDS, *drills.DUE_FIELDS, *drills.VALIDATE_FIELDS)),
-            ("report verify", reports.VERIFY_FIELDS),
             ("schedule ls", schedules.LS_FIELDS),
             ("schedule run-now", schedules.RUN_FIELDS),
-            ("schedule pause", schedules.SWITCH_FIELDS),
-            ("schedule history", schedules.HISTORY_FIELDS),
         ],
     )
     def test_json_page_lists_fields_of_every_command(self, command: str, fields: tuple[str, ...]) -> None:
-        assert set(fields) - set(promised_answers()[f"quorate {command}"]["fields"]) == set()
+        declared = {row.path.removeprefix("schedules[].") for row in documented_rows()[f"quorate {command}"]}
+        assert set(fields) - declared == set(), "declare these fields in worker/service/json/fields/"
 
     def test_json_page_has_every_command_that_prints_json(self) -> None:
         printing = {name for name, each in every_command().items() if "--output" in each["options"]}
         assert printing - set(documented_rows()) == {"quorate report make"}
 
-    def test_json_page_gives_each_field_its_own_row_with_a_meaning(self) -> None:
-        lines = [line for text in read_sections("json.md").values() for line in text.splitlines()]
-        rows = [line for line in lines if line.startswith("| `")]
-        whole = re.compile(r"\| `[\w.\[\]]+` \| [a-z]+\?? \| \S+( \S+){2,}\. \|")
+    def test_every_json_field_has_a_plain_name_a_type_and_a_sentence_as_its_meaning(self) -> None:
+        rows = {f"{row.path} {row.kind} {row.meaning}" for each in documented_rows().values() for row in each}
+        whole = re.compile(r"[\w.\[\]]+ [a-z]+\?? \S+( \S+){2,}\.")
         assert (len(rows) > 400, [row for row in rows if not whole.fullmatch(row)]) == (True, [])
 
     def test_json_page_explains_every_field_of_recorded_answers(self) -> None:

@@ -10,9 +10,10 @@ from worker.cli.common.output import OutputForm, print_json, print_text, print_w
 from worker.cli.views.terminal import format_next, join_lines
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
+from worker.service.json.fields.backups import FETCH_ETCD
 from worker.service.json.values import success_json
 
-FETCH_FIELDS = ("operation", "cluster", "archives", "programs", "findings")
+FETCH_FIELDS = FETCH_ETCD.names
 
 
 def fetch_etcd(

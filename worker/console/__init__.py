@@ -1,1 +1,1 @@
-"""The console: web pages that the daemon serves. They call `worker/service/`, and have no rule of their own."""
+"""The web pages that the daemon serves. `app.py` takes every request through the guards and the login."""

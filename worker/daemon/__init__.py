@@ -1,1 +1,1 @@
-"""The daemon of `quorate up`: Temporal workers, schedules, monitoring, notifications."""
+"""What `quorate up` runs, beginning in `main.py`."""

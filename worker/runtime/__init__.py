@@ -1,1 +1,1 @@
-"""The Temporal server and client, the wiring of adapters, and the client for operations."""
+"""The embedded Temporal server, the client for operations, and the wiring of ports with their adapters."""

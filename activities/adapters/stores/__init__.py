@@ -1,1 +1,1 @@
-"""The kinds of stores: S3, Azure Blob Storage, and a directory."""
+"""S3, Azure and a directory. Only this folder and `quorate/inventory/stores.py` know the kind of a store."""

@@ -1,1 +1,1 @@
-"""Generates the tables of commands, fields, metrics and exit codes in docs/reference from the code."""
+"""Generates tables of the manual from the code. `pages.py` lists the pages that have them."""

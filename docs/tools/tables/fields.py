@@ -1,19 +1,16 @@
 """The tables of inventory fields. Types and defaults come from the schema, and meanings from docstrings."""
 
-import os
-import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
 from pydantic import BaseModel
 
-from docs.tools.tables.markdown import REFERENCE, ROOT, format_names, format_table
+from docs.tools.tables.markdown import REFERENCE, format_names, format_table, make_links_relative
 from quorate.inventory.field_meanings import read_field_docstrings, walk_models
 from quorate.inventory.fields import format_setting_duration
 from quorate.inventory.file_schema import MainFile
 
 PAGE = REFERENCE / "configuration.md"
-LINK_PATH = re.compile(r"(?<=\]\()(?:docs|runbooks)/[^)#]+")
 Schema = Mapping[str, Any]
 
 
@@ -59,13 +56,7 @@ def list_field_rows(model: type[BaseModel], schema: Schema) -> Iterator[tuple[st
         name = field.alias or attribute
         part = schema["properties"][name]
         default = "required" if field.is_required() else format_default(part.get("default"))
-        yield f"`{name}`", format_type(part), default, LINK_PATH.sub(make_relative_link, meanings[attribute])
-
-
-def make_relative_link(path: re.Match[str]) -> str:
-    """A docstring names a page by its path in the repository."""
-    target = ROOT / path[0]
-    return "" if target == PAGE else os.path.relpath(target, REFERENCE)
+        yield f"`{name}`", format_type(part), default, make_links_relative(meanings[attribute], PAGE)
 
 
 def format_type(field: Schema) -> str:

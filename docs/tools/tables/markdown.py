@@ -1,5 +1,6 @@
 """Writes tables into a page, between `<!-- generated: NAME -->` and `<!-- end generated -->`."""
 
+import os
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -8,6 +9,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[3]
 REFERENCE = ROOT / "docs/reference"
 BLOCK = re.compile(r"^<!-- generated: ([^\n]+) -->\n.*?^<!-- end generated -->$", re.MULTILINE | re.DOTALL)
+LINK_PATH = re.compile(r"(?<=\]\()(?:docs|runbooks)/[^)#]+")
 
 
 def format_table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
@@ -17,6 +19,13 @@ def format_table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 
 def format_names(names: Iterable[object]) -> str:
     return ", ".join(f"`{name}`" for name in names) or "none"
+
+
+def make_links_relative(text: str, page: Path) -> str:
+    """Rewrite the links of a text for a page. The code names a page by its path in the repository."""
+    targets = {path: ROOT / path for path in LINK_PATH.findall(text)}
+    relative = {path: "" if each == page else os.path.relpath(each, page.parent) for path, each in targets.items()}
+    return LINK_PATH.sub(lambda path: relative[path[0]], text)
 
 
 def format_block(name: str, table: str) -> str:

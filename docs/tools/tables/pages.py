@@ -2,12 +2,14 @@
 
 from pathlib import Path
 
-from docs.tools.tables import commands, exit_codes, fields, metrics
+from docs.tools.tables import commands, exit_codes, fields, folders, json_fields, metrics
 from docs.tools.tables.markdown import replace_blocks
 
 TABLES_BY_PAGE = {
     commands.PAGE: commands.build_command_tables,
     fields.PAGE: fields.build_field_tables,
+    json_fields.PAGE: json_fields.build_json_tables,
+    folders.PAGE: folders.build_folder_tables,
     metrics.PAGE: metrics.build_metric_tables,
     exit_codes.PAGE: exit_codes.build_exit_code_tables,
 }

@@ -1,1 +1,1 @@
-"""Text for people: screens, tables, plans and results."""
+"""Turn values into text for people, with one file for each screen."""

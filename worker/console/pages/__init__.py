@@ -1,1 +1,1 @@
-"""The pages of the console. Each module lists its `ROUTES`."""
+"""The handlers and their `ROUTES`. A handler calls a service and renders a template, and has no rule of its own."""

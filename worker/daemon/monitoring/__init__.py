@@ -1,1 +1,1 @@
-"""Background monitoring of the daemon, and its notifications. `pacing.py` has the intervals."""
+"""Poll members and stores, update the metrics, notify, and start remedies. `pacing.py` has the intervals."""

@@ -1,1 +1,1 @@
-"""The daemon's side of Temporal: the server, the namespace, the workers and the schedules."""
+"""The server, the workers and the schedules. Add a new workflow or class of activities to `registry.py`."""

@@ -1,1 +1,1 @@
-"""The health of one cluster and of all: asked now, or as the daemon knows it."""
+"""The health of clusters, asked now or as the daemon knows it. `next_command.py` gives every command its advice."""

@@ -2,6 +2,8 @@
 
 from typing import TYPE_CHECKING, Any
 
+from worker.service.json.fields.backups import SNAPSHOTS_EXTRACT, SNAPSHOTS_PROTECT
+
 if TYPE_CHECKING:
     from quorate.backup.catalogue import Manifest
     from quorate.backup.marks import MarkState
@@ -9,25 +11,8 @@ if TYPE_CHECKING:
     from worker.service.backups.prune import PrunePreview
 
 VERIFY_FIELDS = ("snapshot", "ok", "size_bytes", "sha256", "revision", "encrypted", "file")  # also of `pull`
-PROTECT_FIELDS = ("operation", "cluster", "snapshot", "protected", "reason")
-EXTRACT_FIELDS = (
-    "operation",
-    "cluster",
-    "outcome",
-    "snapshot",
-    "moment",
-    "namespace",
-    "directory",
-    "files",
-    "objects",
-    "secrets",
-    "changed",
-    "left_out",
-    "findings",
-    "first",
-    "next",
-    "then",
-)
+PROTECT_FIELDS = SNAPSHOTS_PROTECT.names
+EXTRACT_FIELDS = SNAPSHOTS_EXTRACT.names
 
 
 def backup_list_json(backup_list: "BackupList") -> dict[str, Any]:

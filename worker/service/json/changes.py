@@ -9,8 +9,9 @@ from quorate.continuous.bursts import Burst
 from quorate.continuous.log_index import Gap
 from quorate.continuous.object_keys import decode_key, name_key
 from worker.service.changes import ChangeList
+from worker.service.json.fields.incident import CHANGES
 
-CHANGES_FIELDS = ("cluster", "log_since", "log_until", "bursts", "versions", "gaps")
+CHANGES_FIELDS = CHANGES.names
 
 
 def changes_json(changes: ChangeList, format_advice: AdviceFormat) -> dict[str, Any]:

@@ -4,19 +4,9 @@ from typing import Any
 
 from activities.cluster.host_key_trust import HostKeyComparison, PinnedHostKeys
 from quorate.remote.command import JUMP_HOST_PREFIX, Node
+from worker.service.json.fields.setup import HOSTS_TRUST
 
-TRUST_FIELDS = (
-    "operation",
-    "cluster",
-    "node",
-    "host",
-    "type",
-    "fingerprint",
-    "was",
-    "changed",
-    "known_hosts",
-    "kept",
-)
+TRUST_FIELDS = HOSTS_TRUST.names
 
 
 def host_list_json(comparisons: list[HostKeyComparison]) -> dict[str, Any]:

@@ -3,13 +3,14 @@
 from typing import TYPE_CHECKING, Any
 
 from quorate.advice import AdviceFormat
+from worker.service.json.fields.setup import KEYS_LS, KEYS_NEW, KEYS_TEST
 
 if TYPE_CHECKING:
     from worker.service.keys import KeyList, NewKey
 
-LS_FIELDS = ("cluster", "recipients", "identities", "newest", "still_for")
-TEST_FIELDS = ("cluster", "snapshot", "ok", "size_bytes", "sha256", "identity")
-ROTATE_FIELDS = ("cluster", "recipient", "file", "needed_for", "next")
+LS_FIELDS = KEYS_LS.names
+TEST_FIELDS = KEYS_TEST.names
+ROTATE_FIELDS = KEYS_NEW.names
 
 
 def key_list_json(keys: "KeyList") -> dict[str, Any]:

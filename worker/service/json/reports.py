@@ -7,9 +7,10 @@ from quorate.report.document import ComparedOperation
 from quorate.report.seal import SealedReport
 from quorate.report.trends import OperationTrend
 from quorate.ssh_signatures import format_fingerprint
+from worker.service.json.fields.drills import REPORT_VERIFY
 from worker.service.records.reports import ClusterTrends
 
-VERIFY_FIELDS = ("file", "operation", "form", "verdict", "key", "fingerprint", "vouched")
+VERIFY_FIELDS = REPORT_VERIFY.names
 ROW_FIELDS = ("operation", "kind", "at", "outcome", "verdict", "rto_s", "rpo_least_s", "rpo_most_s", "duration_s")
 
 

@@ -6,14 +6,15 @@ from typing import Any
 from quorate.advice import AdviceFormat
 from quorate.diagnosis.finding import Finding
 from quorate.text.times import format_iso_time
+from worker.service.json.fields.schedules import SCHEDULE_HISTORY, SCHEDULE_PAUSE
 from worker.service.schedules.schedule_actions import ScheduleEntry, TriggeredRun
 from worker.service.schedules.schedule_status import ScheduleRun
 
 STATE_FIELDS = ("timing", "next", "last", "paused", "note", "missed", "skipped", "findings")
 LS_FIELDS = ("cluster", "schedule", *STATE_FIELDS)  # fields of each entry of `schedules`
 RUN_FIELDS = ("cluster", "schedule", "operation", "outcome", "next")
-SWITCH_FIELDS = ("cluster", "schedule", "operation", "paused", "note")
-HISTORY_FIELDS = ("cluster", "schedule", "runs")
+SWITCH_FIELDS = SCHEDULE_PAUSE.names
+HISTORY_FIELDS = SCHEDULE_HISTORY.names
 
 
 def schedule_list_json(entries: Iterable[ScheduleEntry]) -> dict[str, Any]:
