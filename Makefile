@@ -27,6 +27,7 @@ NEXT_ETCD ?=
 LINK ?=
 BIN := .venv/bin
 WITH_LINK = $(if $(LINK),--link $(LINK))
+WITH_RESULT = $(if $(RECORD),--record-result)
 # Bytecode is kept, whatever the shell says: without it each worker compiles every test module with every run.
 export PYTHONDONTWRITEBYTECODE :=
 
@@ -81,15 +82,15 @@ test-long: setup tools  ## the further examples: PART=2/8 runs an eighth, FILES=
 test-turn: setup tools  ## 10 minutes of the long tests, other ones with each commit or TURN=; none that would end after WITHIN_S=3600
 	@$(SUITE) --within-s $(WITHIN_S) $(if $(TURN),--turn $(TURN))
 
-robustness: setup  ## restores with a fault or two each, judged by the cluster alone: RUNS=20 SEED=1 ONLY= AT= FAULTS=1 WITH=none (or systemd, k3s) LOST= LINK=
+robustness: setup  ## restores with a fault or two each, judged by the cluster alone: RUNS=20 SEED=1 ONLY= AT= FAULTS=1 WITH=none (or systemd, k3s) LOST= LINK= RECORD=
 	@$(BIN)/python -m tests.tools.robustness --runs $(RUNS) --seed $(SEED) --faults $(FAULTS) --control-plane $(WITH) \
-		$(if $(ONLY),--only $(ONLY)) $(if $(AT),--at $(AT)) $(if $(LOST),--lost) $(WITH_LINK)
+		$(if $(ONLY),--only $(ONLY)) $(if $(AT),--at $(AT)) $(if $(LOST),--lost) $(WITH_LINK) $(WITH_RESULT)
 
-year: setup  ## 18 operations and faults in a row and three incidents, each judged by the cluster alone: ON=kubeadm (or systemd, uutils, kubespray, cfssl, k3s) SEED=1 SEQUENCE= LINK=
-	@$(BIN)/python -m tests.tools.year --lab $(ON) --seed $(SEED) $(if $(SEQUENCE),--sequence $(SEQUENCE)) $(WITH_LINK)
+year: setup  ## 18 operations and faults in a row and three incidents, each judged by the cluster alone: ON=kubeadm (or systemd, uutils, kubespray, cfssl, k3s) SEED=1 SEQUENCE= LINK= RECORD=
+	@$(BIN)/python -m tests.tools.year --lab $(ON) --seed $(SEED) $(if $(SEQUENCE),--sequence $(SEQUENCE)) $(WITH_LINK) $(WITH_RESULT)
 
-soak: setup  ## scheduled runs back to back through one daemon, then a year of records: RUNS=2000
-	@$(BIN)/python -m tests.tools.soak $(if $(filter file,$(origin RUNS)),,--runs $(RUNS))
+soak: setup  ## scheduled runs back to back through one daemon, then a year of records: RUNS=2000 RECORD=
+	@$(BIN)/python -m tests.tools.soak $(if $(filter file,$(origin RUNS)),,--runs $(RUNS)) $(WITH_RESULT)
 
 lab-up: setup  ## a real cluster: LAB=demo MEMBERS=3 ETCD=3.6 CONTROL_PLANE=systemd (or static-pods, external, none) SHAPE=plain (or kubeadm, hardened, uutils, debian, centos, moved, kubespray, cfssl, k3s) SANDBOX= SPARES=0 NEXT_ETCD= VARIANT= (virtual-ip, containerd-2, moved, sqlite) LINK= (region, far, edge)
 	@$(BIN)/python -m deploy.lab up $(LAB) --members $(MEMBERS) --etcd $(ETCD) --shape $(SHAPE) --spares $(SPARES) $(if $(VARIANT),--variant $(VARIANT)) \
@@ -101,8 +102,8 @@ lab-down: setup  ## remove it: LAB=demo
 demo: setup  ## a real cluster is backed up, wrecked, restored and proven; CONSOLE=1 leaves its console open
 	@$(BIN)/python -m deploy.demo
 
-bench: setup  ## the figures of docs/reference/performance.md, beside a shell script; with LINK=, those of that link
-	@$(BIN)/python -m tests.tools.bench $(WITH_LINK)
+bench: setup  ## the figures of docs/reference/performance.md, beside a shell script; with LINK=, those of that link; RECORD=1 records them
+	@$(BIN)/python -m tests.tools.bench $(WITH_LINK) $(if $(RECORD),--record)
 
 screens: setup  ## type commands on a lab, and rewrite the screens in README.md and docs/
 	@$(BIN)/python -m docs.tools.screens

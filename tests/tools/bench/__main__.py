@@ -1,4 +1,8 @@
-"""`python -m tests.tools.bench`: every figure of docs/reference/performance.md, measured here and now."""
+"""`python -m tests.tools.bench` measures the figures of docs/reference/performance.md, and marks missed targets.
+
+With `--record`, each part writes its result into results/. `python -m docs.tools.tables` then updates the manual.
+Each part's module has its method.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +45,8 @@ from tests.tools.bench import (
     wave,
     write_gaps,
 )
-from tests.tools.bench.backup_and_restore import KINDS, Figures, Shape, measure_shape
+from tests.tools.bench.backup_and_restore import KINDS, Shape, measure_shape
+from tests.tools.bench.recording import list_options, record_outcome
 from tests.tools.bench.rows import HEAD, JUDGED_MIB, format_table, list_rows
 from tests.tools.bench.simulation.fleet import CLUSTERS, DATABASE_MIB, FleetSize
 from tests.tools.bench.sizes import Sizes
@@ -61,6 +66,18 @@ ONLY = ("restore", "backup", "latency", "memory", "ssh", "lost")  # of one lab
 UNDELETE_MIB, ROUNDS = 100, 5
 LINK_ROUNDS, ON_LINK = 3, ("link", "log-delay")
 BY_NAME_ONLY = (*ON_LINK, "round-trips", "thousand-hours", *(f"thousand-{name}" for name in thousand_views.VIEWS))
+ONE_RUN = (
+    "log-delay",
+    "fleet",
+    "gaps",
+    "pod-gaps",
+    "maintain",
+    "nospace",
+    "extract",
+    "thousand-daemon",
+    "thousand-hours",
+)
+FIXED_RUNS = {**dict.fromkeys(ONE_RUN, 1), "catalogue": catalogue.TIMES, "wave": wave.RESTORES, "flag-gaps": 3}
 SHORT_MINUTES = 10
 NEEDED = ("ssh", "scp", "zstd")
 
@@ -82,12 +99,17 @@ def main() -> int:
     try:
         for name, (title, measurement) in separate.items():
             if (everything and name not in BY_NAME_ONLY) or asked.only == name:
-                show_rows(title, measurement(say))
+                with record_outcome("bench", list_part_options(name, asked), enabled=asked.record) as outcome:
+                    outcome.rows = show_rows(title, measurement(say))
+                    outcome.runs = count_part_runs(name, asked.times)
         if asked.only in separate:
             return 0
         for shape in list_shapes(asked):
             say(f"\nbench: {shape}; load average {load_average()}")
-            print_figures(measure_shape(shape, asked.only, asked.times or count_rounds(shape, asked.only), say))
+            rounds = asked.times or count_rounds(shape, asked.only)
+            with record_outcome("bench", list_shape_options(shape, asked), enabled=asked.record) as outcome:
+                outcome.rows = show_rows(str(shape), list_rows(measure_shape(shape, asked.only, rounds, say)))
+                outcome.runs = rounds
     except (LabError, StoryError, NoAnswerError, DockerException) as error:
         print(f"bench: FAILED: {error}", file=sys.stderr)
         return 1
@@ -161,11 +183,9 @@ def list_fleet_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, M
 
 def build_parser() -> argparse.ArgumentParser:
     top = argparse.ArgumentParser(prog="python -m tests.tools.bench", description="Figures, beside a shell script.")
-    top.add_argument("--mib", type=int, nargs="+", help="sizes; default: all sizes of docs/reference/performance.md")
+    top.add_argument("--mib", type=int, nargs="+", help="sizes; default: 100, 700 and 2048")
     top.add_argument("--control-plane", nargs="?", const="systemd", choices=KINDS, help="units if not said which")
-    top.add_argument(
-        "--times", type=int, help="rounds, of which the median is shown; default: see docs/reference/performance.md"
-    )
+    top.add_argument("--times", type=int, help="rounds, of which the median is shown; default: 5, 3 on a link, or 1")
     top.add_argument("--link", choices=LINKS, default="", help="measure a backup and restores over this link")
     top.add_argument("--log-mib", type=int, help="moment: the size of the log; default: that of the database")
     top.add_argument("--seconds", type=float, default=60, help="follower, heartbeats: the length of a round")
@@ -175,6 +195,7 @@ def build_parser() -> argparse.ArgumentParser:
     top.add_argument("--minutes", type=float, help="thousand-daemon, thousand-hours: the length of the run")
     samples = get_cache() / "logs" / "bench-samples.jsonl"
     top.add_argument("--samples", type=Path, default=samples, help="the same: the file for a sample every 30 s")
+    top.add_argument("--record", action="store_true", help="write each part's result into tests/tools/bench/results/")
     top.add_argument("--only", choices=(*ONLY, *separate_measurements(top.parse_args([]))), default="")
     return top
 
@@ -195,19 +216,36 @@ def count_rounds(shape: Shape, only: str) -> int:
     return ROUNDS if shape in JUDGED and only not in ("memory", "ssh") else 1
 
 
-def print_figures(figures: Figures) -> None:
-    lines = [row.cells for row in list_rows(figures)]
-    say(f"\n{figures.shape} (load average afterwards {load_average()})\n\n{format_table([HEAD, *lines])}")
+def count_part_runs(name: str, times: int | None) -> int:
+    return FIXED_RUNS.get(name) or times or (LINK_ROUNDS if name in ("link", "round-trips") else ROUNDS)
 
 
-def show_rows(title: str, measured: Iterable[Row]) -> None:
-    """Measure the parts that have no script to compare with. After a failure, the measured rows are still shown."""
-    lines: list[tuple[str, ...]] = []
+def list_part_options(name: str, asked: argparse.Namespace) -> list[str]:
+    """List the options that repeat this part alone."""
+    options = list_options(build_parser(), asked, ignored=("mib", "only", "samples", "record"))
+    return [
+        *options,
+        *([f"--only {name}"] if name != "link" else []),
+        *([f"--mib {asked.mib[0]}"] if asked.mib else []),
+    ]
+
+
+def list_shape_options(shape: Shape, asked: argparse.Namespace) -> list[str]:
+    """List the options that repeat this lab alone."""
+    kind = "" if shape.control_plane == "none" else shape.control_plane
+    values = {"mib": shape.mib, "control-plane": kind, "only": asked.only, "times": asked.times}
+    return [f"--{flag} {value}" for flag, value in values.items() if value]
+
+
+def show_rows(title: str, measured: Iterable[Row]) -> list[Row]:
+    """Print and return the rows. After a failure, those that were measured are still printed."""
+    rows: list[Row] = []
     try:
-        lines.extend(row.cells for row in measured)
+        rows.extend(measured)
     finally:
-        if lines:
+        if lines := [row.cells for row in rows]:
             say(f"\n{title} (load average afterwards {load_average()})\n\n{format_table([HEAD, *lines])}")
+    return rows
 
 
 def describe_machine() -> str:

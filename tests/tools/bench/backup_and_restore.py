@@ -1,4 +1,17 @@
-"""One lab, filled and measured: Quorate first, the shell script beside it, then what neither can help."""
+"""Backups and restores on one lab, by Quorate and by the shell script, and the start times that neither can avoid.
+
+Both work on the same cluster in the same run, and restore an encrypted backup. What was written before is brought to
+disk before each backup. The first backup after the data is written is the slowest, and a lab with one round has no
+other.
+
+- The outage of etcd runs from the first stop that is asked for to the first linearizable write. Quorate lets clients
+  in only after its verification, so the row "as a client sees it" can be longer.
+- The outage of the API is the longest time in which the prober cannot write through any API server. The field
+  `api_outage_s` of a result is larger, because it includes the start of the controllers.
+- After a lost quorum, Quorate's time ends when etcd is verified. The script's time includes the stop and the start of
+  a control plane, so their ratio means something only for etcd alone.
+- Memory is the resident memory of the daemon's process, read 20 times a second during the first backup on each lab.
+"""
 
 from __future__ import annotations
 

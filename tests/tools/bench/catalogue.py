@@ -1,4 +1,7 @@
-"""Ten thousand backups in a real store: how long a person waits to be shown them, and to have them read again."""
+"""Ten thousand backups in a real store: how long a person waits to be shown them, and to have them read again.
+
+Each figure is the median of five commands, without a daemon.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,12 @@
-"""The change log at its weakest: while it catches up, after a member went silent, and right after a restore."""
+"""The change log at its weakest: while it catches up, after a member went silent, and right after a restore.
+
+`catch-up` writes 100,000 values of 1,000 bytes while the daemon is down. It times a client's writes before the daemon
+starts, and from then until the store has the backlog. The daemon and its Temporal server start in that time, on the
+cores that etcd uses.
+
+`unprotected` freezes the watched one of three members under a writer, and then the others. It also restores under a
+writer, and compares each acknowledgement with the times at which its segment and the base were stored.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""One daemon with a hundred clusters: its threads, its processor time, and how long `quorate` takes."""
+"""One daemon with a hundred clusters: its threads, its processor time, and how long `quorate` takes.
+
+Each cluster has one member with TLS, no SSH, and a backup every hour. The second and third minute are measured.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""The follower of a busy cluster: how late a write is stored, and what it costs the daemon and the cluster."""
+"""The follower of a busy cluster: how late a write is stored, and what it costs the daemon and the cluster.
+
+It needs no lab. Each round starts one etcd member, an S3 server and a daemon, once without `continuous` and once with
+it. Eight clients write values of 1,000 bytes at a fixed rate. A segment counts as stored when the S3 server has put
+its file in place. Processor and memory are the differences between the two daemons.
+"""
 
 from __future__ import annotations
 

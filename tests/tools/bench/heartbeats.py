@@ -1,4 +1,10 @@
-"""Many idle Kubernetes clusters: what following their heartbeats costs the daemon and the store."""
+"""Many idle Kubernetes clusters: what following their heartbeats costs the daemon and the store.
+
+Each cluster is one etcd, which gets the leases of a control plane of three nodes: 1.9 writes a second. Requests are
+the lines of the S3 server's access log. No backup is scheduled. With one member, the follower makes no extra readings
+to notice silence. The run is too short for the hourly upkeep of the log; tests/activities/test_log_upkeep.py counts
+those requests for a log of a week.
+"""
 
 from __future__ import annotations
 

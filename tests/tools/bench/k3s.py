@@ -1,4 +1,8 @@
-"""The restore of three K3s servers, beside `--cluster-reset` and the rejoin of the other two."""
+"""The restore of three K3s servers, beside `--cluster-reset` and the rejoin of the other two.
+
+The time runs from the first stop until every API server has taken a write. k3s_reset.sh follows the manual of K3s,
+and restores a local snapshot.
+"""
 
 from __future__ import annotations
 

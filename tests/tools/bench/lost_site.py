@@ -1,4 +1,8 @@
-"""A kubeadm cluster that is lost with Quorate's machine: from `quorate restore` to a served API on new machines."""
+"""A kubeadm cluster that is lost with Quorate's machine: from `quorate restore` to a served API on new machines.
+
+All three machines are stopped, and the cluster is restored onto three blank ones. The time ends when every new API
+server has answered.
+"""
 
 from __future__ import annotations
 

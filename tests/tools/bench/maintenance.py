@@ -1,6 +1,16 @@
 """`quorate maintain` beside `etcdctl`: how long clients wait meanwhile, and when a full cluster takes writes again.
 
 Every key is written twice, so half of each database is old revisions.
+
+For NOSPACE, every key is overwritten until etcd refuses all writes, at a quota of twice the data. `quorate maintain`
+takes a backup first, and `etcdctl` takes none.
+
+`etcdctl` runs with its default timeout. It gives up each member after 5 s and goes on to the next, so the
+defragmentations overlap. That ends NOSPACE sooner, and stops all writes of a working cluster for longer.
+
+Through the API servers, 20 objects a second are created, whether or not earlier writes have ended. A failed attempt
+is repeated, and the wait counts from the first. Each API server uses all members, so Quorate can drain the member
+that it defragments. The figure does not hold under kubeadm, where each API server has one member.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Measure what the clients of a cluster notice while a backup is proved on the node of a follower."""
+"""Measure what the clients of a cluster notice while a backup is proved on the node of a follower.
+
+Each proof is compared with the 10 s before it. The sandbox shares the cores and the disk with all three members.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""The restore of a moment, beside the restore of its backup alone."""
+"""The restore of a moment, beside the restore of its backup alone.
+
+The log is written into the store directly: values of 1,000 bytes over 10,000 keys, 350 to a segment, encrypted and
+signed. The backup and the last moment are restored in turn, and the whole command is timed. The lab has three
+members, and one above 2,048 MiB.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""Restores beside two hundred open pages of the console, in turn with restores that nobody watches."""
+"""Restores beside two hundred open pages of the console, in turn with restores that nobody watches.
+
+The lab has three real nodes, and its daemon has only this cluster. The medians of the outage that Quorate reports are
+compared. A third of the pages shows the fleet, a third the cluster, and a third that restore. They send the requests
+of the console's script, and every refused request is counted. All pages belong to one person, so equal pages can
+share an answer for a second.
+"""
 
 from __future__ import annotations
 

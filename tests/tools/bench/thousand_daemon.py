@@ -1,4 +1,21 @@
-"""A daemon with a thousand clusters and hourly backups: what it costs, and whether it misses a backup."""
+"""A daemon with a thousand clusters and hourly backups: what it costs, and whether it misses a backup.
+
+The daemon is measured from the moment at which it is ready, so the first connections and the creation of the
+schedules are included. Its figures include its child process. The embedded Temporal server has rows of its own.
+Processor time is the mean, memory is the kernel's peak of resident memory, and threads are counted ten times a
+second. `/metrics` is scraped every 30 s, and no page is open. The last rows have the age of the daemon's oldest
+answers, because a daemon that falls behind would look cheap.
+
+A backup is missed unless the store has a verified, encrypted backup with its bundle that began between its due time
+and the next one. The benchmark computes the due times itself, so a backup is also expected if the daemon has not
+created its schedule yet. It waits up to 5 minutes for the last backups. A second row adds up the runs that Temporal's
+schedules count as missed or skipped.
+
+`thousand-daemon` runs for ten minutes, so it does not show the peaks of a daemon that runs for hours.
+`thousand-hours` runs for two hours, and is not part of `make bench`. With `--hanging 50`, fifty clusters never
+answer, and the others are judged. A run appends a line of JSON to the file in `--samples` every 30 s, and leaves the
+daemon's log beside it. Both remain after an interruption.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,14 @@
-"""Time `quorate`, the fleet page, and the news of a lost quorum with a thousand clusters."""
+"""Time `quorate`, the fleet page, and the news of a lost quorum with a thousand clusters.
+
+The measurements begin when the daemon knows the state of every cluster. Backups and surveys continue meanwhile.
+
+- `quorate` is the whole command, with its output in a pipe.
+- The time of the fleet page is that of its header `Server-Timing`. Each page is rendered and compressed anew.
+- For a lost quorum, two of three members are killed, and in further rounds frozen together with their nodes. A client
+  listens to `/events`, and fetches the fleet page after each event. For killed members, the time ends when the
+  cluster's row says `FAIL` and `LOST`. For frozen nodes it ends at `FAIL` and `1 of 3 answer`: Quorate calls that
+  quorum `unknown`, because it cannot tell frozen nodes from a partition.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""A deleted namespace: from `quorate undelete` to its objects in the serving cluster."""
+"""A deleted namespace: from `quorate undelete` to its objects in the serving cluster.
+
+The lab has three nodes of kubeadm. The time until the API has the objects is measured while etcd still has the
+revision, and after a compaction. The whole command also waits for the controllers, and compares. The log grows with
+each round.
+"""
 
 from __future__ import annotations
 

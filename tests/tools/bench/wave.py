@@ -1,4 +1,8 @@
-"""Restores that begin among a hundred scheduled backups, beside the same restores with an idle daemon."""
+"""Restores that begin among a hundred scheduled backups, beside the same restores with an idle daemon.
+
+A hundred clusters of 8 MiB have a backup due in the same minute. Meanwhile another cluster, with one member, is
+restored five times. The first restore begins 2 s after the due time.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""How long clients of the API wait for a write while members and API servers restart one after another."""
+"""How long clients of the API wait for a write while members and API servers restart one after another.
+
+The cluster has three members with 4 MiB. In `gaps`, its API servers run under systemd, and each uses all members.
+`pod-gaps` has static pods, as under kubeadm.
+"""
 
 from __future__ import annotations
 

@@ -18,6 +18,7 @@ from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import LabError, LabSpec, down, up
 from deploy.lab.spec import LINKS
 from deploy.lab.wreck import run_checked
+from tests.tools.bench.recording import list_options, record_outcome
 from tests.tools.robustness.faults import FAULTS, K3S_FAULTS, LOCKS
 from tests.tools.robustness.moments import COUNTED, OF_SHAPE
 from tests.tools.robustness.product import Product, remove_lab
@@ -26,6 +27,7 @@ from tests.tools.robustness.run import run_case
 from tests.tools.robustness.run_report import (
     append_entries,
     build_entry,
+    count_ends,
     format_run,
     format_summary,
     judge_series,
@@ -53,10 +55,15 @@ def main() -> int:
     substitutes = iter(()) if asked.at else draw_cases(asked, asked.seed + asked.runs)
     minutes = asked.minutes or (MINUTES_ON_LINK if asked.link else MINUTES_PER_RUN) * len(drawn)
     done: list[Ran] = []
+    options = list_options(build_parser(), asked, ignored=("minutes", "record", "record_result", "lab", "keep"))
     try:
-        for ran in run_cases(asked.lab, drawn, substitutes, minutes, keep=asked.keep):
-            done.append(ran)
-            say("\n".join([format_run(ran), *list_errors(ran)]))
+        with record_outcome("robustness", options, enabled=asked.record_result) as outcome:
+            for ran in run_cases(asked.lab, drawn, substitutes, minutes, keep=asked.keep):
+                done.append(ran)
+                say("\n".join([format_run(ran), *list_errors(ran)]))
+                outcome.runs += ran.is_counted
+                outcome.failures += bool(ran.wrong)
+            outcome.rows = count_ends(done)
     except (LabError, NoAnswerError, DockerException) as error:
         say(f"robustness: FAILED: {error}")
         return 1
@@ -99,6 +106,7 @@ def build_parser() -> argparse.ArgumentParser:
     top.add_argument("--minutes", type=float, help="no run begins later; default: 3 for each run, or 10 on a link")
     top.add_argument("--link", choices=LINKS, default="", help="between Quorate and the lab")
     top.add_argument("--record", type=Path, help="append to this file, and sum up everything in it")
+    top.add_argument("--record-result", action="store_true", help="write the result into tests/tools/bench/results/")
     top.add_argument("--lab", default="robustness", help="its name")
     top.add_argument("--keep", action="store_true", help="leave the lab as it is where a run fails, and stop there")
     return top

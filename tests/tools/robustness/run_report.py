@@ -6,7 +6,7 @@ import json
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
-from tests.tools.bench.rows import format_table
+from tests.tools.bench.rows import Row, format_table
 from tests.tools.robustness.checker import BEFORE, FAILED, HELD, NEW
 
 if TYPE_CHECKING:
@@ -70,6 +70,11 @@ def build_entry(ran: Ran) -> dict[str, Any]:
         "seconds": round(ran.seconds, 1),
         "command": ran.case.command,
     }
+
+
+def count_ends(done: Iterable[Ran]) -> list[Row]:
+    ends = Counter(classify_entry(build_entry(ran)) for ran in done)
+    return [Row(end, None, "", ends[end]) for end in HEAD[3:-1]]
 
 
 def append_entries(path: Path, entries: Iterable[dict[str, Any]]) -> None:

@@ -11,6 +11,7 @@ from functools import partial
 from deploy.demo.narration import StoryError
 from deploy.lab.lab import Lab, LabError, LabSpec
 from tests.tools.bench.own_lab import own_lab
+from tests.tools.bench.recording import list_options, record_outcome
 from tests.tools.bench.rows import Row, format_table
 from tests.tools.soak.old_records import IDLE_PERCENT, measure_year_of_records
 from tests.tools.soak.runs import ScheduleDriver, prepare_inventory, read_daemon_status, read_server_pid
@@ -29,13 +30,21 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     options = build_parser().parse_args()
     spec = LabSpec(f"soak{os.getpid()}", members=1, control_plane="none")
+    changed = list_options(build_parser(), options, ignored=("record_result",))
     try:
-        with own_lab(spec, say) as (lab, quorate, _):
+        with (
+            record_outcome("soak", changed, enabled=options.record_result) as outcome,
+            own_lab(spec, say) as (lab, quorate, _),
+        ):
             prepare_inventory(lab, records={"keep_routine": "1h"})
             quorate.read("up", "--detach")
-            kept = print_rows(*measure_runs(lab, options.runs, options.idle))
+            rows = list(measure_runs(lab, options.runs, options.idle))
+            kept = print_rows(*rows)
             if options.old_records:
-                kept &= print_rows(*measure_year_of_records(lab, quorate, options.idle, say))
+                old_record_rows = list(measure_year_of_records(lab, quorate, options.idle, say))
+                kept &= print_rows(*old_record_rows)
+                rows += old_record_rows
+            outcome.runs, outcome.failures, outcome.rows = 1, int(not kept), rows
     except (LabError, StoryError) as error:
         say(f"soak: FAILED: {error}")
         return 1
@@ -55,6 +64,9 @@ def build_parser() -> argparse.ArgumentParser:
         action=argparse.BooleanOptionalAction,
         default=True,
         help="then measure an idle daemon with a year of records",
+    )
+    parser.add_argument(
+        "--record-result", action="store_true", help="write the result into tests/tools/bench/results/"
     )
     return parser
 

@@ -13,6 +13,8 @@ from docker.errors import DockerException
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import LabError, up
 from deploy.lab.spec import LINKS
+from tests.tools.bench.recording import list_options, record_outcome
+from tests.tools.bench.rows import Row
 from tests.tools.robustness.__main__ import raise_interrupt, say
 from tests.tools.robustness.product import remove_lab
 from tests.tools.year.lab_spec import build_spec
@@ -42,8 +44,13 @@ def main() -> int:
     if options.dry_run:
         return 0
     results: list[StepResult] = []
+    changed = list_options(parser, options, ignored=("name", "record", "record_result", "keep"))
     try:
-        run_on_new_lab(options, steps, results)
+        with record_outcome("year", changed, enabled=options.record_result) as outcome:
+            run_on_new_lab(options, steps, results)
+            outcome.runs, outcome.failures = 1, int(any(each.flaws for each in results))
+            minutes = sum(each.duration_s for each in results) / 60
+            outcome.rows = [Row("steps", None, "", len(results)), Row("all steps", None, " min", minutes)]
     except (LabError, NoAnswerError, DockerException) as error:
         results.append(StepResult(len(results), "the lab", 0, (str(error),)))
         say(format_result(results[-1]))
@@ -66,6 +73,9 @@ def build_parser() -> argparse.ArgumentParser:
     parser.add_argument("--dry-run", action="store_true", help="only print the sequence")
     parser.add_argument("--name", default="year", help="of the lab; one that exists is removed first")
     parser.add_argument("--record", type=Path, help="append every command and its answer to this file")
+    parser.add_argument(
+        "--record-result", action="store_true", help="write the result into tests/tools/bench/results/"
+    )
     parser.add_argument(
         "--keep", action="store_true", help="stop at the first flaw, and leave lab and daemon running"
     )
