@@ -1,14 +1,24 @@
-"""How the benchmark of a large fleet judges, and whether its simulated clusters still look healthy."""
+"""How the benchmark judges and records, and whether its simulated clusters still look healthy."""
 
+import shutil
 from collections import Counter
+from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
+from docs.tools.tables.figures import Figure, build_performance_tables, build_readme_tables, find_row, format_sources
 from quorate.schedule.due_runs import compute_schedule_offset_s
+from tests.tools.bench.__main__ import build_parser, list_part_options, list_shape_options, list_shapes
+from tests.tools.bench.backup_and_restore import Figures, Restored
 from tests.tools.bench.command import Quorate
+from tests.tools.bench.distance import list_link_rows
 from tests.tools.bench.missed_backups import match_backups
 from tests.tools.bench.open_pages import WatchedRestore, compare_outages
+from tests.tools.bench.recording import RESULTS, read_records, record_outcome, write_records
+from tests.tools.bench.rows import Row, list_rows
 from tests.tools.bench.simulation.fleet import FleetSize, simulate_fleet
+from tests.tools.bench.write_latency import Waits
 
 HOUR_S = 3600
 DUE_AT = 500_000 * HOUR_S + compute_schedule_offset_s("prod", HOUR_S)
@@ -48,6 +58,64 @@ def test_outage_is_judged_only_if_all_pages_listened(outage_s, listening, refuse
     unwatched = WatchedRestore(1.0, 0, 0, Counter(), "")
     watched = WatchedRestore(outage_s, listening, 400, Counter({"status 429": refused}), "")
     assert [row.cells[-1] for row in compare_outages([unwatched], [watched])] == verdicts
+
+
+def record_rows(folder, rows, options=("--mib 1",)):
+    with record_outcome("bench", options, enabled=True, folder=folder) as outcome:
+        outcome.runs, outcome.rows = 5, list(rows)
+
+
+def record_error(folder, error, *, enabled=True):
+    with pytest.raises(type(error)), record_outcome("bench", ["--mib 1"], enabled=enabled, folder=folder):
+        raise error
+
+
+def test_new_record_replaces_the_figures_and_keeps_the_failures(tmp_path):
+    figure = Figure("", "bench-mib-1", "backup")
+    record_rows(tmp_path, [Row("backup", None, " s", 1)])
+    record_error(tmp_path, OSError())
+    assert find_row(figure, tmp_path).seen == 1
+    record_error(tmp_path, OSError())
+    record_rows(tmp_path, [Row("backup", None, " s", 2)], ("--mib 1", "--times 5"))
+    assert find_row(figure, tmp_path).seen == 2
+    assert format_sources([figure.result], tmp_path).endswith("7 runs, **2 failed**")
+
+
+def test_failure_of_another_version_is_listed_apart(tmp_path):
+    record_error(tmp_path, OSError())
+    (path,) = tmp_path.iterdir()
+    write_records(path, [replace(each, version="0.1.0") for each in read_records(path)])
+    record_rows(tmp_path, [Row("backup", None, " s", 1)])
+    old, new = format_sources([path.stem], tmp_path).splitlines()
+    assert ("0.1.0" in old, old.endswith("1 run, **1 failed**"), new.endswith("5 runs, 0 failed")) == (True,) * 3
+
+
+def test_interrupted_run_and_run_without_the_flag_are_not_recorded(tmp_path):
+    record_error(tmp_path, KeyboardInterrupt())
+    record_error(tmp_path, OSError(), enabled=False)
+    assert not list(tmp_path.iterdir())
+
+
+def test_selected_row_that_a_record_lacks_is_an_error(tmp_path):
+    record_rows(tmp_path, [Row("backup", None, " s", 1)])
+    with pytest.raises(ValueError, match="bench-mib-1.json needs exactly one row 'restore'"):
+        find_row(Figure("", "bench-mib-1", "restore"), tmp_path)
+
+
+def test_new_records_of_labs_and_links_have_the_rows_that_the_pages_select(tmp_path):
+    shutil.copytree(RESULTS, tmp_path, dirs_exist_ok=True)
+    asked, restored = build_parser().parse_args([]), Restored(777, 777, 777, 777, "")
+    waits = dict.fromkeys(("before a backup", "during one"), Waits(1, 1, 1))
+    for shape in list_shapes(asked):
+        figures = Figures(shape, 777, 1, 1, waits=waits, restore=restored, usual_restore=restored)
+        figures.lost_s = figures.usual_lost_s = 777
+        record_rows(tmp_path, list_rows(figures), list_shape_options(shape, asked))
+    distant = SimpleNamespace(get_median=lambda _: 777, lab=SimpleNamespace(nodes="abc"), figures={"memory": [1]})
+    for link in ("region", "far"):
+        options = list_part_options("link", build_parser().parse_args(["--link", link]))
+        record_rows(tmp_path, list_link_rows(distant, link), options)
+    tables = (build_readme_tables(tmp_path)["figures"], build_performance_tables(tmp_path)["links"])
+    assert [line for table in tables for line in table.splitlines()[2:7] if "| 777 s |" not in line] == []
 
 
 @pytest.mark.long

@@ -1,1 +1,1 @@
-"""Generates tables of the manual from the code. `pages.py` lists the pages that have them."""
+"""Generates tables of the manual from the code and from recorded figures. `pages.py` lists their pages."""
