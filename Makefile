@@ -114,7 +114,7 @@ picture: setup  ## wreck a lab, and take docs/console.png from its console
 runbooks: setup  ## rewrite the console blocks of runbooks/
 	@$(BIN)/python -m tests.runbooks
 
-tables: setup  ## rewrite the tables of commands, fields, metrics and exit codes in docs/reference/
+tables: setup  ## rewrite the generated tables of the manual and the README
 	@$(BIN)/python -m docs.tools.tables
 
 # Each build begins anew: Sphinx would not check the links of a page that has not changed.

@@ -240,6 +240,7 @@ class ApiServerActivities:
                 ticket,
                 lambda chunks: parse_object_page(parse_api_answer(b"".join(chunks))),
             )
+            # The API server creates objects of its own, which have later revisions.
             found += sum(each <= revision for each in page.revisions)
             if not (more := page.more):
                 return found

@@ -65,6 +65,7 @@ class ObjectCreation:
         return self.complete_objects()
 
     def create_objects(self) -> None:
+        """Create each object before its owner, so that no controller creates a new one in its place."""
         self._repeat_for_all(self.undeletion.completes, self._detach_orphan)
         self._repeat_for_all(self.undeletion.creates, self._create_object)
 

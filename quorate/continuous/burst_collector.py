@@ -180,6 +180,7 @@ class BurstCollector:
         if burst and place.prefix is not None and self._is_part_of_return(burst, key, is_edit=is_edit):
             burst = None
         elif burst and is_edit and burst.targets:
+            # A key that is younger than the first edit begins a new burst, so `revert` finds a version before it.
             is_younger = self.created_at.get(key, 0) >= next(iter(burst.targets.values()))
             burst = None if is_younger or not self._has_recent_target(burst, BURST_GAP_S) else burst
         elif burst and is_edit and burst.first_revision < self.last_target_revision:
@@ -248,7 +249,10 @@ class BurstCollector:
         return next((self.terminating[each] for each in containers if each in self.terminating), None)
 
     def _find_cause(self, raw_key: bytes, key: ObjectKey) -> Burst | None:
-        """Find the deletion that this one continues. An object that is newer than that deletion begins its own."""
+        """Find the deletion that this one continues. An object that is newer than that deletion begins its own.
+
+        An object that was changed during a deletion counts as newer, so an undelete brings it back with that change.
+        """
         local, last = self.latest.get(BurstPlace(BurstAction.DELETED, key.scope)), self.last_deletion
         if key.is_namespace and not self.has_owner.get(raw_key):
             is_emptied = (

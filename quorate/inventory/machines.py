@@ -336,7 +336,8 @@ class Sandbox(StrictModel):
     """It has the same fields as [the cluster's `ssh`](docs/reference/configuration.md#clustersnamessh). Without it,
     Quorate logs in as it does on the members."""
     data_dir: AbsolutePath = "/var/lib/quorate/sandbox/data"
-    """Quorate restores the backup into this directory. It needs room for three times the size of a snapshot."""
+    """Quorate restores the backup into this directory. It needs room for twice the size of a snapshot plus
+    192 MiB, and for the programs that Quorate sends."""
     etcd: AbsolutePath = "/usr/local/bin/etcd"
     """It is the path of `etcd`, which must have the minor version of the backup or a later one."""
     restore_tool: AbsolutePath = "/usr/local/bin/etcdutl"

@@ -7,7 +7,7 @@ from quorate.runbooks.restore import RESTORE_STEPS
 from quorate.text.released_strings import reword_step_title
 from tests.support.repository import ROOT
 
-DIAGRAM_STEP = re.compile(r'^ +(\w+)\["(\d+)\. (.+)"\]$', re.MULTILINE)
+DIAGRAM_STEP = re.compile(r'^ +(\w+)\["(.+)"\]$', re.MULTILINE)
 
 
 def read_blocks(page: str, language: str) -> list[str]:
@@ -32,8 +32,7 @@ def test_inventory_page_has_a_valid_example_for_systemd_and_for_kubeadm() -> Non
 def test_restore_diagram_has_every_step_with_its_printed_title() -> None:
     (diagram,) = read_blocks("incident/held-operations.md", "mermaid")
     assert DIAGRAM_STEP.findall(diagram) == [
-        (step.key.replace("-", "_"), str(number), reword_step_title(step.title))
-        for number, step in enumerate(RESTORE_STEPS, 1)
+        (step.key.replace("-", "_"), reword_step_title(step.title)) for step in RESTORE_STEPS
     ]
 
 

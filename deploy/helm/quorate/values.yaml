@@ -1,4 +1,4 @@
-# Do not install this chart in the cluster that Quorate protects. docs/reference/container.md explains the values.
+# Do not install this chart in the cluster that Quorate protects. docs/reference/container.md has the steps.
 
 # No image is published. Build deploy/container/Dockerfile, and push it to a registry of your own.
 image:
@@ -16,6 +16,7 @@ inventory: ""
 files: {}
 
 # Names of Secrets in this namespace. Each of their keys becomes the file /etc/quorate/KEY.
+# A key may occur only once in all of them.
 existingSecrets: []
 
 # Variables for `env:NAME` in the inventory and for credentials of S3, as in a container's specification.

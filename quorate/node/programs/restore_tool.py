@@ -34,6 +34,7 @@ _VERSION = re.compile(r":v?(\d+\.\d+\.\d+)[^/]*$")
 # the daemon mounts the image, and `ctr` only binds that mount. So the namespace must receive the node's mounts.
 _UNSHARE = ("unshare", "--mount", "--propagation", "slave")
 # containerd knows a mount by its directory, and since 2.2 refuses one that an interrupted attempt has used.
+# If the command is killed, containerd removes its part of the mount within a day.
 _IN_IMAGE = (
     'd=$(mktemp -d /run/quorate-image.XXXXXX) || exit; ctr --namespace k8s.io images mount "$0" "$d" >/dev/null && '
     '{action}; c=$?; ctr --namespace k8s.io images unmount --rm "$d" >/dev/null 2>&1; rmdir "$d"; exit $c'

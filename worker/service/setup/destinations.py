@@ -73,7 +73,12 @@ class Destinations:
         return replace(machine, hops=tuple(self._complete_hop(hop, machine) for hop in machine.hops))
 
     def list_routes(self, host: str, member: str, first_route: SshDestination) -> tuple[SshDestination, ...]:
-        """List the routes to a further member, the most likely first."""
+        """List the routes to a further member, the most likely first.
+
+        They are an alias with the peer address and the first node's jump hosts, the settings for the peer address,
+        those for the member's name, and the peer address with the first node's settings. The last one comes first
+        if the configuration says nothing about the first node.
+        """
         same_way = reuse_route(first_route, host)
         names = [*self._find_aliases(host), *filter(self._has_settings, dict.fromkeys((host, member)))]
         configured = [rename_host(self.resolve(name), host) for name in dict.fromkeys(names)]

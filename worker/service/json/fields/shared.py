@@ -36,7 +36,7 @@ FINDING = JsonObject(
         Field(
             "remedy",
             "object?",
-            "The [remedy](docs/reference/daemon.md#remedies) that the daemon proposes or starts for this finding.",
+            "The [remedy](docs/operate/remedies.md) that the daemon proposes or starts for this finding.",
             fields=(
                 Field("fault", "string", "The kind of fault that the remedy repairs."),
                 Field("member", "string", "The member that has the fault."),
