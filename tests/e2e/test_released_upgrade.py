@@ -1,0 +1,185 @@
+"""The newest release runs on a real cluster, is upgraded in the middle of its operations, and is then put back."""
+
+import json
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from deploy.lab.lab import wreck
+from tests.support.e2e.inventory_edits import write_fields
+from tests.support.e2e.labs import run_lab
+from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
+from tests.support.e2e.shop_namespace import kubectl
+from tests.support.repository import ROOT
+from tests.support.waiting import wait_until
+from worker.state.follower_states import read_follower_states
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+RELEASE_COMMIT = "c8999d3b"  # 0.4.0
+OVERRIDE = ("--override-gate", "quorum-healthy", "--reason", "a test")
+PAUSE_FILE, TOOL = "/run/pause-staging", "/usr/local/bin/etcdutl"
+PAUSING_TOOL = f"""#!/bin/sh
+case "$2 $*" in restore*--bump*) [ -e {TOOL}.paused ] || touch {TOOL}.paused {PAUSE_FILE};; esac
+while [ -e {PAUSE_FILE} ]; do sleep 0.2; done
+exec {TOOL}.real "$@"
+"""
+WAIT_S = 120
+STILL_RUNNING = 8
+
+
+@dataclass
+class ReleasedCli(QuorateCli):
+    program: Path
+
+    def run(self, *words, timeout_s=420):
+        argv = [self.program, "--config", self.config, *words]
+        return subprocess.run(argv, capture_output=True, text=True, check=False, timeout=timeout_s, cwd="/")
+
+    def begin(self, *words):
+        """Start an operation, and return its id while it runs."""
+        return self.json(*words, "--confirm", self.cluster, "--wait-timeout", "1s", exit_code=STILL_RUNNING)[
+            "operation"
+        ]
+
+
+@pytest.fixture(scope="module")
+def released_program(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("released")
+    sources = subprocess.run(["git", "archive", RELEASE_COMMIT], cwd=ROOT, capture_output=True, check=False)
+    if sources.returncode:
+        pytest.skip("this clone lacks the history")
+    subprocess.run(["tar", "x"], input=sources.stdout, cwd=folder, check=True)
+    subprocess.run([sys.executable, "-m", "venv", ".venv"], cwd=folder, check=True)
+    subprocess.run([".venv/bin/pip", "install", "--quiet", ".[server]"], cwd=folder, check=True)
+    return folder / ".venv/bin/quorate"
+
+
+@pytest.fixture(scope="module")
+def present() -> Iterator[QuorateCli]:
+    for lab in run_lab("up", members=3, control_plane="systemd"):
+        cli = QuorateCli(lab, Path(lab.config))
+        fields = {"backup": {"continuous": {"every": "1s"}}, "kubernetes": {"undelete": "exact"}}
+        write_fields(cli, {"clusters": {lab.name: fields}})
+        yield cli
+
+
+@pytest.fixture
+def released(present, released_program) -> Iterator[ReleasedCli]:
+    cli = ReleasedCli(present.lab, present.config, released_program)
+    try:
+        cli.up()
+        yield cli
+    finally:
+        present.down()
+
+
+def write_logged(cli, namespace, name):
+    """Create a ConfigMap, and wait until the change log has it."""
+    created = json.loads(kubectl(cli, "create", "configmap", name, "-n", namespace, "-o", "json"))
+    revision = int(created["metadata"]["resourceVersion"])
+    wait_until(
+        lambda: any(
+            each.has_backup and each.stored_revision >= revision for each in read_follower_states(cli.state).values()
+        ),
+        WAIT_S,
+        0.2,
+    )
+
+
+def list_config_maps(cli, namespace):
+    return set(kubectl(cli, "get", "configmaps", "-n", namespace, "-o", "jsonpath={.items[*].metadata.name}").split())
+
+
+def is_waiting_for_deletion(cli, operation):
+    progress = cli.run("watch", operation, "--wait-timeout", "3s")
+    assert progress.returncode == STILL_RUNNING, progress.stdout + progress.stderr
+    return "Wait until the deletion has ended" in progress.stdout + progress.stderr
+
+
+def switch_daemon(old, new):
+    assert old.run("down").returncode == 0
+    new.up()
+
+
+def test_running_undelete_ends_after_the_upgrade(released, present):
+    kubectl(released, "create", "namespace", "blog")
+    kubectl(released, "create", "secret", "generic", "slow", "-n", "blog")
+    kubectl(
+        released, "patch", "secret/slow", "-n", "blog", "-p", '{"metadata": {"finalizers": ["example.com/slow"]}}'
+    )
+    write_logged(released, "blog", "posts")
+    kubectl(released, "delete", "namespace", "blog", "--wait=false")
+    wait_until(lambda: not list_config_maps(released, "blog"), WAIT_S, 0.5)
+    write_logged(released, "default", "after-the-deletion")
+    operation = released.begin("undelete", released.cluster, "--namespace", "blog")
+    wait_until(lambda: is_waiting_for_deletion(released, operation), WAIT_S, 0.5)
+
+    switch_daemon(released, present)
+    kubectl(present, "patch", "secret/slow", "-n", "blog", "--type=merge", "-p", '{"metadata":{"finalizers":null}}')
+
+    assert present.json("watch", operation)["outcome"] == "undeleted"
+    assert "posts" in list_config_maps(present, "blog")
+    assert present.json("audit", "verify", operation)["sealed"]
+    assert run_on_node(present.lab, "systemctl is-active kube-controller-manager") == "active"
+
+
+def test_running_restore_from_a_member_ends_after_the_upgrade(released, present):
+    lab = released.lab
+    write_logged(released, "default", "before-the-loss")
+    run_on_node(lab, f"mv {TOOL} {TOOL}.real; echo '{PAUSING_TOOL}' >{TOOL}; chmod 755 {TOOL}")
+    wreck(lab, "quorum-loss")
+    operation = released.begin("restore", lab.name, "--from-member", lab.nodes[2].name)
+    run_on_node(lab, f"timeout {WAIT_S} sh -c 'until [ -e {PAUSE_FILE} ]; do sleep 0.2; done'")
+
+    switch_daemon(released, present)
+    run_on_node(lab, f"rm {PAUSE_FILE}")
+
+    assert present.json("watch", operation)["outcome"] == "restored"
+    assert "before-the-loss" in list_config_maps(present, "default")
+    assert present.json("audit", "verify", operation)["sealed"]
+    write_logged(present, "default", "after-the-restore")
+    run_on_node(lab, f"mv {TOOL}.real {TOOL}")
+
+
+def test_release_reads_and_restores_what_the_present_version_has_stored(released, present, tmp_path):
+    cluster, file = present.cluster, str(tmp_path / "snapshot.db")
+    kubectl(released, "create", "namespace", "wiki")
+    write_logged(released, "wiki", "pages")
+    switch_daemon(released, present)
+    present.json("snapshots", "pull", present.backup()["snapshot"], file)
+    present.restore("--snapshot", file, *OVERRIDE)
+    set_flags = present.json("set-flags", cluster, "snapshot-count=20000", "--confirm", cluster)
+    kubectl(present, "delete", "configmap/pages", "-n", "wiki")
+    present.json("undelete", cluster, "configmap/pages", "-n", "wiki", "--confirm", cluster)
+    present.backup()
+    write_logged(present, "wiki", "only-in-the-log")
+    operations = (path.name for path in present.state.glob("operations/*"))
+    reports = {each: tmp_path / f"{each}.html" for each in operations if not each.startswith("backup")}
+    for operation, path in reports.items():
+        path.write_text(present.run("report", operation, "-f", "html").stdout)
+
+    switch_daemon(present, released)
+
+    commands = [
+        (),
+        ("operations", "ls"),
+        ("changes", cluster),
+        ("snapshots", "ls", cluster),
+        ("report", "trend", cluster),
+    ]
+    commands += [("snapshots", "verify", cluster, "--all"), ("doctor",), ("inspect", cluster)]
+    for operation, path in reports.items():
+        commands += [
+            ("operations", "show", operation),
+            ("audit", "verify", operation),
+            ("report", "verify", str(path)),
+        ]
+    unreadable = [words for words in commands if released.run(*words).returncode]
+    assert unreadable == [("operations", "show", set_flags["operation"])]  # docs/reference/upgrading.md lists it
+    assert released.restore("--at", "latest", *OVERRIDE)["outcome"] == "restored"
+    assert {"pages", "only-in-the-log"} <= list_config_maps(released, "wiki")
