@@ -1,4 +1,13 @@
-"""The images for the tests of deploy/: Quorate's own, and stand-ins for those that the compose file pulls."""
+"""The images for the tests of deploy/: Quorate's own, and stand-ins for those that the compose file pulls.
+
+The stand-ins differ from the published images:
+
+- `postgres` has the same version, variables, account and data directory, but Debian's build and a shorter script.
+- `temporalio/server` has the server and its template from Temporal's source. It runs on Debian and not on Alpine,
+  and fills in the template itself, for which the published image uses `dockerize`.
+- `temporalio/admin-tools` has the same `temporal-sql-tool`, and BusyBox as its shell. It runs on Debian, and has the
+  command `temporal` in version 1.5.1.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""The files of a controller of the stand-in for k0s. `stand_ins/k0s` is its program, and cites the sources."""
+"""The files of a controller of the stand-in for k0s. `stand_ins/k0s` is its program, and cites the sources.
+
+etcd and the control plane are children of the main process, and outlive it if it is killed. etcd accepts clients
+only on loopback. Without data it joins with a token, and founds a cluster without one. The stand-in has objects
+`EtcdMember`, runs Debian's keepalived, and redirects its virtual IP to port 6444.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The files of a K3s machine before its first start. K3s makes all authorities and keys itself."""
+"""The files of a K3s machine before its first start. K3s makes all authorities and keys itself.
+
+Unlike that of an installation, the unit does not wait for `network-online.target`. The image of the pods, and the
+settings that kubelet and containerd need in a container, are in `/var/lib/rancher/k3s/agent`, also on spares.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""The real K3s, built once from its Go module and kept in the cache with the files that it needs."""
+"""The real K3s, built once from its Go module and kept in the cache with the files that it needs.
+
+The program is not the packed one of a release. Its process is named `k3s` and not `k3s-server`, nothing is unpacked
+into `/var/lib/rancher/k3s/data`, and a script makes `k3s kubectl` work. runc and the shim of containerd are
+Debian's. flannel's CNI plugin is a short script, because neither Debian nor the Go module proxy delivers it.
+"""
 
 from __future__ import annotations
 

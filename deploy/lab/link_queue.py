@@ -1,6 +1,8 @@
 """The process of a link: it holds each packet in a queue of the kernel until the link would have delivered it.
 
 The kernel keeps the packets, and this process only reads their sizes. So TCP behaves as on a real link.
+
+A packet that would wait for more than a round trip, and at least 0.1 s, is dropped.
 """
 
 from __future__ import annotations

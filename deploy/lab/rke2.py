@@ -1,4 +1,9 @@
-"""The files of a server of the stand-in for RKE2. `stand_ins/rke2` is its program, and cites the sources."""
+"""The files of a server of the stand-in for RKE2. `stand_ins/rke2` is its program, and cites the sources.
+
+etcd and the control plane are static pods of a real kubelet and containerd, and outlive every stop. Without data it
+joins its `server` through port 9345, and founds a cluster without one. The stand-in has `name`, `config`,
+`force-restart`, the bootstrap data, encrypted Secrets, the setting `data-dir`, and the profile `etcd`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""What can be done to a restore: each fault strikes once and is healed."""
+"""What can be done to a restore: each fault strikes once and is healed.
+
+`fill-disk` takes all but 4 MiB of the free space. A restore that stages meanwhile can use up that rest, and the
+running etcd then exits. That depends on timing, so `tests/e2e/test_failures.py` forces the case.
+"""
 
 from __future__ import annotations
 

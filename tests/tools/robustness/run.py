@@ -1,4 +1,8 @@
-"""One whole restore with a fault or two, to its end and its verdict."""
+"""One whole restore with a fault or two, to its end and its verdict.
+
+Clients write through every member, each key once, and remember every acknowledgement. A backup is taken, and every
+node and member is read. The restore begins, and each fault strikes and is healed. Then everything is read again.
+"""
 
 from __future__ import annotations
 

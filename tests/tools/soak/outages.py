@@ -1,4 +1,7 @@
-"""Take the store or the node of a lab away, and bring it back."""
+"""Take the store or the node of a lab away, and bring it back.
+
+The outages come in turn: the store refuses connections, etcd and sshd are stopped, or the store is frozen.
+"""
 
 import os
 import signal

@@ -1,4 +1,9 @@
-"""Drive the backup schedule of a lab's daemon as fast as its runs end."""
+"""Drive the backup schedule of a lab's daemon as fast as its runs end.
+
+Each run takes an encrypted backup with its bundle, verifies every backup, and prunes all but three. A client writes
+at the start and after each outage. Records of routine runs are kept for an hour. The Temporal server grows until its
+cache holds 2,048 workflows, and each run adds four.
+"""
 
 import asyncio
 import json

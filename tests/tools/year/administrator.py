@@ -1,6 +1,9 @@
 """Do what the runbooks leave to a person: prepare new nodes, retire old ones, and follow a result's advice.
 
 Every function takes a lab whose `nodes` are the present members.
+
+Nothing else is repaired: an outside API server is restarted, the pods of a virtual IP are stopped, a Node is deleted
+or a certificate is renewed only if the result names it.
 """
 
 from __future__ import annotations

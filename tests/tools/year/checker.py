@@ -1,4 +1,15 @@
-"""Judges a cluster, and what `quorate` says of it, after a step. It is pure, and shares no code with Quorate."""
+"""Judges a cluster, and what `quorate` says of it, after a step. It is pure, and shares no code with Quorate.
+
+It demands that:
+
+- Every member has exactly the expected keys and the same hash, and every API server has the expected Secrets.
+- Every member takes a write. API servers are ready and store Events, and the controllers have leaders.
+- No certificate ends more than a day earlier than before, and each is signed by an authority of its node.
+- The step had its effect: a rotation shows new certificates, no node keeps trusting a replaced authority, a former
+  member runs no etcd, and the inventory lists exactly the members.
+- kubeadm would accept the cluster: `kubeadm upgrade diff` succeeds, its record names the running version of etcd,
+  exactly the members' nodes are control planes, and `kubeadm join` would find every member.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The machine of a person who meets Quorate during an incident: an SSH key, no inventory and no state."""
+"""The machine of a person who meets Quorate during an incident: an SSH key, no inventory and no state.
+
+The person types `quorate init USER@NODE`, with `--kubeconfig` if no node has one, and with a local mirror of etcd's
+release on K3s. Afterwards the former installation starts again.
+"""
 
 from __future__ import annotations
 

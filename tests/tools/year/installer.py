@@ -1,4 +1,8 @@
-"""Ask a cluster's installer whether it can still do its work there."""
+"""Ask a cluster's installer whether it can still do its work there.
+
+`kubeadm upgrade plan` has to succeed. On K3s, `k3s etcd-snapshot save` has to succeed, and a server restarts. On
+both, a blank machine joins as a worker and runs a pod, and another pod reads its volume.
+"""
 
 from __future__ import annotations
 

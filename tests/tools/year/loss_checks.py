@@ -1,4 +1,9 @@
-"""Judges the loss of a restore by a client's own count. It is pure, and shares no code with Quorate."""
+"""Judges the loss of a restore by a client's own count. It is pure, and shares no code with Quorate.
+
+The loss in the plan, the approval, the result and the report must enclose what the client has seen, and so must the
+outage. After a wipe of all members, that also holds for the overview and the metric. A later figure must lie within
+an earlier one, unless there were writes between them.
+"""
 
 from __future__ import annotations
 

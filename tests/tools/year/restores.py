@@ -1,4 +1,8 @@
-"""Run a restore beside a writer, and compare every figure of loss that Quorate prints with the lost writes."""
+"""Run a restore beside a writer, and compare every figure of loss that Quorate prints with the lost writes.
+
+For about half of the restores, a second person approves after 25 or 40 s. In two of three steps, the client pauses
+twice for 12 s before the restore.
+"""
 
 from __future__ import annotations
 

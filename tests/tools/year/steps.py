@@ -1,6 +1,14 @@
 """One function for each kind of step. Quorate is used only through its command line and its inventory.
 
 A gate is overridden only where the runbook says that it refuses in this situation.
+
+These gates are overridden:
+
+- `quorum-healthy`, when a serving cluster is restored.
+- `second-etcd`, when the cluster of `kubespray` is restored or a member leaves it.
+- `not-worth-it`, when the small database is maintained.
+- `single-member`, when the only member has to restart.
+- `disk-slow` and `far`, when a node joins, because all nodes of a lab share one disk and the processors.
 """
 
 from __future__ import annotations
