@@ -1,6 +1,10 @@
 """Passkeys as SSH keys: turn what a browser returns (WebAuthn) into a signature that `ssh-keygen -Y verify` accepts.
 
 The format is that of OpenSSH's PROTOCOL.u2f. A passkey's application is the host name of the console.
+
+The browser's challenge is the data that `ssh-keygen` would sign. It comes with the page that shows the plan, and is
+not fetched again at the touch. The counter is ignored: a passkey that devices share keeps none, and each message is
+valid only once.
 """
 
 import base64

@@ -2,6 +2,9 @@
 
 The formats are those of OpenSSH's PROTOCOL.sshsig, RFC 4253, RFC 5656 and PROTOCOL.u2f. An adapter does the
 cryptography.
+
+No signature of a passkey is accepted that OpenSSH would refuse later. OpenSSH parses no JSON, so the client data has
+to begin with `type`, `challenge` and `origin`, in that order. It also tests the flags against the data after them.
 """
 
 import base64

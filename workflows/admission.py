@@ -1,6 +1,8 @@
 """Pass the request of every workflow through the daemon's check before the workflow does anything.
 
 The history records the admitted request, so an open operation keeps its settings whatever happens to the inventory.
+
+The check is an interceptor, so the author of a new runbook cannot forget it.
 """
 
 from typing import Any, Protocol, runtime_checkable

@@ -1,6 +1,9 @@
 """The workflow that a backup schedule starts: it starts the backup and what is due after it, and reports the results.
 
 The backup runs as an independent workflow: a timeout or termination of this one does not stop it.
+
+The backup gets the same workflow id as one from the command line, and that id serves as a lock. The schedule cannot
+use that id itself, because Temporal appends a time to it.
 """
 
 import asyncio

@@ -1,4 +1,7 @@
-"""Import a snapshot that another program has saved: store it with a manifest."""
+"""Import a snapshot that another program has saved: store it with a manifest.
+
+A database does not say which cluster it comes from, so the manifest names the person who says so.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,4 +1,9 @@
-"""Upload a snapshot and read it back: without a temporary file, and with a few megabytes of memory at any size."""
+"""Upload a snapshot and read it back: without a temporary file, and with a few megabytes of memory at any size.
+
+To read back means to decrypt, to decompress and to check every page. Only that finds a typing error in a recipient,
+a damaged page, or a store that returns other bytes. Object Lock is set after the manifest, because half a backup
+under a compliance lock could not be removed for weeks.
+"""
 
 from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, wait

@@ -1,4 +1,8 @@
-"""Slow a backup down if its member's disk is overloaded, and stop it if that does not help."""
+"""Slow a backup down if its member's disk is overloaded, and stop it if that does not help.
+
+The latency is read beside the stream, which never waits for an answer. A retry measures the normal latency anew, so
+a disk that stays slow does not leave its cluster without backups.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, suppress

@@ -1,4 +1,8 @@
-"""Keep a restore tool in the store. It comes from a node, or from this machine."""
+"""Keep a restore tool in the store. It comes from a node, or from this machine.
+
+A later backup completes an object that lacks its description. To remove it instead, a backup would need the right to
+delete, which it does not need otherwise.
+"""
 
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,6 +1,9 @@
 """Find uploads that failed attempts have left in a store, and distinguish them from running ones.
 
 This only tidies up, so no error of it fails a backup. A lifecycle rule of the bucket can remove the uploads too.
+
+An upload is dead if its own machine has left it, or if it has not moved for an hour. Each machine notes what it
+uploads, so two daemons do not remove each other's running uploads.
 """
 
 from contextlib import suppress

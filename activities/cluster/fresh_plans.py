@@ -1,4 +1,8 @@
-"""The plans that the daemon has just made for commands. The operation of such a command needs no second survey."""
+"""The plans that the daemon has just made for commands. The operation of such a command needs no second survey.
+
+The daemon never takes a plan from a client. The operation surveys again if a person was asked, if the plan is older
+than `FRESH_S`, if the request differs, or if another operation has planned on the cluster since the survey began.
+"""
 
 import math
 import time

@@ -1,6 +1,10 @@
 """Examine whether the servers of K3s or RKE2 would start on some data. A plan and its step use the same code.
 
 Tokens and decrypted keys exist only in memory, and the result holds none of them.
+
+The data itself is read, because older backups, imported snapshots and kept data have no note of a token. The tree of
+the database is walked, because free pages and earlier revisions still hold the keys of earlier tokens. The data of a
+stopped member lacks the last writes of its log, so only the step is proof.
 """
 
 import base64

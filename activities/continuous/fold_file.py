@@ -1,4 +1,8 @@
-"""Temporary files for snapshots. They can seek, they have no name, and their keys exist only in memory."""
+"""Temporary files for snapshots. They can seek, they have no name, and their keys exist only in memory.
+
+They are encrypted with AES-GCM in blocks, which also notices a disk that returns other bytes. Such a fault would
+otherwise get a valid sha256 in the result of a fold.
+"""
 
 import errno
 import os

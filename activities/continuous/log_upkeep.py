@@ -1,4 +1,7 @@
-"""The periodic work on a stored change log: copy it to the other stores, merge small segments, remove old ones."""
+"""The periodic work on a stored change log: copy it to the other stores, merge small segments, remove old ones.
+
+The right to delete is tested before a merge. Without that right, merging would only double the log.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -1,4 +1,15 @@
-"""One connection of a follower: check that the member continues the chain, then record its writes."""
+"""One connection of a follower: check that the member continues the chain, then record its writes.
+
+A wiped cluster can have the old ids, and a watch from a future revision only stays silent. So every connection
+begins with the last revision of the chain, and compares it.
+
+A compaction at that revision, or at the next one, is no gap yet. But the comparison is then incomplete, and older
+releases of etcd drop the deletions of a compacted revision. So the live keys are compared with the log since the
+last backup, and their number with that backup's count. This needs `identities`; without them, the chain ends.
+
+A compaction can also meet a watch while etcd reads older revisions for it, and nothing in the answer shows that. So
+a late answer is recorded only if the revision before it still exists.
+"""
 
 import asyncio
 from collections.abc import AsyncGenerator

@@ -1,4 +1,9 @@
-"""Bring the sealed segments of one cluster to the store, in their order and through the spool if necessary."""
+"""Bring the sealed segments of one cluster to the store, in their order and through the spool if necessary.
+
+A store that hangs must not stop the watch, because etcd's history ends after a few minutes. Segments go to the spool
+only if the store is slow or unavailable, so a full state disk does not stop the log while the store works. A segment
+that is sent again keeps its name and its bytes, so a lost answer of the store does no harm.
+"""
 
 import asyncio
 from collections import deque

@@ -1,4 +1,8 @@
-"""Find the processes and files of API servers that a drill may remove, because a bundle can restore them."""
+"""Find the processes and files of API servers that a drill may remove, because a bundle can restore them.
+
+A drill hides single files, and not their directory. A kubelet would create a missing directory again, and a rename
+could then not bring the old one back.
+"""
 
 from dataclasses import dataclass
 

@@ -1,4 +1,8 @@
-"""The drill `site-loss`: make the files of new machines from the kit and the store, and serve the data with them."""
+"""The drill `site-loss`: make the files of new machines from the kit and the store, and serve the data with them.
+
+The drill is one activity with one attempt. The keys in a bundle must not pass through Temporal, and the workflow of
+a proof would use the daemon's inventory and write a mark. So this activity runs the sandbox's steps itself.
+"""
 
 import tempfile
 from collections.abc import Callable, Mapping

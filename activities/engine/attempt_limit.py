@@ -1,4 +1,7 @@
-"""End an attempt that hangs, and stop its threads after that or after a cancel."""
+"""End an attempt that hangs, and stop its threads after that or after a cancel.
+
+An attempt hangs if it has moved no bytes for its time. Temporal's own limit would also end a large transfer.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable

@@ -1,4 +1,11 @@
-"""Verify the control plane on a restored etcd: API servers answer and write, and controllers hold their leases."""
+"""Verify the control plane on a restored etcd: API servers answer and write, and controllers hold their leases.
+
+A controller would wait 15 s for the lease that came back with the snapshot. Its former holder was seen to stop, so
+the lease is emptied with a compare-and-swap.
+
+To list the metadata of all Secrets, an API server must decrypt each one, so that finds a lost encryption key.
+Without that key, an API server of version 1.34 never becomes ready, and does not say why.
+"""
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager

@@ -1,6 +1,8 @@
 """List the keys of a cluster before a restore, and compare them afterwards.
 
 A failure here never fails the restore; it is described in the result.
+
+Only names are saved, because the values would be a second copy of every Secret.
 """
 
 from collections.abc import Callable

@@ -1,4 +1,8 @@
-"""Fence a node that a restore has left out, because it may return with the former data."""
+"""Fence a node that a restore has left out, because it may return with the former data.
+
+Two such nodes could form a quorum of the old cluster. The fence needs evidence: a remaining member does not list the
+node, or the node's log names the former cluster.
+"""
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -1,4 +1,9 @@
-"""Fold the moment of a restore into a snapshot, keep it until the nodes have staged it, and remove it."""
+"""Fold the moment of a restore into a snapshot, keep it until the nodes have staged it, and remove it.
+
+A restore has several readers: each node, each retry, and a daemon that takes over. So the result is stored once. It
+has no manifest, so nothing that lists backups can take it for one. Until this step has run, the plan's snapshot has
+no key, so the backup cannot be staged in place of the moment.
+"""
 
 from contextlib import suppress
 from dataclasses import dataclass, replace

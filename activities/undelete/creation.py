@@ -1,4 +1,9 @@
-"""Create the approved objects, bind their volumes, and give them their owners. Every part can be repeated."""
+"""Create the approved objects, bind their volumes, and give them their owners. Every part can be repeated.
+
+The garbage collector deletes an object whose owner's uid does not exist. So each object is created without owners,
+and gets them when all objects exist. A field manager marks it between the two writes. An annotation would not do,
+because a Deployment copies its annotations to its ReplicaSets.
+"""
 
 from collections.abc import Callable, Iterable
 from contextlib import suppress

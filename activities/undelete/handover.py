@@ -3,6 +3,10 @@
 The daemon has the key only in its memory, so a file that a killed process leaves behind is of no use to anybody.
 Both ends trust these files, so they use them only if no other account can write the state directory. If any part of a
 handover fails, the daemon reads the backup itself.
+
+The fold and the sandbox take most of the time, so the daemon should not repeat them. But payloads hold only names,
+and the daemon trusts nothing that comes through Temporal. It uses the objects only if the cluster, the store, the
+trusted keys and the chosen state fit its own request, and it still makes the plan itself.
 """
 
 import json

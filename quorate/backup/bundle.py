@@ -1,4 +1,8 @@
-"""Choose and pack the files that a blank node needs and a snapshot does not contain."""
+"""Choose and pack the files that a blank node needs and a snapshot does not contain.
+
+The keys of servers and clients are as secret as the snapshot. Those of authorities stay valid through every renewal
+of certificates, so they are packed only with `ca_keys`.
+"""
 
 import json
 import posixpath

@@ -2,6 +2,8 @@
 
 `protected` and `quarantined` only keep a backup, so they count by their name. So does a plain `verified`, of which a
 store has thousands: it only puts off the next verification.
+
+A false mark cannot get a damaged backup restored, because a restore checks every byte.
 """
 
 import json

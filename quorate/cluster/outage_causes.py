@@ -2,6 +2,9 @@
 
 The functions are pure and judge the results of one survey. Removing a cause loses no data, so it comes before every
 other recovery option.
+
+The evidence can be wrong, for example behind NAT, so a person can override the gate of a cause. Certificates are
+checked against the node's own clock, as etcd does.
 """
 
 import re

@@ -1,4 +1,12 @@
-"""Fold a backup and the changes after it into an ordinary snapshot: what etcd's own compaction would leave."""
+"""Fold a backup and the changes after it into an ordinary snapshot: what etcd's own compaction would leave.
+
+The result has the last record of each live key, and marks the moment as compacted. So a read or a watch before the
+moment fails, and does not return half of the history. The record of a bump stays if the moment is its revision;
+without it, a second bump would start from the revision before the first one.
+
+A watch shows neither users, roles, members and alarms nor the end of a lease. So these stay as in the backup. A
+lease that was revoked later has no keys, and expires by itself.
+"""
 
 from array import array
 from collections.abc import Container, Iterable, Iterator

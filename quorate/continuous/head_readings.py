@@ -1,4 +1,11 @@
-"""Times for the change log, from linearizable readings of the revision. All times are those of a monotonic clock."""
+"""Times for the change log, from linearizable readings of the revision. All times are those of a monotonic clock.
+
+A revision was written after the last reading that was lower, and before its arrival or the first reading that
+reached it. If the store has the revision of a reading, it has every write that was acknowledged before that reading
+began; that is the recovery point. The revision clock cannot serve here, because its samples need no quorum.
+
+The wall clock only labels a revision. If it jumps, the labels jump with it, and no write is delayed or lost.
+"""
 
 from bisect import bisect_left, bisect_right
 from dataclasses import dataclass, field

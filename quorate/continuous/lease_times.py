@@ -1,4 +1,8 @@
-"""The granted times of leases, which a watch does not show. The follower asks when it first sees a lease."""
+"""The granted times of leases, which a watch does not show. The follower asks when it first sees a lease.
+
+A write never waits for that answer, because the cluster may just have died. Without it the segment has the shortest
+time, and a later transaction corrects it.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace

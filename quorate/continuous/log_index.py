@@ -1,4 +1,7 @@
-"""The index of a change log, from names and records: its chains, its gaps, and its restorable ranges."""
+"""The index of a change log, from names and records: its chains, its gaps, and its restorable ranges.
+
+Chains are ordered by their number, because a clock may be wrong.
+"""
 
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

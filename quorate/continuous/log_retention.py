@@ -2,6 +2,10 @@
 
 As for backups, age is measured from the newest backup that counts, or from now if that is earlier. So nothing grows
 older while the daemon is away, or while its clock is ahead of the backups.
+
+`keep` holds every backup from which a kept moment is folded, and not only the oldest one. Otherwise a restore would
+fold days of changes, and one lost segment would end all later moments. A merged segment ends at a hole, at a
+quarantine, and where the clock has jumped back, so that its name still says which times it has.
 """
 
 import math

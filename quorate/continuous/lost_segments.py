@@ -1,4 +1,9 @@
-"""Find segments that the follower has stored, and that the store no longer has."""
+"""Find segments that the follower has stored, and that the store no longer has.
+
+Without its newest segments, an open chain looks like that of a daemon that stopped earlier. So only the follower can
+notice their removal: it remembers the last stored revision, also across a restart. The record of the chain's end has
+that revision, so every reader of the store sees the gap.
+"""
 
 from collections.abc import Collection
 from dataclasses import dataclass, replace

@@ -1,4 +1,9 @@
-"""Examine a moment in the change log before it is folded: its size, lost keys, and the writes after it."""
+"""Examine a moment in the change log before it is folded: its size, lost keys, and the writes after it.
+
+The keys at the moment are compared with their highest number since the backup, because keys that were created and
+deleted between two backups are a loss too. The loss is largest if all creations came before all deletions. If even
+that is within `shrink_percent`, the totals in the segments' headers are enough, and the log need not be read.
+"""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

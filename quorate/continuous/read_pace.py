@@ -1,4 +1,8 @@
-"""Short pauses in the watch of a busy cluster. Answers that have piled up cost less than a wake-up for each one."""
+"""Short pauses in the watch of a busy cluster. Answers that have piled up cost less than a wake-up for each one.
+
+The watch stays open during a pause. A new watch for each batch would cost less still, but a compaction to the newest
+revision would then leave a gap.
+"""
 
 import math
 from dataclasses import dataclass

@@ -1,6 +1,14 @@
 """The format of a segment of the change log: its name, its header, its records and the hash of its chain.
 
 `docs/reference/formats.md` describes the same bytes. Compression, encryption and signature are added by the caller.
+
+Names are not signed, so a moment is built only from a fetched segment whose signed header gives the same name. A
+reader checks the header and the hash of the body before it decrypts, so it never passes on a forged change.
+
+New leases are stored with their transaction. So a reader that begins in the middle of a segment, or mixes the
+segments of two writers, needs no special case.
+
+The hashes and the totals of keys are not encrypted, because a daemon without `identities` has to continue them.
 """
 
 import hashlib

@@ -3,6 +3,8 @@
 The content digest is the sum, modulo 2^256, of `sha256(length ‖ key ‖ value)` over every record of etcd's bucket
 `key`. Key and value are the bytes of the record: a revision (17 bytes, 18 on a tombstone), and a `mvccpb.KeyValue`.
 The length is that of the key, in 8 bytes, big-endian. The sum is written as 64 hexadecimal digits.
+
+Which pages are in use is known only at the end of a stream, so a backup computes the digest while it is read back.
 """
 
 import re

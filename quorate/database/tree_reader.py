@@ -1,6 +1,9 @@
 """Read the buckets of a bbolt file in the order of their keys, from a file that can seek.
 
 Every page on the way is checked. A damaged page raises Corrupt, and no page is read twice, so a walk always ends.
+
+A correct sha256 does not replace these checks: a member's disk may have damaged the database before etcd computed
+it. bbolt has no checksum for data, so changed bytes inside a key or a value are not noticed.
 """
 
 from collections.abc import Iterator

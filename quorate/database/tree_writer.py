@@ -2,6 +2,9 @@
 
 The meta pages come first and name the root, so all pages get their numbers before the first one is written. That
 needs the keys and the sizes of the values. The values themselves are read only while the file is written.
+
+Every branch has two children or more, because bbolt relies on that when it deletes. Leaves grow by overflow pages;
+otherwise records of just over half a page would double the size of the database.
 """
 
 from array import array

@@ -1,4 +1,8 @@
-"""Draft the inventory of a cluster from its nodes: every value with its source, every open decision marked."""
+"""Draft the inventory of a cluster from its nodes: every value with its source, every open decision marked.
+
+The inventory has one value for the whole cluster, and with a wrong one a restore would stop the wrong process. So
+`init` refuses nodes that differ from each other.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace

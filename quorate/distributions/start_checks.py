@@ -1,4 +1,8 @@
-"""Decide whether the servers of K3s or RKE2 would start on the data that is restored, and stay members."""
+"""Decide whether the servers of K3s or RKE2 would start on the data that is restored, and stay members.
+
+A server compares its token and its key files with the data at every start, and ends if they do not fit. That start
+is after the point of no return, so the same comparison is made first.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

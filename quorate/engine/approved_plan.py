@@ -1,4 +1,7 @@
-"""The part of a plan that is approved by its digest: steps, snapshot and the plan of each node."""
+"""The part of a plan that is approved by its digest: steps, snapshot and the plan of each node.
+
+The digest covers the approvers' keys, so an edit of the inventory cannot make somebody an approver of an open plan.
+"""
 
 import hashlib
 from dataclasses import dataclass, field

@@ -1,4 +1,8 @@
-"""What an API server shows about whether the cluster can be used: its answer to a write, and the leaders' Leases."""
+"""What an API server shows about whether the cluster can be used: its answer to a write, and the leaders' Leases.
+
+The write is a dry run, which passes through the admission webhooks and stores nothing. The API server names a
+failing webhook only after that webhook's time-out, so this answer needs a long wait.
+"""
 
 import json
 import re

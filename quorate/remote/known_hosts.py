@@ -1,4 +1,7 @@
-"""Read OpenSSH's file of pinned host keys, compare it with the keys that a host shows, and replace one key."""
+"""Read OpenSSH's file of pinned host keys, compare it with the keys that a host shows, and replace one key.
+
+paramiko's reader is not used: it refuses the whole file if one line has `@revoked`, and understands no patterns.
+"""
 
 import base64
 import binascii

@@ -2,6 +2,8 @@
 
 Two wiped members that start again form an empty cluster with the same ids. If its backup counted as the newest, a
 restore would use it and retention would delete the good ones.
+
+Within one cluster id, the revision and the number of keys are compared. Across two ids, only the keys are.
 """
 
 from collections.abc import Iterator

@@ -1,4 +1,7 @@
-"""The runbook `freeze`: stop etcd and its clients without changing data. `thaw` reverses it."""
+"""The runbook `freeze`: stop etcd and its clients without changing data. `thaw` reverses it.
+
+A cluster is frozen if its nodes are. No separate record holds that state, so no record can disagree with the nodes.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace

@@ -1,4 +1,8 @@
-"""What a schedule starts when a run is due: requests built from the inventory, and the result of the run."""
+"""What a schedule starts when a run is due: requests built from the inventory, and the result of the run.
+
+One schedule backs up, verifies and prunes. With a schedule of its own, retention could fail unnoticed while the
+backups succeed.
+"""
 
 import hashlib
 import math

@@ -1,4 +1,8 @@
-"""Pair old and new machines, and put the new names and addresses into the text of settings."""
+"""Pair old and new machines, and put the new names and addresses into the text of settings.
+
+kubeadm is not run again. Replacing text keeps the flags and patches that kubeadm's record does not have, and works
+for units and static pods alike.
+"""
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -1,4 +1,8 @@
-"""Issue the certificates of an old machine again for a new one, under the same authorities and for the same keys."""
+"""Issue the certificates of an old machine again for a new one, under the same authorities and for the same keys.
+
+With the same keys, nobody has to find out which key belongs to which certificate, and the files of two attempts fit
+together. Such a key is no more exposed than the authority's key, which was on the same lost disks.
+"""
 
 import base64
 import re

@@ -1,4 +1,8 @@
-"""The files that a new server of K3s gets. It needs no certificate: it signs its own with the keys in the data."""
+"""The files that a new server of K3s gets. It needs no certificate: it signs its own with the keys in the data.
+
+A stale token is replaced by the newest `server/token`. A rotation writes that file on one server only, a backup from
+before the edit of the others would not start, and nobody can edit a bundle.
+"""
 
 import json
 from collections.abc import Iterator, Mapping

@@ -1,4 +1,8 @@
-"""The reasons not to write former records into etcd."""
+"""The reasons not to write former records into etcd.
+
+No record tells the version of Kubernetes that wrote it. So no gate looks for an upgrade: the cluster has to serve
+the API version of each record, or its stable successor with the same fields.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field

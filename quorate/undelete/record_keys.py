@@ -1,4 +1,8 @@
-"""Open records with the keys that the API servers have now, and tell whether every server could read them."""
+"""Open records with the keys that the API servers have now, and tell whether every server could read them.
+
+The name of a key proves nothing, because names are used again, and a bundle may be older than the key. So records
+are decrypted in memory. The bytes that go into etcd are the stored ones.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field

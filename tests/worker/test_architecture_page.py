@@ -10,11 +10,8 @@ from tests.support.repository import ROOT
 
 PAGES = (
     ROOT / "docs/contributing/architecture.md",
-    *(
-        path
-        for path in (ROOT / "docs/contributing/development.md", *ROOT.glob("docs/contributing/internals/*.md"))
-        if path.exists()
-    ),
+    ROOT / "docs/contributing/design.md",
+    ROOT / "docs/contributing/development.md",
 )
 PACKAGES = ("quorate", "activities", "workflows", "worker")
 FILE = re.compile(r"`((?!\.lab)(?:[a-z0-9_.-]+/)*(?:[a-z0-9_-]+\.(?:py|yaml|toml|proto|service)|[a-z0-9_-]+/))`")

@@ -1,4 +1,8 @@
-"""The watch over all keys of an etcd member, and the calls beside it, on an event loop (grpc.aio)."""
+"""The watch over all keys of an etcd member, and the calls beside it, on an event loop (grpc.aio).
+
+The watch asks for no `prev_kv`, which doubles the traffic and costs etcd a read for each event. Progress notices
+only keep the stream alive. No decision rests on them, because some releases of etcd send them ahead of events.
+"""
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence

@@ -1,4 +1,7 @@
-"""Free space on a node's disk: what staging needs, and the reserve for the etcd that still runs there."""
+"""Free space on a node's disk: what staging needs, and the reserve for the etcd that still runs there.
+
+A disk can fill up at any time, so the room is tested in a gate, in the step's look, and in the call that writes.
+"""
 
 from quorate.errors import NoSpace
 from quorate.remote.command import Command

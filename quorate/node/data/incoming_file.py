@@ -1,4 +1,8 @@
-"""A large file that a node receives. A broken transfer leaves its beginning, and the next one continues there."""
+"""A large file that a node receives. A broken transfer leaves its beginning, and the next one continues there.
+
+A snapshot arrives on the disk, because the restore tool needs a file in which it can seek. A file in `tmpfs` would
+be faster, but could take the memory of the etcd that still serves.
+"""
 
 from dataclasses import dataclass
 

@@ -3,6 +3,9 @@
 etcd listens before it loads its data, and answers only after its initial corruption check, which kubeadm,
 kubespray, K3s and RKE2 switch on. That check asks each peer, and waits 7 s or more for one that listens and does not
 answer. So members that start together wait for each other. A peer that refuses the connection is passed over at once.
+
+The rule only saves time, and no reboot loads it. etcd opens the port of `--listen-metrics-urls` right after it has
+begun to answer, which is the sign to remove the rule. The step `verify` compares the hashes of all members anyway.
 """
 
 from collections.abc import Mapping

@@ -2,6 +2,9 @@
 
 A server without data and without an address to join founds a cluster of its own. So a file with that address is
 written before anything else changes, and it is removed only when the server has data.
+
+Every server gets the file, because its own `server` may name a load balancer or a server that is down. The file does
+not stay: it may name the token's file, which would overrule the configuration after a rotation of the token.
 """
 
 from dataclasses import dataclass

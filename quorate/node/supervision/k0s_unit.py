@@ -1,6 +1,9 @@
 """The unit of a k0s controller. etcd and the control plane are children of its main process.
 
 k0s stops them in order. If it is killed, they keep running, and systemd leaves them alone (`KillMode=process`).
+
+A member is replaced like any other, because k0s skips its own join if it finds a database. That join would need a
+token on the node, and a change of the first controller's unit.
 """
 
 from collections.abc import Sequence

@@ -1,6 +1,10 @@
 """The unit of an RKE2 server. etcd and the control plane are static pods, which outlive the unit.
 
 A stop of the unit ends only the kubelet and containerd. So the pods are stopped first, while containerd answers.
+
+The list of processes proves the stop, because containerd ends with the unit. The manifests return before the start:
+with `force-restart`, RKE2 removes only those old pods that have a manifest. The key `rke2/apiaddresses` stays as it
+is, because only servers without an API server read it, and a restore refuses those.
 """
 
 from collections.abc import Sequence

@@ -1,4 +1,19 @@
-"""Fence a static pod by moving its manifest out of the kubelet's directory; start it by moving the same file back."""
+"""Fence a static pod by moving its manifest out of the kubelet's directory; start it by moving the same file back.
+
+Only the container runtime proves a fence, because the mirror pods of a stopped node stay `Running`. It must show no
+container, and no ready pod sandbox unless the kubelet has started after the move. A runtime that does not answer
+never counts as stopped.
+
+The design relies on this behaviour of kubelet 1.34 with containerd 1.6:
+
+- After a move, the kubelet gives the API server its whole grace period of 30 s. `crictl stop` ends it sooner.
+- A container that is stopped while its manifest is in place starts again almost at once.
+- While its API server has no etcd, a kubelet hangs in the deletion of a mirror pod, and notices no manifest. So the
+  API server stops before etcd, and starts after it.
+- The same bytes give a pod the same UID. If the stopped container still exists then, the kubelet takes the stop for
+  a crash, and may wait 10 s or more. So the container is removed.
+- While the manifest is in place, the kubelet creates a wiped data directory again, and etcd fills it at once.
+"""
 
 import shlex
 from collections.abc import Sequence

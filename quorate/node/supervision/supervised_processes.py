@@ -1,4 +1,8 @@
-"""The kinds of supervised processes, the lookup of a kind by a stored name, and all processes of one node."""
+"""The kinds of supervised processes, the lookup of a kind by a stored name, and all processes of one node.
+
+Inventories, probes and digests hold only the name of a process. Code that needs to know more calls `get_process`,
+and asks the result. No caller examines the name.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,4 +1,8 @@
-"""Run a follower for each cluster with `backup.continuous`, on one event loop in a thread of its own."""
+"""Run a follower for each cluster with `backup.continuous`, on one event loop in a thread of its own.
+
+A follower is no workflow: it has no steps, and must continue while Temporal is unavailable. The loop has its own
+thread, so that a burst of writes does not delay Temporal's workers.
+"""
 
 import asyncio
 import random

@@ -1,4 +1,8 @@
-"""Remove old records of routine runs from the state directory and the stores, if `records.keep_routine` is set."""
+"""Remove old records of routine runs from the state directory and the stores, if `records.keep_routine` is set.
+
+This is no operation, because an operation would leave records of its own. The id of a record decides, so the records
+that a lost machine has left in a store are removed too.
+"""
 
 import math
 import time

@@ -1,4 +1,8 @@
-"""The daemon's own health: `/healthz` (its process works), `/readyz` (it can take backups now), and the watchdog."""
+"""The daemon's own health: `/healthz` (its process works), `/readyz` (it can take backups now), and the watchdog.
+
+The watchdog expires only if a restart helps. A restart repairs no store and frees no disk, and a daemon that cannot
+start calls no webhook.
+"""
 
 import asyncio
 import os

@@ -1,4 +1,8 @@
-"""Import the file of a confirmed restore, so that the daemon needs no access to it."""
+"""Import the file of a confirmed restore, so that the daemon needs no access to it.
+
+The daemon may run under another account or on another machine, and must not open a path that a request names. It
+makes the same plan from the file's facts, after it has compared the approved checksum with that of the import.
+"""
 
 import secrets
 import time

@@ -1,6 +1,9 @@
 """Approve, resolve a hold or cancel from a browser: who may, and what they have to confirm.
 
 A page may be old, so each answer names what the person saw. The operation then checks it like one from a terminal.
+
+The id of an Update follows from the answer, so Temporal carries out two taps once. A browser never gives the first
+approval: with `people: 1`, one touch would then begin a restore.
 """
 
 import hashlib

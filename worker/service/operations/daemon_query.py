@@ -1,4 +1,8 @@
-"""Ask the daemon for a plan or a rehearsal. This module loads Temporal's library."""
+"""Ask the daemon for a plan or a rehearsal. This module loads Temporal's library.
+
+A survey takes many round trips, and each new SSH login adds more, so the daemon plans with its open connections. The
+command plans by itself if the daemon is missing or silent, has other settings, or would refuse the request.
+"""
 
 import asyncio
 from collections.abc import Callable, Sequence
