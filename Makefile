@@ -39,12 +39,14 @@ help:  ## this list
 
 setup: .venv/.done  ## make .venv with .venv/bin/quorate
 
+# The lock is complete. Without --no-deps, an old pip looks for the newest version of a library that is needed with an extra.
 .venv/.done: requirements.lock pyproject.toml
 	@command -v $(PYTHON) >/dev/null || { echo "Quorate needs Python 3.11: '$(PYTHON)' was not found; set PYTHON=/path/to/python3.11" >&2; exit 2; }
 	@echo "setup: a virtual environment from requirements.lock (about 40 s the first time)"
 	@$(PYTHON) -m venv .venv
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --require-hashes -r requirements.lock
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --require-hashes -r requirements.lock
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
+	@problems=$$($(BIN)/python -m pip check --disable-pip-version-check) || { echo "$$problems" >&2; exit 1; }
 	@$(BIN)/python -m compileall -q -j 0 .venv/lib quorate activities workflows worker  # pip would use one core
 	@touch $@
 
