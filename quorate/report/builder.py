@@ -31,7 +31,7 @@ from quorate.report.document import (
     ReportFinding,
     TimelineBar,
 )
-from quorate.report.input import ReportInput, format_utc, get_operation_title, get_recovery_times
+from quorate.report.input import ReportInput, format_utc, get_operation_title, get_recovery_times, name_one_operation
 from quorate.report.objectives import (
     build_report_verdict,
     build_rpo_figure,
@@ -170,7 +170,7 @@ def explain_missing_time(evidence: ReportInput, name: str) -> str:
     if evidence.drill:
         return "not reached, or it does not apply to this scenario"
     if evidence.kind != "restore" and (name not in {"approved", "handed_back"} or not evidence.stepped):
-        return f"does not apply to a {evidence.noun}"
+        return f"does not apply to {name_one_operation(evidence.kind)}"
     api = evidence.steps_between("verify-api")
     if name == "readyz" and api and evidence.reached("verify-api"):
         return f"reached by {format_utc(api[1])}; the exact time is not recorded"
@@ -219,7 +219,7 @@ def list_decisions(evidence: ReportInput) -> Iterator[str]:
 
 def list_time_notes(evidence: ReportInput, clock: RecoveryTimes) -> Iterator[str]:
     if not evidence.drill and not evidence.stepped:
-        yield f"no time of people: a {evidence.noun} needs no approval"
+        yield f"no time of people: {name_one_operation(evidence.kind)} needs no approval"
     if evidence.stepped and clock.people_s is not None and clock.detected is None:
         yield "the time of people includes the survey and the plan, which are not recorded separately"
     if evidence.stepped and any(each.step for each in parse_decisions(evidence.stepped.decisions)):

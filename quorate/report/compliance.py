@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from quorate.engine.runbook import Judgement
 from quorate.report.document import ComplianceControl, Report
-from quorate.report.input import get_operation_noun
+from quorate.report.input import name_one_operation
 
 RESTORE_KINDS = ("restore", "drill")
 RECOVERY_KINDS = (*RESTORE_KINDS, "replace-member")
@@ -148,8 +148,3 @@ def is_restored_apart(report: Report) -> bool:
 
 def _has_snapshot_checks(report: Report) -> bool:
     return bool(report.provenance and report.checks) and report.kind in {*TEST_KINDS, "backup", "verify"}
-
-
-def name_one_operation(kind: str) -> str:
-    noun = get_operation_noun(kind)
-    return f"{'an' if noun[0] in 'aeiou' else 'a'} {noun}"

@@ -170,6 +170,11 @@ def get_operation_noun(kind: str) -> str:
     return title[0].lower() + title[1:]
 
 
+def name_one_operation(kind: str) -> str:
+    noun = get_operation_noun(kind)
+    return f"{'an' if noun[0] in 'aeiou' else 'a'} {noun}"
+
+
 def is_success(kind: str, outcome: str) -> bool:
     runbook = find_runbook(kind)
     return runbook is not None and outcome == runbook.success

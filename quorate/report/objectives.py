@@ -8,7 +8,7 @@ from quorate.engine.recovery_times import DrillVerdict, RecoveryTimes
 from quorate.engine.runbook import FAILED_ENDING, Judgement
 from quorate.operation_ids import parse_operation_time
 from quorate.report.document import RETEST_DAYS, ComparedOperation, ObjectiveFigure, ReportVerdict
-from quorate.report.input import ReportInput, get_recovery_times
+from quorate.report.input import ReportInput, get_recovery_times, name_one_operation
 from quorate.runbooks import find_runbook
 from quorate.runbooks.drill import DataLoss, DrillResult
 
@@ -98,7 +98,7 @@ def describe_rto(evidence: ReportInput, clock: RecoveryTimes, achieved: float | 
     if achieved is not None:
         return "from the declaration until etcd, and an API server if there is one, acknowledged the first write"
     if evidence.kind not in {"restore", "drill"}:
-        return f"not measured: a {evidence.noun} does not recover a cluster"
+        return f"not measured: {name_one_operation(evidence.kind)} does not recover a cluster"
     if evidence.kind == "restore" and evidence.word != "restored":
         return f"not measured: the restore ended {evidence.word or 'without an outcome'}"
     return "not measured: no first write is on record"

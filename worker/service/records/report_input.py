@@ -12,7 +12,7 @@ from quorate.errors import NotApproved, QuorateError
 from quorate.etcd.data_loss import LossAccount, account_loss
 from quorate.report.audit_acts import parse_timestamp
 from quorate.report.document import ComparedOperation
-from quorate.report.input import ReportInput, SnapshotProvenance, get_operation_noun
+from quorate.report.input import ReportInput, SnapshotProvenance, name_one_operation
 from quorate.report.objectives import build_compared_operation
 from quorate.report.trends import PREVIOUS_MAX, TREND_KINDS
 from quorate.runbooks.drill import DataLoss
@@ -132,7 +132,7 @@ def estimate_losses(wiring: Wiring, record: OperationRecord, plan: Plan | None, 
     if record.operation.rpartition("-")[0] != "restore":
         return (
             DataLoss(),
-            f"not measured: a {get_operation_noun(record.operation.rpartition('-')[0])} loses no writes",
+            f"not measured: {name_one_operation(record.operation.rpartition('-')[0])} loses no writes",
         )
     if plan is None or (record.outcome or {}).get("outcome") != "restored":
         return DataLoss(), "no data was restored, so no writes were lost"
