@@ -185,7 +185,7 @@ def build_limit_tables(folder: Path = RESULTS) -> dict[str, str]:
     for figure in (each for name, figures in tables.items() if name != "change log" for each in figures):
         row = find_row(figure, folder)
         if row.limit is not None and row.seen > row.limit:
-            missed.append((figure.label, format_value(row), f"{row.limit:g}{format_unit(row)}"))
+            missed.append((figure.label, format_value(row), format_target(row)))
     return {"missed targets": format_table(("what", "measured", "target"), missed)}
 
 
@@ -253,6 +253,10 @@ def list_times(row: Row) -> tuple[str, str]:
 
 def format_value(row: Row) -> str:
     return round_numbers(f"{row.seen:.2f}") + format_unit(row)
+
+
+def format_target(row: Row) -> str:
+    return "as long" if (row.limit, row.unit) == (1, " x") else f"{row.limit:g}{format_unit(row)}"
 
 
 def format_unit(row: Row) -> str:

@@ -67,7 +67,7 @@ def build_parser() -> argparse.ArgumentParser:
     parser.add_argument("--link", choices=LINKS, default="", help="between Quorate and the lab")
     parser.add_argument("--seed", type=int, default=1, help="draws the sequence")
     parser.add_argument(
-        "--steps", type=int, default=LENGTH, help="how many steps are drawn; from 18 on, the incidents follow"
+        "--steps", type=int, default=LENGTH, help=f"how many steps are drawn; from {LENGTH} on, the incidents follow"
     )
     parser.add_argument("--sequence", help="run these steps instead, such as upgrade,restore:0,scale:5")
     parser.add_argument("--dry-run", action="store_true", help="only print the sequence")

@@ -71,7 +71,8 @@ SnapshotOrFileOption = Annotated[
         "--snapshot",
         metavar="ID|FILE",
         help="Use this backup or file. Give an id from `quorate snapshots ls`, `latest`, a snapshot file of this "
-        "machine, or MEMBER:/PATH.",
+        "machine, or MEMBER:/PATH. If you name no source, backup.default_source of the inventory decides.",
+        show_default=False,
         autocompletion=completion.complete_snapshots,
     ),
 ]

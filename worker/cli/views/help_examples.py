@@ -210,7 +210,7 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
     ),
     "restore": (
         ("Show the plan, and change nothing.", "quorate restore prod --dry-run"),
-        ("Restore the newest data. Quorate shows the plan and asks first.", "quorate restore prod"),
+        ("Restore from the default source. Quorate shows the plan and asks first.", "quorate restore prod"),
         ("Restore a snapshot file of this machine.", "quorate restore prod --snapshot ./snapshot.db"),
         ("Restore a snapshot file on a node.", "quorate restore prod --snapshot etcd-1:/backup/snapshot.db"),
         ("Restore the newest write that continuous backup has stored.", "quorate restore prod --at latest"),
