@@ -78,7 +78,7 @@ def test_new_record_replaces_the_figures_and_keeps_the_failures(tmp_path):
     record_error(tmp_path, OSError())
     record_rows(tmp_path, [Row("backup", None, " s", 2)], ("--mib 1", "--times 5"))
     assert find_row(figure, tmp_path).seen == 2
-    assert format_sources([figure.result], tmp_path).endswith("7 runs, **2 failed**")
+    assert format_sources([figure.result], tmp_path).endswith("12 runs, **2 failed**")
 
 
 def test_failure_of_another_version_is_listed_apart(tmp_path):
@@ -94,6 +94,12 @@ def test_interrupted_run_and_run_without_the_flag_are_not_recorded(tmp_path):
     record_error(tmp_path, KeyboardInterrupt())
     record_error(tmp_path, OSError(), enabled=False)
     assert not list(tmp_path.iterdir())
+
+
+def test_command_with_long_options_is_recorded_apart_from_a_similar_one(tmp_path):
+    for ending in "ab":
+        record_rows(tmp_path, [Row("steps", None, "", 18)], (f"--sequence {'restore:0,' * 30}{ending}",))
+    assert len(list(tmp_path.iterdir())) == 2
 
 
 def test_selected_row_that_a_record_lacks_is_an_error(tmp_path):

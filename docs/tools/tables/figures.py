@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from docs.tools.tables.markdown import REFERENCE, ROOT, format_table
-from tests.tools.bench.recording import RESULTS, Hardware, Record, read_records
+from tests.tools.bench.recording import RESULTS, Hardware, Record, list_failed_versions, read_records
 from tests.tools.bench.rows import Row
 
 BENCH_COMMAND = "python -m tests.tools.bench "  # the page names it once, and then only its options
@@ -224,9 +224,9 @@ def format_sources(results: Iterable[str], folder: Path) -> str:
 
 
 def group_by_version(result: str, folder: Path) -> Iterator[list[Record]]:
-    """Group the record whose figures are shown, and all records with failures."""
-    shown = find_record(result, folder)
-    records = [each for each in load_records(result, folder) if each.failures or each == shown]
+    """Group the record whose figures are shown, and all records of the versions that have a failure."""
+    shown, stored = find_record(result, folder), load_records(result, folder)
+    records = [each for each in stored if each.version in list_failed_versions(stored) or each == shown]
     for version in dict.fromkeys(each.version for each in records):
         yield [each for each in records if each.version == version]
 

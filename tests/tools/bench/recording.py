@@ -1,11 +1,12 @@
 """Records of measurements in results/, from which `python -m docs.tools.tables` makes the tables of the manual.
 
-Each command has one file, with a list of records. A new record replaces the earlier ones that have no failure.
-A record with a failure stays until a person removes it, so the failures of a command and version add up.
+Each command has one file, with a list of records. A new record replaces those of versions without a failure.
+The records of a version with a failure stay until a person removes them, so its runs and its failures add up.
 The files of `make demo` and of the test commands are written by hand, from the output of `time`.
 """
 
 import argparse
+import hashlib
 import json
 import os
 import re
@@ -21,6 +22,7 @@ from tests.tools.bench.rows import Row
 
 RESULTS = Path(__file__).with_name("results")
 PROJECT = Path(__file__).parents[3] / "pyproject.toml"
+NAME_MAX = 100  # the sequence of a year is longer than a file name may be
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +76,8 @@ def record_outcome(tool: str, options: Sequence[str], *, enabled: bool, folder: 
 def name_result(tool: str, options: Sequence[str]) -> str:
     """Name the file of a command. The benchmark's number of rounds is not part of the name."""
     words = (tool, *(each for each in options if not each.startswith("--times ")))
-    return re.sub(r"[^a-z0-9]+", "-", " ".join(words))
+    name = re.sub(r"[^a-z0-9]+", "-", " ".join(words))
+    return name if len(name) <= NAME_MAX else f"{name[:NAME_MAX]}-{hashlib.sha256(name.encode()).hexdigest()[:8]}"
 
 
 def list_options(parser: argparse.ArgumentParser, asked: argparse.Namespace, ignored: Collection[str]) -> list[str]:
@@ -90,9 +93,14 @@ def list_options(parser: argparse.ArgumentParser, asked: argparse.Namespace, ign
 
 
 def add_record(path: Path, record: Record) -> None:
-    """Keep every record with a failure. If the new record has no rows, keep the earlier figures too."""
+    """Keep the records of each version that has a failure. If the new record has no rows, keep all."""
     earlier = read_records(path) if path.exists() else []
-    write_records(path, [*(each for each in earlier if each.failures or not record.rows), record])
+    failed = list_failed_versions([*earlier, record])
+    write_records(path, [*(each for each in earlier if each.version in failed or not record.rows), record])
+
+
+def list_failed_versions(records: Sequence[Record]) -> set[str]:
+    return {each.version for each in records if each.failures}
 
 
 def read_records(path: Path) -> list[Record]:

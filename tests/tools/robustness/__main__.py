@@ -63,7 +63,8 @@ def main() -> int:
                 say("\n".join([format_run(ran), *list_errors(ran)]))
                 outcome.runs += ran.is_counted
                 outcome.failures += bool(ran.wrong)
-            outcome.rows = count_ends(done)
+            if outcome.runs >= len(drawn):  # a series that has ended early replaces no record
+                outcome.rows = count_ends(done)
     except (LabError, NoAnswerError, DockerException) as error:
         say(f"robustness: FAILED: {error}")
         return 1

@@ -40,6 +40,7 @@ def main() -> int:
             quorate.read("up", "--detach")
             rows = list(measure_runs(lab, options.runs, options.idle))
             kept = print_rows(*rows)
+            outcome.runs = outcome.failures = int(not kept)  # this counts even if the rest is interrupted
             if options.old_records:
                 old_record_rows = list(measure_year_of_records(lab, quorate, options.idle, say))
                 kept &= print_rows(*old_record_rows)

@@ -47,7 +47,11 @@ def main() -> int:
     changed = list_options(parser, options, ignored=("name", "record", "record_result", "keep"))
     try:
         with record_outcome("year", changed, enabled=options.record_result) as outcome:
-            run_on_new_lab(options, steps, results)
+            try:
+                run_on_new_lab(options, steps, results)
+            except KeyboardInterrupt:  # a flaw that was found before it still counts
+                outcome.runs = outcome.failures = int(any(each.flaws for each in results))
+                raise
             outcome.runs, outcome.failures = 1, int(any(each.flaws for each in results))
             minutes = sum(each.duration_s for each in results) / 60
             outcome.rows = [Row("steps", None, "", len(results)), Row("all steps", None, " min", minutes)]
