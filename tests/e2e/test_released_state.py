@@ -16,7 +16,7 @@ from tests.support.released import (
     HOMES,
     KEY,
     PORT,
-    VERSIONS,
+    SAMPLES,
     mark_middle_versions,
     rewrite_database,
     sample,
@@ -26,19 +26,23 @@ from tests.support.released import (
 pytestmark = pytest.mark.server
 
 
-@pytest.fixture(params=mark_middle_versions(VERSIONS))
-def version(request: pytest.FixtureRequest) -> str:
+SINGLE_MEMBERS = [each for each in SAMPLES if each[1] in {"alone", "no-ssh"}]
+
+
+@pytest.fixture(params=mark_middle_versions(SINGLE_MEMBERS, lambda each: each[1]), ids="-".join)
+def version_and_cluster(request: pytest.FixtureRequest) -> tuple[str, str]:
     return request.param
 
 
 @pytest.fixture
-def quorate(version: str, temporal_binary: Path, tmp_path: Path) -> Iterator[QuorateCli]:
+def quorate(version_and_cluster: tuple[str, str], temporal_binary: Path, tmp_path: Path) -> Iterator[QuorateCli]:
     """With the member that a backup waits for; it was restored from the newest backup of then."""
+    version, cluster = version_and_cluster
     folder = Path(tempfile.mkdtemp(dir="/tmp"))  # as long as the path that is in Temporal's database
-    config = unpack_home(version, "alone", folder) / "quorate.yaml"
+    config = unpack_home(version, cluster, folder) / "quorate.yaml"
     product = QuorateCli(Lab(str(config), (), Etcd((), "", "", ""), S3("", "", "", ""), None), config)
     try:
-        newest = product.json("snapshots", "ls", "alone")["snapshots"][0]["snapshot"]
+        newest = product.json("snapshots", "ls", cluster)["snapshots"][0]["snapshot"]
         product.json("snapshots", "pull", newest, str(tmp_path / "pulled.db"))
         with run_restored_etcd("3.6", tmp_path / "pulled.db", tmp_path) as member:
             assert isinstance(member, GrpcEtcd)
@@ -47,7 +51,7 @@ def quorate(version: str, temporal_binary: Path, tmp_path: Path) -> Iterator[Quo
             inventory = yaml.safe_load(config.read_text().replace(f":{PORT}", f":{port}"))
             inventory["temporal"] = {"binary": str(temporal_binary)}
             config.write_text(yaml.safe_dump(inventory))
-            changes = {HOMES["alone"]: str(folder), f"127.0.0.1:{PORT}": f"127.0.0.1:{port}"}
+            changes = {HOMES[cluster]: str(folder), f"127.0.0.1:{PORT}": f"127.0.0.1:{port}"}
             for database in folder.glob("state/temporal-*.db"):
                 rewrite_database(database, changes)
             try:
@@ -59,12 +63,15 @@ def quorate(version: str, temporal_binary: Path, tmp_path: Path) -> Iterator[Quo
         shutil.rmtree(folder)
 
 
-def test_an_open_backup_goes_on_and_a_paused_schedule_stays_so(quorate: QuorateCli, version: str) -> None:
-    begun = sample(version, "answers-alone")[-1]["answer"]["operation"]
+def test_an_open_backup_goes_on_and_a_paused_schedule_stays_so(
+    quorate: QuorateCli, version_and_cluster: tuple[str, str]
+) -> None:
+    version, cluster = version_and_cluster
+    begun = sample(version, f"answers-{cluster}")[-1]["answer"]["operation"]
     ended = quorate.json("watch", begun)
     assert (ended["outcome"], ended["operation"]) == ("verified", begun)
     assert quorate.json("snapshots", "verify", ended["snapshot"])["ok"]
     assert quorate.run("audit", "verify", begun).returncode == 0
     (schedule,) = quorate.json("schedule", "ls", exit_code=3)["schedules"]
-    assert (schedule["cluster"], schedule["paused"]) == ("alone", True)
+    assert (schedule["cluster"], schedule["paused"]) == (cluster, True)
     assert "etcd is being upgraded" in schedule["note"]

@@ -93,7 +93,8 @@ def test_log_has_two_chains_with_a_gap_a_proof_and_merged_segments(cli: Released
     ]
     assert (gap.after_revision, gap.next_revision) == (at["before_gap"], at["after_gap"])
     assert "compacted" in gap.reason
-    assert [(each.first, each.last) for each in first.proofs] == [(at["first_backup"] + 1, at["second_backup"])]
+    of_writes = [(each.first, each.last) for each in first.proofs if each.last > first.base_revision]
+    assert of_writes == [(at["first_backup"] + 1, at["second_backup"])]
     assert len(first.segments) < 3 <= len(second.segments)  # five rounds of writes are merged, and three are not
 
 

@@ -1,4 +1,4 @@
-"""An undelete and a restore of a moment that a released version has left open, and their approvals by passkey."""
+"""The undeletes and the restore of a moment that a released version has left open, and their approvals by passkey."""
 
 import asyncio
 import io
@@ -17,6 +17,7 @@ from temporalio.testing import WorkflowEnvironment
 from activities.engine.decisions import DecisionActivities
 from activities.engine.registration import collect_activities
 from activities.streams.compression import decompress_zstd
+from activities.undelete.admission_fence import find_fence_revision, remove_fence_records
 from quorate.converge import Receipt
 from quorate.engine.approval import APPROVAL_NAMESPACE, check_passkey_origin
 from quorate.engine.operation import Hold, HoldResolution, OperationResult
@@ -26,13 +27,16 @@ from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.undeletion import UndeletedObjects
 from quorate.errors import NotApproved
 from quorate.runbooks.adopt import PLAN_FILE, TAKEN_FILE, NodeTraces, find_adoption_point, parse_claim
-from quorate.runbooks.undelete import CREATE_STEP, UndeleteStepInput, encode_undeleted_objects
+from quorate.runbooks.undelete import COMPARE_STEP, CREATE_STEP, UndeleteStepInput, encode_undeleted_objects
 from quorate.ssh_signatures import format_fingerprint, parse_signature
+from tests.support.etcd_processes import run_restored_etcd
 from tests.support.in_process_cli import Capture
 from tests.support.passkeys import read_auditor_commands, run_shell
 from tests.support.queues import NAMES, STEPS_QUEUE
 from tests.support.released import (
     BLOG,
+    FENCE_VERSIONS,
+    FENCED_CONFIG_MAP,
     SHOP_VERSIONS,
     mark_middle_versions,
     sample,
@@ -60,13 +64,14 @@ def version(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture
 def cli(version: str, tmp_path: Path, capsys: Capture) -> ReleasedCli:
-    """The later of the two homes: the undelete has ended, and the restore is open."""
+    """The home in which the first undelete has ended, and the restore is open."""
     return ReleasedCli(unpack_home(version, "shop", tmp_path / "home", "restore"), capsys)
 
 
 def find_operation(version: str, runbook: str) -> str:
-    (answer,) = (each["answer"] for each in sample(version, "answers-shop") if each["command"][0] == runbook)
-    return answer["operation"]
+    """Return the first one of this runbook."""
+    answers = sample(version, "answers-shop")
+    return next(each["answer"]["operation"] for each in answers if each["command"][0] == runbook)
 
 
 def read_plan(home: Path, operation: str) -> Plan:
@@ -153,7 +158,7 @@ async def retry_held_operation(cli: ReleasedCli, temporal_binary: Path) -> tuple
     async def answer_step(arguments: Sequence[RawValue]) -> Any:
         verb, (payload,) = activity.info().activity_type, (each.payload for each in arguments)
         inputs[verb] = payload.data
-        if verb == CREATE_STEP.verb:
+        if verb in {CREATE_STEP.verb, COMPARE_STEP.verb}:
             planned = get_type_adapter(UndeleteStepInput).validate_json(payload.data).undeletion
             return Receipt(facts=encode_undeleted_objects(UndeletedObjects(planned.namespace, planned.creates)))
         return {}
@@ -225,3 +230,22 @@ async def test_open_restore_of_a_moment_goes_on_and_verifies_the_revision_of_the
         assert (expected["revision"], expected["key"].split("/")[1:3]) == (result.revision, ["folded", operation])
         assert any(each.startswith("approved by kim with the key") for each in result.decisions)
         assert (await asyncio.to_thread(cli.json, "audit", "verify", operation))["sealed"]
+
+
+@pytest.mark.server
+@pytest.mark.parametrize("fence_version", mark_middle_versions(FENCE_VERSIONS))
+async def test_open_fenced_undelete_goes_on_and_its_fence_is_lifted(
+    fence_version: str, temporal_binary: Path, tmp_path: Path, capsys: Capture
+) -> None:
+    with unpack_running_home(fence_version, "shop", "fenced") as home:
+        cli = ReleasedCli(home, capsys)
+        hold, result, inputs = await retry_held_operation(cli, temporal_binary)
+        assert (hold.step, result.outcome, list(inputs)) == ("lift", "undeleted", ["fence.lift", "exact.compare"])
+        assert [each.name for each in result.undeleted.created] == [FENCED_CONFIG_MAP]
+        assert (await asyncio.to_thread(cli.json, "audit", "verify", result.operation))["sealed"]
+
+        with run_restored_etcd("3.6", home / "fenced.db", tmp_path) as etcd:
+            key = CONFIG_MAPS + FENCED_CONFIG_MAP.encode()
+            assert 0 < find_fence_revision(etcd) < etcd.read_records([key])[key].create_revision
+            remove_fence_records(etcd)
+            assert etcd.count("/registry/validatingadmissionpolic") == 0

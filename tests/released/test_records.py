@@ -35,7 +35,7 @@ OFFLINE = (  # what needs no daemon and no cluster
     "watch",
 )
 STILL_RUNNING = 8  # the last command before everything was killed
-KILLED_DAEMONS = [each for each in SAMPLES if each[1] in {"alone", "prod"}]
+KILLED_DAEMONS = [each for each in SAMPLES if each[1] in {"alone", "no-ssh", "prod"}]
 
 
 @dataclass(frozen=True)
@@ -96,7 +96,7 @@ def test_every_manifest_and_mark_is_believed_and_every_snapshot_sound(left: Left
     wiring = Wiring(load_settings(left.home / "quorate.yaml"), chain="cli")
     found = load_backup_index(wiring.stores.at(wiring.settings.get_store(left.cluster)), left.cluster)
     assert (len(found.manifests) > 1, found.damaged, dict(found.strays)) == (True, {}, {})
-    assert any(found.standing(each).verified for each in found.manifests) == (left.cluster == "alone")
+    assert any(found.standing(each).verified for each in found.manifests) == (left.cluster != "prod")
     assert any(each.bundle for each in found.manifests) == (left.cluster == "prod")
     for each in found.manifests:
         code, said = left.ask(capsys, "snapshots", "verify", each.id)

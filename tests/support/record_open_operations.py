@@ -1,11 +1,12 @@
 """Record open operations of a release: `unshare --uts python -m tests.support.record_open_operations DIRECTORY`.
 
-The lab `shop` has one member with a control plane, a sandbox and a change log. A passkey approves an undelete, and
-then a restore of a moment. Each is held when the daemon is killed. A hold has no time limit, but a step that runs has
-one, so only a held operation can still be continued years later.
+The lab `shop` has one member with a control plane, a sandbox and a change log. A passkey approves an undelete, a
+restore of a moment, and an undelete behind a fence. Each is held when the daemon is killed. A hold has no time limit,
+but a step that runs has one, so only a held operation can still be continued years later.
 """
 
 import asyncio
+import base64
 import gzip
 import json
 import shutil
@@ -40,7 +41,7 @@ from tests.support.record_release import (
     prepare_recording,
     write_inventory,
 )
-from tests.support.released import BLOG, HOMES, SHOP_LAB
+from tests.support.released import BLOG, FENCED_CONFIG_MAP, HOMES, SHOP_LAB, TLS
 from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
 from worker.runtime.operations_client import wait_for_client
@@ -135,10 +136,10 @@ class OpenOperationRecorder(LabRecorder):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(gzip.compress(cleaned(asyncio.run(fetch_newest(self.cli, runbook)), {}).encode(), mtime=0))
 
-    def keep_open_operation(self, out: Path, runbook: str, ending: str) -> None:
+    def keep_open_operation(self, out: Path, runbook: str, ending: str, *, name: str = "") -> None:
         self.write_history(out, runbook, ending)
         self.kill_daemon()
-        self.pack_home(out / f"{CLUSTER}-{runbook}.tar.xz")
+        self.pack_home(out / f"{CLUSTER}-{name or runbook}.tar.xz")
 
     def continue_operation(self, operation: str) -> dict[str, Any]:
         self.ask("up", "--detach")
@@ -190,6 +191,28 @@ class OpenOperationRecorder(LabRecorder):
         assert self.continue_operation(operation)["outcome"] == "restored"
         self.write_history(out, "restore", "moment-approved-by-passkey")
 
+    def hold_fenced_undelete(self, out: Path) -> None:
+        """The keys for etcd disappear after the write, so the fence cannot be lifted. `fenced.db` has the fence."""
+        cli, keys, away = self.cli, self.home / "pki", self.home / "pki.away"
+        self.create_config_map(FENCED_CONFIG_MAP, "written back behind a fence")
+        kubectl(cli, "delete", "configmap", FENCED_CONFIG_MAP, "-n", "blog")
+        self.create_config_map("later", "written after the deletion")
+        words = ("undelete", CLUSTER, f"configmap/{FENCED_CONFIG_MAP}", "-n", "blog", "--exact")
+        with self.run_until_held(*words) as operation:
+            wait_until(lambda: any(is_write_of_records(each) for each in cli.trail(operation)), STEP_S, 0.05)
+            keys.rename(away)
+        away.rename(keys)
+        tls = " ".join(f"--{flag}=/etc/etcd/pki/{file}" for flag, file in TLS.items())
+        script = f"etcdctl --endpoints=https://127.0.0.1:2379 {tls} snapshot save /run/db >/dev/null 2>&1"
+        encoded = run_checked(self.lab, self.lab.nodes[0], "sh", "-c", f"{script} && base64 -w 0 /run/db")
+        (self.home / "fenced.db").write_bytes(base64.b64decode(encoded))
+        self.keep_open_operation(out, "undelete", "fenced-open", name="fenced")
+        assert self.continue_operation(operation)["outcome"] == "undeleted"
+
+
+def is_write_of_records(entry: dict[str, Any]) -> bool:
+    return entry.get("step") == "write" and "txn" in entry.get("argv", ())
+
 
 def record_open_operations(out: Path) -> None:
     home, passkey = empty(Path(HOMES[CLUSTER])), SoftwarePasskey(CONSOLE_URL)
@@ -203,6 +226,7 @@ def record_open_operations(out: Path) -> None:
         recorder.wait_until_logged(0)
         recorder.hold_undelete(out)
         recorder.hold_restore(out)
+        recorder.hold_fenced_undelete(out)
         recorder.write_answers(out)
     finally:
         recorder.cli.down()

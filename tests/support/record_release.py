@@ -1,8 +1,8 @@
-"""Record what a release writes: `unshare --uts python -m tests.support.record_release DIRECTORY alone|demo|prod`.
+"""Record what a release writes: `unshare --uts python -m tests.support.record_release DIRECTORY CLUSTER`.
 
-Run it at the commit that is released, in its own checkout and environment. `alone` is a cluster of one member on this
-machine, `demo` one in memory with a bundle, `prod` a lab of real nodes. Everything lies below one directory, so that
-no path of the machine is in it.
+Run it at the commit that is released, in its own checkout and environment. The cluster `alone` has one member on this
+machine, and `no-ssh` is the same without SSH in its inventory. `demo` is in memory and has a bundle. `prod` is a
+lab of real nodes. All files are below one directory, so that no path of the machine is in them.
 """
 
 import base64
@@ -22,6 +22,7 @@ import traceback
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.request import urlopen
@@ -279,12 +280,19 @@ def build_single_member(home: Path, url: str) -> dict[str, Any]:
     }
 
 
-def record_alone(out: Path) -> None:
-    home, url = empty(Path(HOMES["alone"])), f"http://127.0.0.1:{PORT}"
+def build_member_without_ssh(home: Path, url: str) -> dict[str, Any]:
+    """Build the entry of the same cluster for a user who knows only its address."""
+    backup = build_single_member(home, url)["backup"]
+    del backup["bundle"]
+    return {"environment": "staging", "members": [{"name": "a", "client_urls": [url]}], "backup": backup}
+
+
+def record_single_member(name: str, build_entry: Callable[[Path, str], dict[str, Any]], out: Path) -> None:
+    home, url = empty(Path(HOMES[name])), f"http://127.0.0.1:{PORT}"
     etcd = prepare_etcd("3.6", Path("/tmp/released-etcd"), ("a",), tls=False, data=None)
     prepare_member(etcd, url)
-    write_inventory(home, "alone", build_single_member(home, url))
-    recorder = Recorder("alone")
+    write_inventory(home, name, build_entry(home, url))
+    recorder = Recorder(name)
     etcd.start()
     try:
         with etcd.first.at() as member:
@@ -294,7 +302,7 @@ def record_alone(out: Path) -> None:
             lambda: recorder.ask("up", "--detach"),
             recorder.back_up,
             recorder.schedule,
-            lambda: recorder.report(recorder.ask("backup", "alone")["operation"]),
+            lambda: recorder.report(recorder.ask("backup", name)["operation"]),
             lambda: recorder.kill_all(out),
         )
         carry_out(parts, recorder, out)
@@ -367,5 +375,12 @@ def prepare_recording(directory: str) -> Path:
     return Path(directory)
 
 
+RECORDERS: dict[str, Callable[[Path], None]] = {
+    "alone": partial(record_single_member, "alone", build_single_member),
+    "no-ssh": partial(record_single_member, "no-ssh", build_member_without_ssh),
+    "demo": record_demo,
+    "prod": record_prod,
+}
+
 if __name__ == "__main__":
-    {"alone": record_alone, "demo": record_demo, "prod": record_prod}[sys.argv[2]](prepare_recording(sys.argv[1]))
+    RECORDERS[sys.argv[2]](prepare_recording(sys.argv[1]))

@@ -37,6 +37,7 @@ SUCCESSES = {
     "revert": "reverted",
     "rotate-authority": "rotated",
     "scale": "scaled",
+    "set-flags": "configured",
     "start-member": "started",
     "undelete": "undeleted",
     "update-member": "updated",
@@ -45,6 +46,7 @@ SUCCESSES = {
 USUAL_ENDINGS = ("refused", "undone", "aborted")
 OTHER_ENDINGS = {
     "revert": ("refused", "cancelled", "aborted"),  # its only step is the point of no return
+    "set-flags": ("refused", "aborted"),  # a lab records `undone`
     "undelete": (*USUAL_ENDINGS, "incomplete"),
 }
 

@@ -23,12 +23,14 @@ HOMES = {
     "prod": "/tmp/quorate-lab",
     "logged": "/tmp/quorate-log",
     "shop": "/tmp/quorate-k8s",
+    "no-ssh": "/tmp/quorate-url",
 }  # by cluster, where all of ours was
-PORT = "23799"  # of the only member of `alone`
+PORT = "23799"  # of the only member of `alone`, `logged` and `no-ssh`
 KEY = "/sample"  # every backup holds it
 TLS = {"cacert": "ca.crt", "cert": "server.crt", "key": "server.key"}
 SHOP_LAB = {"members": 1, "control_plane": "systemd", "sandbox": True}
 BLOG = {"first": "written after the backup", "second": "also only in the change log"}  # deleted ConfigMaps of `shop`
+FENCED_CONFIG_MAP = "fenced"  # also in the namespace `blog`
 RELEASED = Path(__file__).parents[1] / "released"
 VERSIONS = sorted(path.name for path in RELEASED.iterdir() if (path / "commands.json").exists())
 # Of each version the clusters whose commands were recorded.
@@ -40,6 +42,7 @@ SAMPLES = [
 ]
 LOG_VERSIONS = [version for version, cluster in SAMPLES if cluster == "logged"]
 SHOP_VERSIONS = [version for version, cluster in SAMPLES if cluster == "shop"]
+FENCE_VERSIONS = [version for version in VERSIONS if (RELEASED / version / "shop-fenced.tar.xz").exists()]
 # Of releases, and what was recorded since.
 HISTORIES = [*sorted(RELEASED.glob("*/histories/*/*.json.gz")), *sorted(RELEASED.glob("../histories/*/*.json*"))]
 

@@ -5,6 +5,7 @@ import base64
 import gzip
 import json
 import os
+import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -15,6 +16,8 @@ from quorate.engine.operation import OperationRequest
 from tests.support.e2e.quorate_cli import QuorateCli
 from worker.inventory_file import load_settings
 from worker.runtime.operations_client import wait_for_client
+
+RELEASE_FOLDER = re.compile(r'"source":"(/[^"]+)/etcd-v[^/"]+\.tar\.gz"')
 
 
 def record_history(quorate: QuorateCli, runbook: str, outcome: str) -> None:
@@ -27,6 +30,7 @@ def record_history(quorate: QuorateCli, runbook: str, outcome: str) -> None:
     with ThreadPoolExecutor() as pool:
         history = pool.submit(asyncio.run, fetch_newest(quorate, runbook)).result()
     places = {str(quorate.lab.folder): "/lab", str(quorate.config.parent): "/lab", str(get_cache()): "/cache"}
+    places |= dict.fromkeys(RELEASE_FOLDER.findall(read_request(history).decode()), "/releases")
     history = cleaned(history, places)
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(gzip.compress(cleaned(history, map_digest(history)).encode(), mtime=0))
@@ -41,6 +45,10 @@ async def fetch_newest(quorate: QuorateCli, runbook: str) -> str:
 
 def map_digest(history: str) -> dict[str, str]:
     """Return the digest that was approved, and that of the plan with its changed paths."""
-    started = json.loads(history)["events"][0]["workflowExecutionStartedEventAttributes"]
-    request = TypeAdapter(OperationRequest).validate_json(base64.b64decode(started["input"]["payloads"][0]["data"]))
+    request = TypeAdapter(OperationRequest).validate_json(read_request(history))
     return {request.approved: request.shown.digest()}
+
+
+def read_request(history: str) -> bytes:
+    started = json.loads(history)["events"][0]["workflowExecutionStartedEventAttributes"]
+    return base64.b64decode(started["input"]["payloads"][0]["data"])
