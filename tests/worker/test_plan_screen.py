@@ -17,15 +17,14 @@ from quorate.runbooks.restore import plan_restore
 from tests.support.cluster_states import QUORUM_LOST
 from tests.support.manifests import manifest
 from tests.support.recorded_plans import find_plan
-from tests.support.released import RELEASED, read_json
-from tests.support.repository import ROOT
+from tests.support.released import HISTORIES, RELEASED, read_json
 from tests.support.restore_request import restore_request
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.plan import render_plan
 from worker.service.text.phases import list_phases
 from worker.service.text.plan_summary import summarize_plan
 
-HISTORIES = RELEASED / "0.4.0" / "histories"
+FORMER_HISTORIES = RELEASED / "0.4.0" / "histories"
 QUESTION_ROWS = 2
 ROWS_MAX = 20
 ENDINGS = {"restore": "from-member", "undelete": "exact"}
@@ -35,9 +34,9 @@ PLANNED = sorted(
 
 
 def read_plan(runbook: str, ending: str = "") -> Plan:
-    path = HISTORIES / runbook / f"{ending or ENDINGS.get(runbook, 'aborted')}.json.gz"
-    if not path.parent.exists():  # not released yet
-        path = min((ROOT / "tests" / "histories" / runbook).glob("*.json.gz"))
+    path = FORMER_HISTORIES / runbook / f"{ending or ENDINGS.get(runbook, 'aborted')}.json.gz"
+    if not path.parent.exists():  # the runbook is newer
+        path = next(each for each in HISTORIES if each.parent.name == runbook)
     plan = find_plan(json.loads(read_json(path))["events"])
     assert plan
     return plan
