@@ -64,7 +64,7 @@ with workflow.unsafe.imports_passed_through():
     from workflows import timeouts
     from workflows.child_operations import format_error
     from workflows.drill_stages import CHILD_ATTEMPTS, DrillStages
-    from workflows.uncancellable import finish_despite_cancel
+    from workflows.uncancellable import finish_despite_cancel, is_abandoned
 
 T = TypeVar("T")
 SPOIL_S = 1800.0
@@ -183,7 +183,8 @@ class Drill(DrillStages):
             if not is_cancelled_exception(error):  # a cancel is reported elsewhere
                 self.add_observations(stopped=format_error(error))
         finally:
-            await finish_despite_cancel(self.lift_faults(number, stage, faults, resources))
+            if not is_abandoned():
+                await finish_despite_cancel(self.lift_faults(number, stage, faults, resources))
         patience_s = self.request.scenario.limits.recover
         self.add_observations(checks=await self.check_steady_state(f"after stage {number}", patience_s))
 
@@ -208,7 +209,7 @@ class Drill(DrillStages):
                 self.add_observations(stopped=format_error(error))
             return
         finally:
-            if are_keys_missing:
+            if not is_abandoned() and are_keys_missing:
                 self.add_observations(findings=(describe_manual_restore(self.request, stage.mistake),))
         self.add_observations(checks=check_keys_restored(f"stage {number}", before, after_delete, after))
         self.add_observations(
@@ -260,7 +261,8 @@ class Drill(DrillStages):
                 )
                 await self.run_operation(number, stage)
         finally:
-            await finish_despite_cancel(self.remove_damaged_copy(number, stage, damaged_backup, resource))
+            if not is_abandoned():
+                await finish_despite_cancel(self.remove_damaged_copy(number, stage, damaged_backup, resource))
 
     async def remove_damaged_copy(
         self, number: int, stage: Stage, damaged_backup: DamagedBackup, resource: CreatedResource

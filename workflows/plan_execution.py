@@ -41,6 +41,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.text.released_strings import APPROVED, CANCELLED, UNDO_PREFIX, encode_decision, encode_step_title
     from workflows import timeouts
     from workflows.decision_log import DecisionLog
+    from workflows.uncancellable import is_abandoned
 
 ADOPT_KEY, ADOPT_TITLE = "adopt", encode_step_title("Take over the claims on the nodes")
 UNDO_CHOICES = (HoldChoice.RETRY, HoldChoice.ABORT)
@@ -126,7 +127,7 @@ class PlanExecution:
             names = ", ".join(self.list_approvers()) or "no person"
             return f"{people} approvals were required until {format_expiry(until)}; approved by: {names}"
         finally:
-            if workflow.in_workflow():  # not when Python closes a coroutine that the worker has evicted
+            if not is_abandoned():
                 self.show_awaited_approval(None)
         if self.cancelled_by:
             return self.cancellation

@@ -1,6 +1,7 @@
 """Run cleanup that a cancel does not interrupt, such as the removal of temporary data."""
 
 import asyncio
+import sys
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
@@ -16,3 +17,12 @@ async def finish_despite_cancel(work: Coroutine[Any, Any, T]) -> T:
         except asyncio.CancelledError:
             continue
     return task.result()
+
+
+def is_abandoned() -> bool:
+    """Tell a `finally` that Python is closing a run which a stopped worker has left in its cache.
+
+    That can happen in the thread of another workflow, which would get the commands of the cleanup. The next worker
+    continues the run from its history.
+    """
+    return isinstance(sys.exception(), GeneratorExit)

@@ -15,8 +15,8 @@ AREAS = {
     "commands": """cli command completion dry_run failure_words formatting help incident_wording line_display
         local_progress progress_screen results terminal timeout_messages times worker/test_tables""",
     "console": "console phone read_only_api",
-    "daemon": """adoption attempt_times cron daemon down e2e/test_systemd embedded free_ports leadership logs
-        namespace parallel_requests private_server process_state registry removal request_payload runbook_values
+    "daemon": """abandoned adoption attempt_times cron daemon down e2e/test_systemd embedded free_ports leadership
+        logs namespace parallel_requests private_server process_state registry removal request_payload runbook_values
         schedule server_errors soak standby state_ step_ task_ temporal timed_out timeouts watchdog wiring
         wrong_clock""",
     "deployment": "compose container_image demo deployment helm install_page installation kit newest_python",
