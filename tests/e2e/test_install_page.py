@@ -1,4 +1,4 @@
-"""The lines of docs/start/install.md for pipx and uv, typed in a clone: install, back up, upgrade and remove."""
+"""The lines of the manual for pipx and uv, typed in a clone: install, back up, upgrade and remove."""
 
 import os
 import re
@@ -13,11 +13,11 @@ from tests.support.etcd_processes import EtcdCluster
 from tests.support.repository import ROOT
 
 pytestmark = [pytest.mark.server, pytest.mark.long]
-PAGE = (ROOT / "docs/start/install.md").read_text()
+PAGES = "".join((ROOT / "docs" / page).read_text() for page in ("start/install.md", "reference/upgrading.md"))
 
 
 def find_line(beginning: str) -> str:
-    found = re.search(rf"(?:^|`)({re.escape(beginning)}[^`\n]*)", PAGE, re.MULTILINE)
+    found = re.search(rf"(?:^|`)({re.escape(beginning)}[^`\n]*)", PAGES, re.MULTILINE)
     assert found, beginning
     return found[1]
 

@@ -28,7 +28,7 @@ RUNBOOKS = sorted((ROOT / "runbooks").rglob("*.md"))
 FOR_USERS = [page for page in DOCS if "contributing" not in page.parts and page.stem != "performance"]
 PAGES = [ROOT / "README.md", *DOCS, *RUNBOOKS]
 LINK = re.compile(r"\]\(([^)\s]+)\)")
-LISTED_FOLDERS = {"guides", "variants", "steps", "gates", "findings", "checks"}
+LOOKUP_FOLDERS = {"alerts", "steps", "gates", "findings", "checks"}
 FLAGS_OF_ETCD = {"--name", "--wal-dir"}
 COMMAND_BY_RUNBOOK = {
     "drill": "drill start",
@@ -91,14 +91,14 @@ def test_explained_flags_exist(page: Path) -> None:
 
 
 def test_every_documentation_page_is_listed_in_the_index() -> None:
-    """Pages of alerts are named by the alerts, those of the other folders by `quorate page`."""
+    """An alert or a message leads to each page of the lookup folders."""
     named = {
         (INDEX.parent / link.partition("#")[0]).resolve()
         for line in INDEX.read_text().splitlines()
         if line.startswith("|")
         for link in LINK.findall(line)
     }
-    pages = {page for page in [*DOCS, *RUNBOOKS] if page.parent.name not in {"alerts", *LISTED_FOLDERS}}
+    pages = {page for page in [*DOCS, *RUNBOOKS] if page.parent.name not in LOOKUP_FOLDERS}
     assert sorted(str(page.relative_to(ROOT)) for page in pages - named - {INDEX, POINTER}) == []
 
 

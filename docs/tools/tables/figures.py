@@ -81,15 +81,17 @@ VALUES: dict[str, Sequence[Figure]] = {
         Figure("end NOSPACE with 700 MiB", "bench-only-nospace", "NOSPACE: from the command to the first write"),
     ),
     "clients": (
-        Figure("99 % of writes, before a backup", LARGE, "a client's write before a backup, p99"),
-        Figure("99 % of writes, during a backup", LARGE, "a client's write during one, p99"),
+        Figure("time of a write before a backup, 99th percentile", LARGE, "a client's write before a backup, p99"),
+        Figure("the same, during a backup", LARGE, "a client's write during one, p99"),
         Figure(
-            "99 % of writes, beside a sandbox on a member, against none",
+            "the same, while a member runs a sandbox, compared with before",
             "bench-only-on-member",
             "a write to etcd during a proof on a member, 99 %, against the time before",
         ),
         Figure(
-            "a write with continuous backup, against none", "bench-only-follower", "a write to the cluster, median"
+            "median time of a write with continuous backup, compared with none",
+            "bench-only-follower",
+            "a write to the cluster, median",
         ),
         Figure("longest pause in `upgrade`", "bench-only-gaps", "upgrade: longest wait, any API server"),
         Figure(
