@@ -90,7 +90,8 @@ def test_cancel_during_swap_puts_the_previous_data_back(k3s: QuorateCli) -> None
             wait_until(lambda: bool(list_swapping_operations(k3s) - earlier), 180, poll_s=0.5)
             k3s.json("cancel", *(list_swapping_operations(k3s) - earlier))
         code, result = wait_for_result(waiting)
-    assert (code, result["outcome"], list_readable(lab, younger)) == (9, "undone", [younger])
+        assert (code, result["outcome"]) == (9, "undone"), result
+    assert list_readable(lab, younger) == [younger]
     assert {"swap", "undo-swap", "undo-fence"} <= {step["id"] for step in result["steps"] if step["state"] == "done"}
 
 
