@@ -1,5 +1,6 @@
 """Examine a cluster whose members are silent: their logs, their connections, and the snapshots on their nodes."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import cache
 
@@ -9,7 +10,12 @@ from activities.streams.compression import decompress_any
 from quorate.backup.snapshot_file import FoundSnapshot
 from quorate.backup.snapshot_search import build_snapshot_search, parse_found_snapshots
 from quorate.cluster.answers import NOT_ASKED
-from quorate.cluster.connectivity import find_refusing_listeners, list_dial_targets, needs_connection_tests
+from quorate.cluster.connectivity import (
+    find_refusing_listeners,
+    find_silent_targets,
+    list_dial_targets,
+    needs_connection_tests,
+)
 from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.state import ClusterState, OutageDetails
 from quorate.database.last_revision import ReadAt, build_file_part_command, find_last_revision, is_database_empty
@@ -106,15 +112,21 @@ class OutageSurveyor:
     def _test_connections(self, seen: ClusterState) -> dict[str, dict[str, str] | NoAnswer]:
         members = {each.name: each for each in self.cluster.members if each.name in seen.reachable}
 
-        def dial_peers(name: str) -> dict[str, str]:
-            probe = Probe(dials=list_dial_targets(self.cluster, members[name]))
-            return self.hosts.survey(self._build_node(name), probe).dials
+        def dial_all(targets: Mapping[str, tuple[str, ...]]) -> dict[str, dict[str, str] | NoAnswer]:
+            def dial(name: str) -> dict[str, str]:
+                return self.hosts.survey(self._build_node(name), Probe(dials=targets[name])).dials
+
+            return ask_all(targets, dial, self.timeout_s)
 
         def list_closed_targets(name: str) -> set[str]:
             now = self.hosts.survey(self._build_node(name), get_etcd_process(self.cluster).look())
             return {target for target, port in doubtful[name].items() if port not in now.listening}
 
-        dials = ask_all(members, dial_peers, self.timeout_s)
+        dials = dial_all({name: list_dial_targets(self.cluster, each) for name, each in members.items()})
+        # A busy node may pause in the middle of a test. A firewall is silent the second time too.
+        for name, again in dial_all(find_silent_targets(members.values(), dials)).items():
+            if isinstance(again, dict) and isinstance(first := dials[name], dict):
+                dials[name] = {**first, **again}
         # An etcd that has ended since the first look refuses too, and no firewall is the cause.
         doubtful = find_refusing_listeners(seen, members.values(), dials)
         answers = ask_all(doubtful, list_closed_targets, self.timeout_s).values()

@@ -35,6 +35,17 @@ def list_dial_targets(settings: Cluster, dialler: Member) -> tuple[str, ...]:
     return tuple(f"{host}:{port}" for member in others for host, port in list_member_ports(member))
 
 
+def find_silent_targets(members: Iterable[Member], dials: Mapping[str, object]) -> dict[str, tuple[str, ...]]:
+    """Return by node the addresses of these members from which it got no answer."""
+    targets = [f"{host}:{port}" for member in members for host, port in list_member_ports(member)]
+    by_node = {
+        name: tuple(each for each in targets if found.get(each) == "silent")
+        for name, found in dials.items()
+        if isinstance(found, dict)
+    }
+    return {name: silent for name, silent in by_node.items() if silent}
+
+
 def find_refusing_listeners(
     seen: ClusterState, members: Iterable[Member], dials: Mapping[str, object]
 ) -> dict[str, dict[str, int]]:

@@ -300,6 +300,22 @@ def test_refusal_counts_only_if_the_member_still_listens(surveyed: SurveyedClust
     assert len(seen.outage.dials["a"]) == (0 if has_ended else 4)
 
 
+@pytest.mark.parametrize("second_result", ["open", "silent"])
+def test_silence_of_a_connection_counts_only_if_it_repeats(surveyed: SurveyedCluster, second_result: str) -> None:
+    dialled: set[str] = set()
+
+    class Busy(FakeHosts):
+        def survey(self, node: Node, look: Probe) -> NodeState:
+            result = second_result if node.name in dialled else "silent"
+            dialled.update([node.name] if look.dials else [])
+            return replace(FakeHosts.survey(self, node, look), dials=dict.fromkeys(look.dials, result))
+
+    surveyed.backup_run.cluster.silent = set("abc")
+    hosts, whole = Busy(surveyed.backup_run.machines), inventory(surveyed.root)
+    seen = surveyed.surveyor(hosts).survey("demo", whole.clusters["demo"], whole.stores["here"])
+    assert list(seen.outage.dials["a"].values()) == [second_result] * 4
+
+
 def test_survey_finds_own_address_behind_jump_host(surveyed: SurveyedCluster) -> None:
     """A node sees the jump host; where etcd is reached directly it sees us too."""
     whole = inventory(surveyed.root)
