@@ -35,7 +35,7 @@ from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.moment_survey import MomentSurvey
 from quorate.engine.operation_records import load_lineages
-from quorate.errors import NoAnswer, QuorateError, Unreachable
+from quorate.errors import LoginRefused, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus, EtcdTarget, build_etcd_target, compute_quorum
 from quorate.etcd.membership import get_member_list
 from quorate.etcd.revision_clock import RevisionSample
@@ -221,9 +221,6 @@ class ClusterSurveyor:
         seen = ClusterState(
             nodes=node_states,
             etcd=statuses,
-            reads={member: each for member, each in read.items() if isinstance(each, int)},
-            read_errors={member: each.reason for member, each in read.items() if isinstance(each, NoAnswer)},
-            late_reads=list_late(read),
             certificates={member: self._read_certificates(each) for member, each in node_states.items()},
             asked_at=asked_at,
             timeout_s=self.timeouts.timeout_s,
@@ -238,6 +235,7 @@ class ClusterSurveyor:
                 for member, each in drop_returned_members(self.left_out(name), cluster, statuses).items()
             },
         )
+        seen = replace_reads(seen, read)
         if cluster.backup.continuous and (follower := self.read_follower(name)) and list_wipes(follower):
             seen = replace(seen, writes=replace(seen.writes, follower=follower))
         if may_be_electing(seen, read):
@@ -420,6 +418,8 @@ class ClusterSurveyor:
         while not read and (left_s := until - time.monotonic()) > 0:
             found = ask_all(asked, lambda name: self._read_revision(asked[name]), left_s)
             read = {name: each for name, each in found.items() if isinstance(each, int)}
+            if not read and (refused := select_refused(found)):
+                return replace_reads(seen, refused)
             time.sleep(0 if read else POLL_S)  # a member may refuse at once
         if not read:
             return seen
@@ -438,7 +438,12 @@ class ClusterSurveyor:
         return add_unread_certificates(self.hosts, node, cluster, seen)
 
     def _read_status(self, member: EtcdTarget) -> EtcdStatus:
+        """Read the status. A member without a leader cannot check a password, but may answer without one."""
         with self.etcds.at(member) as etcd:
+            if member.user:
+                with suppress(LoginRefused), self.etcds.at(replace(member, user="", password="")) as anonymous:
+                    if not (status := anonymous.look()).leader:
+                        return status
             return etcd.look()
 
     def _read_revision(self, member: EtcdTarget) -> int:
@@ -484,11 +489,20 @@ def list_late(answers: Mapping[str, object]) -> frozenset[str]:
     return frozenset(name for name, each in answers.items() if isinstance(each, NoAnswer) and each.late)
 
 
+def select_refused(reads: Mapping[str, int | NoAnswer]) -> dict[str, NoAnswer]:
+    return {
+        name: each for name, each in reads.items() if isinstance(each, NoAnswer) and each.kind == LoginRefused.kind
+    }
+
+
 def replace_reads(seen: ClusterState, newer: Mapping[str, int | NoAnswer]) -> ClusterState:
+    """Add newer reads. If none succeeds, a member that has refused its read becomes unreadable: it may well serve."""
     errors = {name: each.reason for name, each in newer.items() if isinstance(each, NoAnswer)}
+    reads = {name: each for name, each in {**seen.reads, **newer}.items() if isinstance(each, int)}
     return replace(
         seen,
-        reads={name: each for name, each in {**seen.reads, **newer}.items() if isinstance(each, int)},
+        etcd=seen.etcd if reads else {**seen.etcd, **select_refused(newer)},
+        reads=reads,
         read_errors={**seen.read_errors, **errors},
         late_reads=seen.late_reads.difference(newer) | list_late(newer),
     )

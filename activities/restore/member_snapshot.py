@@ -15,6 +15,7 @@ from activities.restore.early_staging import send_while_read
 from activities.restore.node_activities import build_node_ticket
 from quorate.advice import advise
 from quorate.backup.catalogue import MANIFEST_FILE, join_key
+from quorate.cluster.unreadable_members import LOGIN_REMEDY
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
@@ -38,8 +39,11 @@ class MemberSnapshotActivities:
         started, began = self.services.clock.time(), self.services.clock.monotonic()
         ticket, hosts = build_node_ticket(task), [each.node.host for each in task.shares]
         with self._member(task) as target:
-            with self.services.etcds.at(target, ticket) as etcd:
-                status = etcd.look()
+            try:
+                with self.services.etcds.at(target, ticket) as etcd:
+                    status = etcd.look()
+            except LoginRefused as error:
+                raise LoginRefused(f"{error}; {LOGIN_REMEDY}") from error
             wanted = build_member_backup_input(task, target, status)
 
             def take_snapshot(services: Services) -> dict[str, str]:

@@ -10,9 +10,10 @@ from quorate.cluster.answers import PASSED
 from quorate.cluster.history import collect_member_data, find_newcomers, read_disk_data
 from quorate.cluster.revision_loss import count_revisions_since, describe_lost_revisions
 from quorate.cluster.state import ClusterState
+from quorate.cluster.unreadable_members import LOGIN_REMEDY
 from quorate.database.wal import LogPosition
 from quorate.digest_fields import Added
-from quorate.errors import BadInput, NoAnswer, Unreachable
+from quorate.errors import BadInput, LoginRefused, NoAnswer, Unreachable
 from quorate.etcd.data_loss import RestoreSource, WriteLoss
 from quorate.etcd.members import EtcdStatus, get_minor_version
 from quorate.inventory.machines import Member
@@ -51,14 +52,15 @@ class MemberSource:
     """A member whose own data is restored, and how it is read.
 
     A member that answers streams its data. Of a stopped one, etcd replays a copy, or only the database if the log is
-    lost. A server that may end by itself is stopped and replayed too. With STAGED no data is taken: etcd runs on a
-    copy of the data staged there.
+    lost. A server that may end by itself is stopped and replayed too, and so is a member that cannot check a
+    password. With STAGED no data is taken: etcd runs on a copy of the data staged there.
     """
 
     member: str
     how: str  # STREAM | REPLAY | BARE | STAGED
     scratch: TemporaryEtcd | None = None
     operation: Added[str] = ""  # replay the data that this operation has kept, not the member's current data
+    is_running: Added[bool] = False  # stop it before the replay; a distribution's server is stopped in any case
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,9 +113,16 @@ def find_member_source(
     if not isinstance(node, NodeState):
         reason = node.reason if node else "it was not asked"
         raise BadInput(f"the node of {name} cannot be inspected: {reason}", next=advise("doctor", cluster))
+    if isinstance(etcd, NoAnswer) and etcd.kind == LoginRefused.kind:
+        raise BadInput(f"{name} refuses the login: {etcd.reason}; {LOGIN_REMEDY}", next=advise("doctor", cluster))
     if not isinstance(etcd, EtcdStatus):
         return find_stopped_source(member, cluster, settings, seen, node)
     holdings = MemberHoldings(name, etcd.cluster_id, etcd.revision, etcd.db_bytes, etcd.version)
+    if not can_stream(name, settings, seen):
+        source, stopped = find_stopped_source(member, cluster, settings, seen, node)
+        if source.how == REPLAY and get_minor_version(stopped.version) == get_minor_version(etcd.version):
+            return source, replace(holdings, version=stopped.version)
+        return source, holdings if source.how == REPLAY else stopped
     if may_end_by_itself(settings, seen) and seen.restore.etcd_program is PASSED:
         with suppress(BadInput):
             source, stopped = find_stopped_source(member, cluster, settings, seen, node)
@@ -127,6 +136,12 @@ def may_end_by_itself(settings: Cluster, seen: ClusterState) -> bool:
     return bool(settings.distribution) and not seen.has_quorum
 
 
+def can_stream(name: str, settings: Cluster, seen: ClusterState) -> bool:
+    """Tell whether a member can send its snapshot. Without a leader, it cannot check a password."""
+    status = seen.answering.get(name)
+    return status is not None and bool(status.leader or not settings.etcd.auth)
+
+
 def find_stopped_source(
     member: Member, cluster: str, settings: Cluster, seen: ClusterState, node: NodeState
 ) -> tuple[MemberSource, MemberHoldings]:
@@ -138,7 +153,8 @@ def find_stopped_source(
     db = node.paths.get(f"{settings.etcd.data_dir}/member/snap/db")
     reach = seen.log_positions.get(name)
     inspect = advise("inspect", cluster)
-    if not unit.gone and not settings.distribution:  # a restore stops such a server itself
+    is_running = not unit.gone and not settings.distribution  # a restore stops such a server in any case
+    if is_running and (seen.has_quorum or not settings.etcd.auth):  # no password can be checked without a quorum
         raise BadInput(f"{name} does not answer, but {unit.unit} is {unit.state}: stop it first", next=inspect)
     if db is None:
         raise BadInput(
@@ -149,7 +165,8 @@ def find_stopped_source(
     scratch = build_temporary_etcd(settings, member, node)
     version = find_restore_tool(settings.etcd, node).version
     if isinstance(reach, LogPosition) and reach.cluster_id:
-        return MemberSource(name, REPLAY, scratch), MemberHoldings(name, reach.cluster_id, 0, db.size_bytes, version)
+        holdings = MemberHoldings(name, reach.cluster_id, 0, db.size_bytes, version)
+        return MemberSource(name, REPLAY, scratch, is_running=is_running), holdings
     unread = (
         "it is not a write-ahead log of etcd"
         if isinstance(reach, LogPosition)
@@ -157,7 +174,8 @@ def find_stopped_source(
         if reach
         else "not found"
     )
-    return MemberSource(name, BARE, scratch), MemberHoldings(name, "", 0, db.size_bytes, version, unread)
+    holdings = MemberHoldings(name, "", 0, db.size_bytes, version, unread)
+    return MemberSource(name, BARE, scratch, is_running=is_running), holdings
 
 
 def find_newer_members(name: str, seen: ClusterState) -> str:

@@ -13,6 +13,7 @@ from quorate.node.facts.certificates import CLIENT_EXPIRED
 from quorate.node.facts.probe import NodeState, UnitState
 
 REFUSAL_KINDS = frozenset({CredentialUnreadable.kind, LoginRefused.kind, TlsRefused.kind})
+LOGIN_REMEDY = "set etcd.auth in the inventory to a user with the role root, and its password"
 CLOCK_OFFSET_S_MAX = 60.0  # allowed clock difference to the nodes; a survey takes some seconds
 
 
@@ -76,10 +77,12 @@ def describe_unreadable_members(
     """Describe all unreadable members, grouped by reason."""
     if is_quorum_undecided(settings, seen):
         return explain_timed_out_reads(settings, seen)
-    by_reason = dict[str, list[str]]()
-    for name, reason in find_unreadable_members(settings, seen, refusals).items():
+    by_reason, unreadable = dict[str, list[str]](), find_unreadable_members(settings, seen, refusals)
+    for name, reason in unreadable.items():
         by_reason.setdefault(reason.rpartition("): ")[2], []).append(name)
     said = [f"{', '.join(names)}: {reason}" for reason, names in by_reason.items()]
+    if any(isinstance(each := seen.etcd[name], NoAnswer) and each.kind == LoginRefused.kind for name in unreadable):
+        said.append(LOGIN_REMEDY)
     return "; ".join([*said, *describe_clock_offset(seen)] if said else [])
 
 

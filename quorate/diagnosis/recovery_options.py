@@ -344,7 +344,8 @@ def offer_database_only(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
 
 def offer_member_restore(case: DiagnosisContext, source: MemberSource, holdings: MemberHoldings) -> RecoveryOption:
     name, at = source.member, f"answers at revision {holdings.revision}"
-    stopped = "has lost its write-ahead log" if holdings.unread else "is stopped and has its data"
+    state = "runs without answering," if source.is_running else "is stopped"
+    stopped = "has lost its write-ahead log" if holdings.unread else f"{state} and has its data"
     what = f"restore from {name}, which {at if holdings.revision else stopped}"
     advice = advise("restore", case.name, "--from-member", name)
     return build_restore_option("from-member", what, build_member_source(source, holdings, case.seen), advice, name)

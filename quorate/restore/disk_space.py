@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from quorate.cluster.answers import get_failure
-from quorate.cluster.data_source import MemberHoldings, RestoreOrigin
+from quorate.cluster.data_source import MemberHoldings, RestoreOrigin, can_stream
 from quorate.cluster.state import ClusterState
 from quorate.inventory.models import Cluster
 from quorate.node.data.free_space import RESERVE_BYTES, WAL_BYTES, compute_staging_bytes, format_mib
@@ -63,14 +63,14 @@ def list_extra_space(
         # At its start a server copies its data directory, and defragments. One of these has the snapshot's room.
         yield ExtraSpace(cluster.etcd.data_dir, origin.size_bytes, "the copies that the server makes at its start")
     runs_a_copy = tries or (
-        isinstance(origin, MemberHoldings) and origin.member == name and is_replayed(origin, seen)
+        isinstance(origin, MemberHoldings) and origin.member == name and is_replayed(origin, cluster, seen)
     )
     yield from list_tool_space(cluster, node, runs_a_copy=runs_a_copy)
 
 
-def is_replayed(origin: MemberHoldings, seen: ClusterState) -> bool:
-    """Tell whether etcd replays a copy of the data. A member that answers streams its data instead."""
-    return bool(origin.operation) or origin.member not in seen.answering
+def is_replayed(origin: MemberHoldings, cluster: Cluster, seen: ClusterState) -> bool:
+    """Tell whether etcd replays a copy of the data, because no member streams it."""
+    return bool(origin.operation) or not can_stream(origin.member, cluster, seen)
 
 
 def list_tool_space(cluster: Cluster, node: NodeState, *, runs_a_copy: bool = False) -> Iterator[ExtraSpace]:

@@ -242,7 +242,7 @@ def check_forwarding(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin
 
 
 def list_copy_members(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> Iterator[str]:
-    if isinstance(origin, MemberHoldings) and is_replayed(origin, seen):
+    if isinstance(origin, MemberHoldings) and is_replayed(origin, cluster, seen):
         yield origin.member
     if trial := choose_rehearsal_source(cluster, seen, origin):
         yield trial.member

@@ -190,6 +190,7 @@ MEMBER_SNAPSHOT_STEPS = (
 # so it is in no plan.
 UPLOAD_STEP = Step("upload", "Upload the snapshot of the member", "members.upload", "cluster", patience_s=300)
 # Added on a distribution, whose server ends and starts again and again while it has no quorum.
+# Also added if the member runs, but cannot check a password.
 STOP_SOURCE_STEP = replace(FENCE_STEP, key="stop-source", title="Stop the server that has the data", place="source")
 # Added if authentication is enabled: runs before anything is stopped.
 REHEARSAL_STEPS = (
@@ -655,7 +656,8 @@ def select_restore_steps(
     if settings.kubernetes and get_etcd_process(settings).runs_control_plane:
         about -= {"verify-api"}
     steps = order_restore_steps(tuple(step for step in RESTORE_STEPS if step.key not in about), source)
-    if source and source.scratch and not source.operation and get_etcd_process(settings).distribution:
+    is_server = get_etcd_process(settings).distribution
+    if source and source.scratch and not source.operation and (is_server or source.is_running):
         steps = insert_before("replay", STOP_SOURCE_STEP, steps)
     if lifts:  # nodes that are let in are fenced first
         steps = insert_after("fence", BLOCK_STEP if any(list_member_addresses(gone)) else UNBLOCK_STEP, steps)

@@ -8,9 +8,10 @@ from cryptography.x509 import load_pem_x509_certificate
 from cryptography.x509.oid import NameOID
 
 from deploy.lab.lab import Lab, node_exec
-from tests.support.e2e.etcd_auth import NEW_PASSWORD, OLD_PASSWORD, run_etcdctl, write_password
+from tests.support.e2e.etcd_auth import NEW_PASSWORD, OLD_PASSWORD, PASSWORD_FILES, run_etcdctl, write_password
 from tests.support.e2e.etcd_keys import etcdctl_argv
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers, run_on_node
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 HEALTHY = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
@@ -119,4 +120,50 @@ def test_backup_without_etcd_password_names_the_reason(authed: QuorateCli) -> No
     failed = authed.run("backup", authed.cluster)
     assert failed.returncode != 0
     assert "permission denied" in failed.stderr or "user name is empty" in failed.stderr
+    assert ("etcd.auth" in failed.stderr, "no quorum" in failed.stderr) == (True, False)
     write_password(authed.lab, OLD_PASSWORD)
+
+
+def test_serving_cluster_that_refuses_the_read_is_not_called_lost(authed: QuorateCli) -> None:
+    """The client certificate is enough for the status, so the members answer."""
+    write_password(authed.lab, None)
+    try:
+        (finding,) = authed.json("inspect", authed.cluster, exit_code=3)["findings"]
+        refused = authed.json("plan", "restore", authed.cluster, exit_code=4)
+        from_member = authed.run("plan", "restore", authed.cluster, "--from-member", authed.lab.nodes[0].name)
+        doctor = authed.run("doctor", authed.cluster)
+    finally:
+        write_password(authed.lab, OLD_PASSWORD)
+    assert (finding["id"], "etcd.auth" in finding["message"]) == ("unreadable", True)
+    assert [gate["id"] for gate in refused["refusals"]] == ["auth-unproved"]
+    assert (from_member.returncode, "etcd.auth" in from_member.stderr) == (2, True)
+    assert "etcd.auth" in doctor.stdout
+
+
+def test_serving_cluster_is_not_called_lost_if_the_password_cannot_be_read(authed: QuorateCli) -> None:
+    authed.config.with_name(PASSWORD_FILES[OLD_PASSWORD]).unlink()
+    try:
+        (finding,) = authed.json("inspect", authed.cluster, exit_code=3)["findings"]
+    finally:
+        write_password(authed.lab, OLD_PASSWORD)
+    assert finding["id"] == "unreadable"
+
+
+def test_survivor_that_cannot_check_the_password_is_advised_and_restored(authed: QuorateCli) -> None:
+    made, survivor = authed.lab, authed.lab.nodes[2].name
+    run_etcdctl(made, "put", "key", "newer than every backup", password=OLD_PASSWORD)
+    for node in (0, 1):
+        run_on_node(made, "systemctl stop etcd; rm -rf /var/lib/etcd/default/*", node)
+    # The survivor answers without a login as soon as it has noticed that there is no leader.
+    wait_until(lambda: "member_id" in authed.json("inspect", authed.cluster, exit_code=3)["members"][2])
+    seen = authed.json("inspect", authed.cluster, exit_code=3)
+    assert seen["findings"][0]["id"] == "quorum-lost"
+    assert seen["findings"][0]["next"].endswith(f"--from-member {survivor}")
+    write_password(made, NEW_PASSWORD)
+    undone = authed.restore("--from-member", survivor, exit_code=9)
+    assert "etcd.auth" in undone["error"]["message"]
+    assert run_on_node(made, "pidof etcd", 2)
+    write_password(made, OLD_PASSWORD)
+    result = authed.restore("--from-member", survivor)
+    assert (result["outcome"], value(made, OLD_PASSWORD)) == ("restored", "newer than every backup")
+    assert [list_leftovers(authed, node) for node in made.nodes] == [[], [], []]

@@ -5,24 +5,25 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.data_source import STAGED, MemberHoldings
+from quorate.cluster.data_source import REPLAY, STAGED, MemberHoldings, find_member_source
 from quorate.cluster.state import ClusterState
+from quorate.database.wal import LogPosition
 from quorate.engine.step_input import NodeStepInput
 from quorate.errors import LoginRefused, NoAnswer
 from quorate.inventory.machines import Auth
 from quorate.inventory.models import Cluster
 from quorate.node.data.data_directory import DataDir
-from quorate.node.facts.probe import NodeState
+from quorate.node.facts.probe import NodeState, PathState
 from quorate.node.programs.temporary_etcd import TemporaryEtcd
 from quorate.restore.gates import list_restore_gates
 from quorate.restore.login_rehearsal import choose_rehearsal_source
 from quorate.runbooks.restore import REHEARSAL_STEPS, RESTORE_STEPS, plan_restore, select_restore_steps
-from tests.support.demo_cluster import LIVE, inventory
+from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.demo_plans import plan, plan_with_authentication
 from tests.support.manifests import manifest
 from tests.support.restore_request import restore_request
 from tests.support.state_changes import change_state
-from tests.support.stopped_clusters import CLUSTER_DOWN, RESTORABLE_NODE
+from tests.support.stopped_clusters import CLUSTER_DOWN, RESTORABLE_NODE, cluster_down_with
 
 AUTH = Auth(user="root", password="file:/etc/quorate/root.password")
 THEN = manifest().model_copy(update={"auth": True})
@@ -75,6 +76,20 @@ def test_impossible_login_rehearsal_closes_gate_with_reason(
     found = said(seen, settings(tmp_path, auth=auth))
     assert reason in found
     assert bool(reason) == bool(found)
+
+
+@pytest.mark.parametrize(
+    "etcd", [etcd_status(leader=""), NoAnswer("the login timed out", late=True)], ids=["answers", "needs a login"]
+)
+def test_running_survivor_is_stopped_and_replayed_if_it_needs_a_password(etcd, tmp_path: Path) -> None:
+    database = PathState("regular file", "etcd:etcd", "600", "1", 4096)
+    node = replace(RESTORABLE_NODE, paths={f"{LIVE}/member/snap/db": database})
+    log = LogPosition(etcd_status().cluster_id, "a1", term=5, index=950, commit=950)
+    seen = change_state(cluster_down_with(a=node), etcd={**CLUSTER_DOWN.etcd, "a": etcd}, disks={"a": log})
+    cluster = settings(tmp_path, auth=AUTH)
+    source, _ = find_member_source("a", "demo", cluster, seen)
+    keys = [step.key for step in select_restore_steps(cluster, source)]
+    assert (source.how, keys[keys.index("replay") - 1]) == (REPLAY, "stop-source")
 
 
 def test_login_rehearsal_needs_disk_space_only_on_its_node(tmp_path: Path) -> None:

@@ -255,7 +255,7 @@ def test_replay_copy_is_on_same_filesystem_as_data(
 
 
 def test_replay_refuses_data_of_running_member() -> None:
-    with pytest.raises(Refusal, match="runs by now, so its data is streamed"):
+    with pytest.raises(Refusal, match="runs by now, so its data cannot be copied"):
         DATA_REPLAY.start(here({"etcd.service": replace(UNIT, state="active", pid=7)}, LIVE), 0)
 
 

@@ -134,9 +134,7 @@ class DataReplay:
         """Copy the data, then run etcd. An unfinished copy has another name and is made again."""
         running = not seen.units.get(self.scratch.process, UnitState(self.scratch.process)).gone
         if running and not self.scratch.member:
-            raise Refusal(
-                f"{self.scratch.process} runs by now, so its data is streamed instead of copied; make a new plan"
-            )
+            raise Refusal(f"{self.scratch.process} runs by now, so its data cannot be copied; make a new plan")
         unit = seen.units.get(self.unit, UnitState(self.unit))
         if self.copy not in seen.paths:
             return self._restore() if self.tool else self._copy()
@@ -234,9 +232,10 @@ def build_temporary_etcd(settings: Cluster, member: Member, node: NodeState) -> 
     if node.image_problem and not binary:
         raise BadInput(f"{member.name} cannot take etcd out of its image: {node.image_problem}")
     if not (binary or release):
+        stream = "; start etcd there, then its data can be streamed even without a quorum"
+        remedy = "" if settings.etcd.auth else stream
         raise BadInput(
-            f"{member.name} does not run, and its node has no etcd program ({settings.etcd.process}) to replay "
-            "its data; start etcd there, then its data can be streamed even without a quorum"
+            f"the node of {member.name} has no etcd program ({settings.etcd.process}) to replay its data{remedy}"
         )
     flags = unit.host_flags
     if settings.distribution and not list_client_tls_flags(flags):

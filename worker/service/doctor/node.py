@@ -8,7 +8,8 @@ from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.cluster.late_answers import advise_longer_look, has_waited_long, list_late_members
 from quorate.cluster.state import ClusterState
 from quorate.cluster.supervision import explain_unsupervised
-from quorate.errors import NoAnswer, QuorateError
+from quorate.cluster.unreadable_members import LOGIN_REMEDY
+from quorate.errors import LoginRefused, NoAnswer, QuorateError
 from quorate.inventory.models import Cluster
 from quorate.node.facts.containers import NEEDS_PAGE
 from quorate.node.facts.probe import NodeState
@@ -180,6 +181,8 @@ def check_etcd(cluster: Cluster, node: Node, survey: ClusterState, jump_remedy: 
             remedy = jump_remedy or advise_on_silent_node(node, survey)
         elif name in list_late_members(cluster, survey) and not has_waited_long(survey):
             remedy = advise_longer_look("doctor", node.cluster)
+        elif etcd.kind == LoginRefused.kind:
+            remedy = advise("doctor", node.cluster, comment=f"after you {LOGIN_REMEDY}")
         return DoctorCheck("etcd", name, ok=False, evidence=etcd.reason, advice=remedy, is_unreachable=True)
     has_tls = cluster.member(name, node.cluster).client_urls[0].startswith("https:")
     evidence = f"etcd {etcd.version} answers {'with' if has_tls else 'without'} TLS"

@@ -231,7 +231,7 @@ def summarize_restore_source(plan: Plan, now: float) -> str:
         return f"the data that {source.operation} has kept on {source.member}{size}"
     sources = (way.source for way in plan.ways if way.source and is_planned_option(plan, way))
     revision = next((f", revision {each.revision}" for each in sources if each.revision), "")
-    return f"the member {source.member}{', which does not run' if source.scratch else ''}{revision}{size}"
+    return f"the member {source.member}{', read from its disk' if source.scratch else ''}{revision}{size}"
 
 
 def list_undelete_facts(plan: Plan) -> Iterator[PlanFact]:
