@@ -103,8 +103,10 @@ def describe_protection(plan: ProtectionPlan, protection: Protection) -> Iterato
     yield "trust", describe_trust(protection)
     if plan.has_backups:
         yield "retention", "none, because the store has backups; to remove old ones, turn on `retention` in the file"
-    else:
+    elif protection.why_unscheduled:
         yield "retention", RETENTION_TEXT
+    else:  # the change log keeps the backups from which its moments are made
+        yield "retention", f"the backups of 7 days, and {RETENTION_TEXT}"
 
 
 def describe_shared_protection(plan: ProtectionPlan, protection: Protection) -> Iterator[tuple[str, str]]:
