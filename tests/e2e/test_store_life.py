@@ -43,7 +43,7 @@ def minio(tmp_path_factory):
 def make_bucket(minio, policy="smallest", rights=(), *options):
     """Return a new bucket, with keys that have a policy of the manual and these further rights."""
     minio.run_mc("mb", *options, f"lab/{(bucket := f'b{secrets.token_hex(4)}')}")
-    document = json.loads(POLICIES[policy].replace("BUCKET", bucket).replace("quorate/", "etcd/"))
+    document = json.loads(POLICIES[policy].replace("BUCKET", bucket).replace("PREFIX", "etcd"))
     for right in rights:
         document["Statement"][0 if right.startswith("s3:ListBucket") else 1]["Action"].append(right)
     return minio.add_user(bucket, document)
