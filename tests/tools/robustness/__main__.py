@@ -34,7 +34,7 @@ from tests.tools.robustness.run_report import (
     list_errors,
 )
 from tests.tools.robustness.seeded_cases import COUNT, add_link, at_each, list_cases
-from tests.tools.robustness.writers import load_base_keys
+from tests.tools.robustness.writers import allow_deleted_writes, load_base_keys
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -172,6 +172,7 @@ def prepare_lab(name: str, case: Case) -> World:
     if case.bounded:
         for node in lab.nodes:
             run_checked(lab, node, "sh", "-c", f"mkdir -p {LOCKS}; mount -t tmpfs -o size={LOCKS_MIB}m tmpfs {LOCKS}")
+    allow_deleted_writes(lab)
     product = Product(lab)
     product.up()
     return World(lab, product, load_base_keys(lab))

@@ -20,7 +20,7 @@ from tests.tools.robustness.product import Product, await_output, parse_object, 
 from tests.tools.robustness.readings import Evidence, Told
 from tests.tools.robustness.restore import END_S, World
 from tests.tools.robustness.run import is_serving, tidy_lab
-from tests.tools.robustness.writers import delete_earlier_writes, load_base_keys, run_writers
+from tests.tools.robustness.writers import allow_deleted_writes, delete_earlier_writes, load_base_keys, run_writers
 
 if TYPE_CHECKING:
     import subprocess
@@ -101,6 +101,7 @@ def list_kills(who: str, when: str, first: int) -> Iterator[Kill]:
 def prepare_lab(name: str, control_plane: str) -> World:
     """Start a lab that allows drills, with a sandbox and a backup."""
     lab = up(LabSpec(name, 3, "3.6", control_plane, sandbox=True), say)
+    allow_deleted_writes(lab)
     product = Product(lab)
     product.up()
     loaded = load_base_keys(lab)

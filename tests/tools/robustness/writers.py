@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from deploy.lab.clients import connect_etcd
 from deploy.lab.https import NoAnswerError
 from deploy.lab.load import encode_base64
+from deploy.lab.quorate_yaml import edit_cluster
 from tests.tools.robustness.acknowledged import hash_value, value_of
 from tests.tools.robustness.configmaps import build_client, prepare_namespace
 from tests.tools.robustness.readings import Write
@@ -104,6 +105,12 @@ def load_base_keys(lab: Lab) -> dict[str, str]:
 def split_batches(names: list[str]) -> Iterator[list[str]]:
     for at in range(0, len(names), KEYS_A_REQUEST):
         yield names[at : at + KEYS_A_REQUEST]
+
+
+def allow_deleted_writes(lab: Lab) -> None:
+    """After a slow run, `delete_earlier_writes` deletes most keys. That would make the next backup suspect."""
+    with edit_cluster(lab) as cluster:
+        cluster["backup"]["shrink_percent"] = 100
 
 
 def delete_earlier_writes(lab: Lab) -> None:
