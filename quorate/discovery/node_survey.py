@@ -185,7 +185,10 @@ def explain_stray_process(met: VisitedNode, process: NodeProcess) -> Refusal:
         "change that"
     )
     if etcd and not is_container:
-        message += f".\n{describe_unit_change(etcd)}"
+        message += (
+            f". With `--etcd {NO_SUPERVISOR}`, it takes backups over SSH, and needs no certificates from you.\n"
+            f"{describe_unit_change(etcd)}"
+        )
     flags = etcd.flags if etcd else parse_arguments(process.argv) if process.program == ETCD_PROGRAM else {}
     return Refusal(message, next=advise_init_by_address(met.host, flags))
 
@@ -205,7 +208,8 @@ def refuse_ordinary_pod(met: VisitedNode) -> None:
 def advise_init_by_address(host: str, flags: Mapping[str, str]) -> Advice:
     listening = split_url_list(flags.get("listen-client-urls", "")) or (f"http://:{CLIENT_PORT}",)
     url = next((each for each in listening if urlsplit(each).hostname not in LOOPBACK_HOSTS), listening[0])
-    return advise("init …", replace_wildcard_host(url, host), comment="protects the cluster without SSH")
+    needs = "; it needs --ca, --cert and --key, as etcdctl does" if url.startswith("https:") else ""
+    return advise("init …", replace_wildcard_host(url, host), comment=f"protects the cluster without SSH{needs}")
 
 
 def describe_cgroup(cgroup: str) -> str:

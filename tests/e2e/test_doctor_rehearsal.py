@@ -77,8 +77,11 @@ def test_tool_that_only_prints_its_version_fails_doctor_and_the_restore(user):
 @pytest.mark.long
 def test_etcd_without_a_unit_gets_backups_and_every_command_says_that_it_cannot_be_restored(user):
     run_on_node(user.lab, LEAVE_UNIT)
-    offer = user.type(f"quorate init {user.machine.node} --cluster prod --store {user.store}", exit_code=4).next
-    assert "config-differs" in user.type(offer, exit_code=3).said
+    init = f"quorate init {user.machine.node} --cluster prod --store {user.store}"
+    refused = user.type(init, exit_code=4)
+    assert "--ca, --cert and --key" in refused.next
+    assert "With `--etcd none`" in refused.said
+    assert "config-differs" in user.type(f"{init} --etcd none", exit_code=3).said
     move_console(user.machine)
     assert "config-differs" in user.type("quorate up --detach").said
     assert user.machine.wait_for_backup("prod")["outcome"] == "verified"
