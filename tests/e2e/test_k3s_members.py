@@ -30,7 +30,7 @@ HEALTHY = ("--override-gate", "member-healthy", "--reason", "it is a test")
 
 def test_backup_has_stored_the_tool_that_no_node_has(k3s: QuorateCli) -> None:
     assert run_on_node(k3s.lab, "command -v etcdutl || true") == ""
-    assert "from the store runs here" in k3s.run("doctor", "--verbose", k3s.cluster).stdout
+    assert "from the store has restored a sample" in k3s.run("doctor", "--verbose", k3s.cluster).stdout
 
 
 def test_wiped_first_server_joins_again_and_keeps_its_pods(k3s: QuorateCli) -> None:
