@@ -317,8 +317,8 @@ def test_kit_installs_without_package_registry(site: Site, tmp_path: Path) -> No
         return done.stdout
 
     typed(sys.executable, "-m", "venv", str(venv.parent))
-    (install,) = [line for line in (home / "README.md").read_text().splitlines() if "pip install --no-index" in line]
-    typed("sh", "-c", install.replace("venv/bin", str(venv)))
+    section = (home / "README.md").read_text().partition("python3 -m venv venv")[2].partition("##")[0]
+    typed("sh", "-ec", section.replace("venv/bin", str(venv)))
     assert "No broken requirements" in typed(str(venv / "pip"), "check")
     assert "clusters: demo" in typed(str(venv / "quorate"), "--config", "quorate.yaml", "config", "validate")
     assert "quorum-loss" in typed(str(venv / "quorate"), "--config", "quorate.yaml", "drill", "ls")
