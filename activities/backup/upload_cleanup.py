@@ -2,12 +2,14 @@
 
 This only tidies up, so no error of it fails a backup. A lifecycle rule of the bucket can remove the uploads too.
 
-An upload is dead if its own machine has left it, or if it has not moved for an hour. Each machine notes what it
-uploads, so two daemons do not remove each other's running uploads.
+An upload is dead if its own machine has left it, or if it has not moved for an hour. Each machine notes the snapshots
+that it uploads, so two daemons do not remove each other's running uploads. Nobody notes the small objects, such as a
+manifest. So their owner is unknown: they stay for the hour, and are no sign of another machine.
 """
 
 from contextlib import suppress
 
+from quorate.backup.catalogue import ENCRYPTED_SNAPSHOT_FILE, SNAPSHOT_FILE
 from quorate.errors import QuorateError
 from quorate.incomplete_uploads import UPLOAD_IDLE_S_MAX, IncompleteUpload, UploadOwner, find_upload_owner
 from quorate.ports import ObjectStore, UploadRegistry
@@ -30,16 +32,17 @@ def abandon_upload(store: ObjectStore, each: IncompleteUpload) -> None:
 def clean_up_uploads(
     store: ObjectStore, place: str, prefix: str, uploads: UploadRegistry, now: float
 ) -> tuple[str, ...]:
-    """Abort dead uploads. Findings name those that another machine is storing."""
+    """Abort dead uploads. Findings name the snapshots that another machine is storing."""
     left, live = uploads.left(place), uploads.live(place)
     # Uploads of the former active daemon end within an hour.
     taken_over_lately = bool(uploads.active_since) and now - uploads.active_since < UPLOAD_IDLE_S_MAX
     findings = list[str]()
     for each in list_open_uploads(store, prefix):
+        is_snapshot = each.key.endswith((SNAPSHOT_FILE, ENCRYPTED_SNAPSHOT_FILE))
         match find_upload_owner(each, left, live, now):
             case UploadOwner.DEAD:
                 abandon_upload(store, each)
-            case UploadOwner.ANOTHERS if not taken_over_lately:
+            case UploadOwner.ANOTHERS if is_snapshot and not taken_over_lately:
                 findings.append(
                     f"another machine is uploading {each.key}, with the last part "
                     f"{max(0.0, now - each.moved):.0f} s ago: run only one daemon for a cluster, since each one "

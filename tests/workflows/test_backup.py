@@ -489,6 +489,15 @@ class TestFailures:
         assert result.outcome == "degraded"
         assert f"another machine is uploading {key}, with the last part 3 s ago" in result.findings[0]
 
+    @pytest.mark.parametrize("name", ["manifest.json", "bundle.tar.zst.age"])
+    def test_unfinished_small_object_blames_no_machine_and_is_removed_after_idle_hour(self, name: str) -> None:
+        backup_run = BackupRun()
+        store = MemoryStore(half_done={f"prod/{CLUSTER}/x/{name}": b""}, began=backup_run.clock.now - 3)
+        assert replace(backup_run, store=store).carry_out().outcome == "verified"
+        backup_run.clock.now += 3600
+        replace(backup_run, store=store).streamed()
+        assert store.half_done == {}
+
     def test_upload_of_other_machine_is_removed_after_idle_hour(self) -> None:
         backup_run = BackupRun()
         store = MemoryStore(half_done={f"prod/{CLUSTER}/x/snapshot.db.zst": b""}, began=backup_run.clock.now - 3601)
