@@ -190,26 +190,26 @@ def explain_stray_process(met: VisitedNode, process: NodeProcess) -> Refusal:
             f"{describe_unit_change(etcd)}"
         )
     flags = etcd.flags if etcd else parse_arguments(process.argv) if process.program == ETCD_PROGRAM else {}
-    return Refusal(message, next=advise_init_by_address(met.host, flags))
+    return Refusal(message, next=advise_init_by_address(met.host, flags, "protects the cluster without SSH"))
 
 
 def refuse_ordinary_pod(met: VisitedNode) -> None:
     """Raise Refusal if etcd runs in a pod. The caller has found no manifest of a static pod."""
     for each in met.there.programs.processes if met.there else ():
         if each.program == ETCD_PROGRAM and each.in_pod:
-            advice = advise_init_by_address("SERVICE", parse_arguments(each.argv))
+            comment = "SERVICE is a name or an address at which this machine reaches the pods"
             raise Refusal(
                 f"{met.host}: etcd (process {each.pid}) runs in an ordinary pod, but Quorate can stop and start only "
                 "system units and static pods. It can back up this cluster, but not restore it",
-                next=advice.with_comment("SERVICE is a name or an address at which this machine reaches the pods"),
+                next=advise_init_by_address("SERVICE", parse_arguments(each.argv), comment),
             )
 
 
-def advise_init_by_address(host: str, flags: Mapping[str, str]) -> Advice:
+def advise_init_by_address(host: str, flags: Mapping[str, str], comment: str) -> Advice:
     listening = split_url_list(flags.get("listen-client-urls", "")) or (f"http://:{CLIENT_PORT}",)
     url = next((each for each in listening if urlsplit(each).hostname not in LOOPBACK_HOSTS), listening[0])
-    needs = "; it needs --ca, --cert and --key, as etcdctl does" if url.startswith("https:") else ""
-    return advise("init …", replace_wildcard_host(url, host), comment=f"protects the cluster without SSH{needs}")
+    tls_hint = "; give --ca, --cert and --key if etcdctl needs them" if url.startswith("https:") else ""
+    return advise("init …", replace_wildcard_host(url, host), comment=comment + tls_hint)
 
 
 def describe_cgroup(cgroup: str) -> str:
