@@ -12,18 +12,31 @@ VALID_S, VALID_WITHOUT_LOG_S = 3600.0, 300.0
 def find_write_stop(seen: ClusterState, earlier: WriteStop | None = None) -> WriteStop | None:
     """Return since when the cluster takes no writes; None if it may take some.
 
-    The time of an earlier look counts if no member's log has changed since.
+    The time of an earlier look counts if no member's log has changed since. A cluster can be repaired and lost again
+    between two samples of the clock, so no time counts after which the cluster is known to have served.
     """
     if seen.has_quorum or not seen.is_write_stop_seen:
         return None
     follower, now = seen.writes.follower, seen.asked_at
     unserved_since = follower.unserved_since if follower and not follower.is_stale(now) else 0.0
-    stopped_at = find_stop_time(get_answer(seen.writes.samples, ()), now) or choose_stop_time(unserved_since, now)
+    served_at = find_last_service(seen)
+    times = (find_stop_time(get_answer(seen.writes.samples, ()), now), choose_stop_time(unserved_since, now))
+    stopped_at = next((each for each in times if each > served_at), now)
     log_ends = list_log_ends(seen)
     valid_s = VALID_S if log_ends else VALID_WITHOUT_LOG_S
     if earlier and earlier.log_ends == log_ends and 0 <= now - earlier.seen_at <= valid_s:
-        stopped_at = min(stopped_at, earlier.stopped_at)
+        stopped_at = min(stopped_at, earlier.stopped_at if earlier.stopped_at > served_at else now)
     return WriteStop(stopped_at, seen_at=now, log_ends=log_ends)
+
+
+def find_last_service(seen: ClusterState) -> float:
+    """Return the last time at which a verified backup or the change log proves a quorum; 0 if there is none."""
+    moment = get_answer(seen.writes.latest_moment, None)
+    # A backup without a quorum, or with a wrong clock, is degraded.
+    times = [each.complete_at for each in seen.counting if each.outcome == "verified" and not each.is_imported]
+    return max(
+        (each for each in (*times, moment.not_before if moment else 0.0) if each <= seen.asked_at), default=0.0
+    )
 
 
 def is_stop_current(stop: WriteStop, *, answered_at: float, now: float) -> bool:

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from deploy.lab.lab import node_exec, wreck
+from tests.support.e2e.etcd_keys import put_key
 from tests.support.e2e.journey import begin_journey
 from tests.support.e2e.labs import run_lab
 
@@ -74,6 +75,7 @@ def test_second_survivor_is_offered_after_the_first_has_proved_damaged(user):
     user.journal.write_keys()
     user.journal.take_lost_writes()
     user.journal.write_keys()
+    put_key(user.machine.cli, "/not-judged", node=1)  # a follower logs that a write is committed with its next entry
     for node in (second, wiped, first):
         wreck(user.lab, "stop", node.name)
     wreck(user.lab, "wipe", wiped.name)
@@ -82,7 +84,9 @@ def test_second_survivor_is_offered_after_the_first_has_proved_damaged(user):
     failed = user.machine.cli.run("restore", "prod", "--from-member", first.name, "--confirm", "prod", "-o", "json")
     assert json.loads(failed.stdout)["error"]["kind"] == "corrupt"
     advice = f"quorate restore prod --from-member {second.name}"
-    assert user.type("quorate", exit_code=3).next == advice
+    screen = user.type("quorate", exit_code=3)
+    assert screen.next == advice
+    assert "at most 0 s" not in screen.said
     assert f"--from-member {second.name}" in user.type("quorate restore prod --at latest --dry-run").said
     user.type(f"{advice} --confirm prod")
     assert user.journal.take_lost_writes() == []

@@ -5,13 +5,13 @@ from dataclasses import replace
 import pytest
 
 from quorate.cluster.revision_loss import account_backup_loss, account_member_loss, account_moment_loss
-from quorate.cluster.state import LastWrites, OutageDetails, WriteStop
+from quorate.cluster.state import BackupListing, LastWrites, OutageDetails, WriteStop
 from quorate.cluster.write_stop import VALID_S, find_write_stop, is_stop_current
 from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.database.wal import LogPosition
 from quorate.errors import NoAnswer
 from quorate.etcd.data_loss import LossAccount
-from quorate.etcd.revision_clock import RevisionSample
+from quorate.etcd.revision_clock import NO_QUORUM, RevisionSample
 from tests.support.cluster_states import HEALTHY, QUORUM_LOST
 from tests.support.manifests import manifest
 from tests.support.moment_on_fakes import MOMENT
@@ -50,6 +50,38 @@ def test_loss_of_a_lost_quorum_does_not_grow_between_commands_without_a_daemon(t
 @pytest.mark.parametrize(("after_s", "index"), [(200, 91), (61 + VALID_S, 90), (30, 90)])
 def test_earlier_stop_does_not_count_after_a_write_a_long_time_or_a_step_of_the_clock(after_s, index):
     assert estimate_loss(look(after_s, index=index, earlier_stop=find_write_stop(look(60)))).most_s == after_s
+
+
+@pytest.mark.parametrize(
+    "earlier_loss",
+    [
+        {"samples": (RevisionSample(TAKEN_AT - 60, TAKEN_AT - 5, NO_QUORUM, 0),)},
+        {"earlier_stop": WriteStop(TAKEN_AT - 60, TAKEN_AT - 5, {"a": (BACKUP.cluster_id, 90)})},
+    ],
+    ids=["revision clock", "earlier command"],
+)
+def test_loss_of_the_quorum_before_a_verified_backup_does_not_date_the_next_one(earlier_loss):
+    assert estimate_loss(replace(look(20, **earlier_loss), listing=BackupListing((BACKUP,)))).most_s == 20
+
+
+@pytest.mark.parametrize(
+    "listing",
+    [
+        BackupListing((BACKUP,), untrusted={BACKUP.id: "not signed"}),
+        BackupListing((BACKUP.model_copy(update={"outcome": "degraded"}),)),
+    ],
+    ids=["untrusted", "perhaps without a quorum"],
+)
+def test_backup_that_proves_no_quorum_does_not_move_the_stop(listing):
+    samples = (RevisionSample(TAKEN_AT - 60, TAKEN_AT + 15, NO_QUORUM, 0),)
+    assert find_write_stop(replace(look(20, samples=samples), listing=listing)).stopped_at == TAKEN_AT - 60
+
+
+def test_loss_of_the_quorum_before_a_logged_write_does_not_date_the_next_one():
+    samples = (RevisionSample(TAKEN_AT + 1, TAKEN_AT + 5, NO_QUORUM, 0),)
+    moment = replace(MOMENT, not_before=TAKEN_AT + 10, not_after=TAKEN_AT + 11)
+    assert estimate_loss(look(20, samples=samples)).most_s == 1
+    assert estimate_loss(look(20, samples=samples, latest_moment=moment)).most_s == 20
 
 
 def test_result_lies_within_the_plan_although_heartbeats_came_before_the_first_lost_write():
