@@ -2,8 +2,10 @@
 
 from collections.abc import AsyncIterator, Awaitable
 from datetime import timedelta
+from uuid import uuid4
 
 import pytest
+from temporalio.api.workflowservice.v1 import RegisterNamespaceRequest
 from temporalio.client import Client
 from temporalio.service import RPCError, RPCStatusCode
 from temporalio.testing import WorkflowEnvironment
@@ -11,12 +13,17 @@ from temporalio.testing import WorkflowEnvironment
 
 @pytest.fixture
 async def client(temporal: WorkflowEnvironment) -> AsyncIterator[Client]:
-    """Afterwards no schedule is left, and nothing runs."""
-    yield temporal.client
-    async for each in await temporal.client.list_schedules():
-        await unless_gone(temporal.client.get_schedule_handle(each.id).delete())
-    async for run in temporal.client.list_workflows("ExecutionStatus = 'Running'"):
-        await unless_gone(temporal.client.get_workflow_handle(run.id).terminate())
+    """Each test has its own namespace, because the server's lists show what is removed for a moment longer."""
+    namespace = f"test-{uuid4()}"
+    request = RegisterNamespaceRequest(namespace=namespace)
+    request.workflow_execution_retention_period.FromTimedelta(timedelta(days=1))
+    await temporal.client.workflow_service.register_namespace(request)
+    client = Client(**{**temporal.client.config(), "namespace": namespace})
+    yield client
+    async for each in await client.list_schedules():
+        await unless_gone(client.get_schedule_handle(each.id).delete())
+    async for run in client.list_workflows("ExecutionStatus = 'Running'"):
+        await unless_gone(client.get_workflow_handle(run.id).terminate())
 
 
 async def unless_gone(ending: Awaitable[None]) -> None:

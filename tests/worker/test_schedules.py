@@ -11,7 +11,7 @@ from uuid import uuid4
 
 import pytest
 from temporalio.api.enums.v1 import IndexedValueType
-from temporalio.api.operatorservice.v1 import AddSearchAttributesRequest, RemoveSearchAttributesRequest
+from temporalio.api.operatorservice.v1 import AddSearchAttributesRequest
 from temporalio.client import (
     Client,
     ScheduleActionExecutionStartWorkflow,
@@ -557,15 +557,10 @@ class TestDue:
         known = dict.fromkeys(SEARCH_ATTRIBUTES[:2], IndexedValueType.INDEXED_VALUE_TYPE_KEYWORD)
         operator, namespace = client.operator_service, client.namespace
         await operator.add_search_attributes(AddSearchAttributesRequest(namespace=namespace, search_attributes=known))
-        try:
-            await wait_for_answer(lambda: has(client, SEARCH_ATTRIBUTES[1]))
-            async with run_daemon_workers(client, BackupRun(name="demo")):
-                await (await due(client, tmp_path)).result()
-            backup = await client.get_workflow_handle("quorate/demo/backup").describe()
-        finally:
-            await operator.remove_search_attributes(
-                RemoveSearchAttributesRequest(namespace=namespace, search_attributes=SEARCH_ATTRIBUTES[:2])
-            )
+        await wait_for_answer(lambda: has(client, SEARCH_ATTRIBUTES[1]))
+        async with run_daemon_workers(client, BackupRun(name="demo")):
+            await (await due(client, tmp_path)).result()
+        backup = await client.get_workflow_handle("quorate/demo/backup").describe()
         carried = {pair.key.name: pair.value for pair in backup.typed_search_attributes}
         assert [carried.get(name) for name in SEARCH_ATTRIBUTES] == ["demo", "backup", None]
 
