@@ -145,7 +145,6 @@ RUNS_WITH_FAULTS = (
     "year",
     "year-link-far",
     "soak",
-    "soak-runs-20",
 )
 README_FIGURES = (
     Figure("lost quorum, 100 MiB", SMALL, LOST),
