@@ -2,12 +2,10 @@
 
 import asyncio
 import json
-from contextlib import suppress
 from dataclasses import replace
 
 import pytest
 from playwright.async_api import expect
-from temporalio.service import RPCError
 
 from tests.support.backup_steps import BackupRun
 from tests.support.browser import PHONE, check_appearance
@@ -36,27 +34,22 @@ POLICIES = """\
       scenarios:
         leader-failover: {{within: 90d, schedule: {{every: 30d}}, file: {scenario}}}
         restore-sandbox: {{within: 90d, schedule: {{every: 30d}}}}
-temporal: {{address: "{address}", namespace: default}}
+temporal: {{address: "{address}", namespace: {namespace}}}
 """
 
 
 @pytest.fixture
-async def console(temporal, tmp_path):
-    client, config, scenario = temporal.client, tmp_path / "quorate.yaml", tmp_path / "scenario.yaml"
+async def console(client, tmp_path):
+    config, scenario = tmp_path / "quorate.yaml", tmp_path / "scenario.yaml"
     scenario.write_text(list_shipped_scenarios()["leader-failover"].read_text())
     text = INVENTORY.replace("  demo:", "  shop:").partition("    backup:")[0] + POLICIES
-    address = client.service_client.config.target_host
-    config.write_text(text.format(state=tmp_path / "state", store=tmp_path, scenario=scenario, address=address))
+    server = {"address": client.service_client.config.target_host, "namespace": client.namespace}
+    config.write_text(text.format(state=tmp_path / "state", store=tmp_path, scenario=scenario, **server))
     settings, source = load_settings(config), SettableFleetSource(build_fleet(build_health("shop")))
     await reconcile_schedules(settings, client)
     with run_console(settings, source, client=client) as console:
         await publish_schedules(console)
         yield console
-    for schedule_id in source.fleet.schedules:
-        await client.get_schedule_handle(schedule_id).delete()
-    for slot in ("backup", "prove"):
-        with suppress(RPCError):
-            await client.get_workflow_handle(f"quorate/shop/{slot}").terminate()
 
 
 async def publish_schedules(console):
@@ -74,8 +67,8 @@ def read_actors(console, kind):
 
 
 @pytest.mark.parametrize(("button", "kind"), [("Back up now", "backup"), ("Prove the newest", "prove")])
-async def test_button_starts_the_operation_under_the_name_and_login(browser, console, temporal, button, kind):
-    async with run_daemon_workers(temporal.client, BackupRun(name="shop")):
+async def test_button_starts_the_operation_under_the_name_and_login(browser, console, client, button, kind):
+    async with run_daemon_workers(client, BackupRun(name="shop")):
         page = await browser.open_page(console, "/clusters/shop/backups", script=False)
         await page.get_by_role("button", name=button).click()
         await page.wait_for_url(f"**/operations/{kind}-*")
@@ -102,26 +95,26 @@ async def test_pause_and_resume_show_who_and_why_and_are_on_record(browser, cons
     assert read_actors(console, "schedule-pause") == read_actors(console, "schedule-resume") == {ACTOR}
 
 
-async def test_run_now_leads_to_the_backup_and_records_who_asked(browser, console, temporal):
-    async with run_daemon_workers(temporal.client, BackupRun(name="shop")):
+async def test_run_now_leads_to_the_backup_and_records_who_asked(browser, console, client):
+    async with run_daemon_workers(client, BackupRun(name="shop")):
         page = await browser.open_page(console, "/schedules", script=False)
         await expect(page.locator("form[action$=run-now]")).to_have_count(2)
         await page.locator("form[action$='backup/run-now'] button").click()
         await page.wait_for_url("**/operations/backup-*")
-        run = (await read_schedule_status(temporal.client, "quorate/shop/backup")).last_run
-        assert (await temporal.client.get_workflow_handle(run.workflow_id).result())["outcome"] == "verified"
+        run = (await read_schedule_status(client, "quorate/shop/backup")).last_run
+        assert (await client.get_workflow_handle(run.workflow_id).result())["outcome"] == "verified"
     assert read_actors(console, "schedule-run") == {ACTOR}
 
 
-async def test_run_that_may_change_the_cluster_is_refused_with_its_command(console, temporal, tmp_path):
+async def test_run_that_may_change_the_cluster_is_refused_with_its_command(console, client, tmp_path):
     # The file now has a harmless scenario, but the server would still start the one with faults.
     (tmp_path / "scenario.yaml").write_text(list_shipped_scenarios()["restore-sandbox"].read_text())
     for task, options in (("maintain", "--maintenance"), ("drill/leader-failover", "--drill leader-failover")):
         answer = console.post(f"{SCHEDULES}/{task}/run-now")
         assert answer.status == 409
         assert f"schedule run-now shop {options}" in answer.text
-        assert (await temporal.client.get_schedule_handle(f"quorate/shop/{task}").describe()).info.num_actions == 0
-    assert await has_safe_drill(temporal.client, "quorate/shop/drill/restore-sandbox")
+        assert (await client.get_schedule_handle(f"quorate/shop/{task}").describe()).info.num_actions == 0
+    assert await has_safe_drill(client, "quorate/shop/drill/restore-sandbox")
 
 
 async def test_viewer_and_bad_input_change_nothing(console, capsys):
