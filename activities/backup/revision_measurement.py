@@ -4,14 +4,13 @@ from dataclasses import dataclass
 
 from activities.attempt import AttemptThreads
 from activities.backup.key_counts import count_keys
-from activities.cluster.queries import ask_all, try_asking
+from activities.cluster.queries import try_asking
 from activities.engine.services import Services
 from quorate.converge import Heartbeat
 from quorate.errors import NoAnswer, QuorateError
 from quorate.etcd.hash_comparison import MemberAgreement, compare_member_hashes
 from quorate.etcd.members import HashKV
 from quorate.link import SURVEY_ROUND_TRIPS
-from quorate.node.data.data_directory import build_cache_warm_up
 from quorate.ports import EtcdClient
 from quorate.remote.command import Ticket
 from quorate.runbooks.backup import (
@@ -21,7 +20,6 @@ from quorate.runbooks.backup import (
     StreamedSnapshot,
 )
 
-WARM_UP_BYTES_MIN = 32 << 20
 COMPARE_S = 10.0  # for all members, so that a hash does not delay a backup
 
 
@@ -56,18 +54,6 @@ class RevisionMeasurement:
             findings=(*found, *alike.findings),
             notes=(*alike.notes, *counted.notes),
         )
-
-
-def start_cache_warm_up(services: Services, task: BackupStepInput, size_bytes: int) -> None:
-    """Let the members that will be compared read their databases, and do not wait for that.
-
-    A hash fetches each page that the page cache lacks by itself, and blocks the member's writes meanwhile.
-    """
-    request = task.request
-    if task.choice and WARM_UP_BYTES_MIN <= size_bytes <= request.compare_bytes:
-        command = build_cache_warm_up(f"{request.data_dir}/member/snap/db")
-        nodes = {each.name: each for each in request.nodes if each.name in task.choice.others}
-        ask_all(nodes, lambda name: list(services.hosts.read(nodes[name], command)), within_s=0)
 
 
 def measure_revision(etcd: EtcdClient, revision: int) -> tuple[dict[str, int], HashKV | None, tuple[str, ...]]:

@@ -16,10 +16,11 @@ from temporalio import activity
 
 from activities.attempt import AttemptThreads, show_transfer
 from activities.backup.image_program_upload import keep_sandbox_programs
+from activities.backup.member_stream import open_member_stream
 from activities.backup.node_facts import NodeFactsReader
-from activities.backup.revision_measurement import RevisionMeasurement, start_cache_warm_up
-from activities.backup.stream_check import StreamCheck, require_steady_leader
-from activities.backup.throttle import BackupThrottle, find_defragmenting, note_unwatched_disk, read_disks
+from activities.backup.revision_measurement import RevisionMeasurement
+from activities.backup.stream_check import StreamCheck
+from activities.backup.throttle import find_defragmenting, note_unwatched_disk, read_disks
 from activities.backup.tool_upload import RestoreToolUpload
 from activities.backup.upload_cleanup import clean_up_uploads
 from activities.cluster.link_survey import LinkSurveyor
@@ -32,9 +33,7 @@ from activities.streams.compression import ZSTD_LEVEL, compress_zstd, decompress
 from activities.streams.encryption import decrypt_stream
 from activities.streams.page_walk import PageWalk, read_page_uses
 from activities.streams.pipeline import (
-    RateLimit,
     StreamFilter,
-    StreamGuards,
     prefetch_chunks,
     run_both,
 )
@@ -54,12 +53,11 @@ from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.member_choice import choose_backup_member, choose_least_damaged_member, list_member_problems
 from quorate.converge import Heartbeat
 from quorate.database.page_reader import decode_page_usage, encode_page_usage
-from quorate.database.snapshot_check import join_blobs
 from quorate.errors import AlreadyThere, Corrupt, Failed, NoAnswer, QuorateError, Refusal, Unreachable
 from quorate.etcd.hash_comparison import order_hash_requests
 from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.inventory.backup_policy import Lock
-from quorate.ports import DiskStatsReader, EtcdClient, EtcdClients, KeySigner, ObjectStore, UploadRegistry
+from quorate.ports import DiskStatsReader, EtcdClients, KeySigner, ObjectStore, UploadRegistry
 from quorate.remote.command import Ticket
 from quorate.runbooks.backup import (
     BackupResult,
@@ -283,27 +281,15 @@ class SnapshotActivities:
         raise explain_failed_reads(task.request.cluster, failed, self._look(task, ticket))
 
     def upload(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> StreamedSnapshot:
-        request, choice = task.request, get_choice(task)
-        clock = self.services.clock
-        throttle = BackupThrottle(self.disks, choice.target, clock)
-        with (
-            throttle.connection,
-            self.start_guard_threads() as threads,
-            self.services.etcds.at(choice.target, ticket) as etcd,
-        ):
-            started, guards = int(clock.time()), StreamGuards(threads, clock)
-            (floor, status), _ = run_both(
-                lambda: run_both(lambda: get_lowest_revision(etcd, choice), etcd.look),
-                lambda: throttle.begin(ticket.attempt),
-            )
-            start_cache_warm_up(self.services, task, status.db_bytes)
-
-            def sent() -> Iterator[bytes]:
-                pace = RateLimit(request.rate_bytes_s, clock)
-                blobs = require_steady_leader(pace.of(etcd.snapshot()), etcd, status, choice.target.name, guards)
-                return join_blobs(show_transfer("read", throttle.over(blobs, pace, guards), status.db_bytes))
-
-            return self._put(task, sent, started, floor, ticket, tick)
+        with open_member_stream(
+            self.services,
+            task.request,
+            get_choice(task),
+            ticket,
+            disks=self.disks,
+            start_guard_threads=self.start_guard_threads,
+        ) as stream:
+            return self._put(task, stream.chunks, stream.started, stream.floor, ticket, tick)
 
     def _put(
         self,
@@ -477,11 +463,6 @@ def build_choice(
         findings=list_member_problems(seen),
         others=order_hash_requests(name, seen),
     )
-
-
-def get_lowest_revision(etcd: EtcdClient, choice: BackupSource) -> int:
-    """Return the lowest valid revision: that of the cluster, or of the member if only that one is left."""
-    return etcd.look().revision if choice.alone else etcd.linearizable_revision()
 
 
 def get_choice(task: BackupStepInput) -> BackupSource:
