@@ -7,6 +7,7 @@ from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, HashKV
 
 DIFFERS_TEXT = "does not hold the same data as"  # part of findings in stored backups
+SMALL_DATABASE_BYTES = 4 << 20  # a member scans so much in a few hundredths of a second, also from its disk
 
 
 @dataclass(frozen=True, slots=True)
