@@ -57,6 +57,7 @@ from quorate.restore.canary_writes import PUTS_IN_FLIGHT
 
 R = TypeVar("R", bound=Message)
 RANGE_END_ALL = b"\0"  # as the end of a range: every key from its start on
+FIRST_KEY = b"\0"  # a role that may read all keys may read this one
 
 # Every wait has a limit: a call has a deadline, and a stream must deliver bytes.
 LOOK_S = 3.0
@@ -163,7 +164,8 @@ class GrpcEtcd:
             )
 
     def linearizable_revision(self) -> int:
-        request = rpc.RangeRequest(key=RANGE_END_ALL, range_end=RANGE_END_ALL, count_only=True, limit=1)
+        """Read the header of a request for one key. For a range, etcd would count all of its keys."""
+        request = rpc.RangeRequest(key=FIRST_KEY, count_only=True)
         return self._call("KV/Range", request, rpc.RangeResponse, self.call_s).header.revision
 
     def snapshot(self) -> Iterator[bytes]:
