@@ -337,12 +337,14 @@ class StoredObject:
     """An object in a store. Another `etag` means that the object was replaced; "" if the store gives none.
 
     `unchecked` lists checks that the store should have made and did not, so that the client made them.
+    `is_archived` means that a listing shows the object in an archive, from which it cannot be read now.
     """
 
     key: str
     size_bytes: int
     etag: str = field(default="", compare=False)
     unchecked: tuple[str, ...] = field(default=(), compare=False)
+    is_archived: bool = False
 
 
 class ObjectStore(Protocol):

@@ -73,6 +73,7 @@ class BackupRequest:
     bundle: BundleRequest | None = None
     images: tuple[PodSource, ...] = ()  # pods whose programs the store keeps for the sandbox
     programs: str = ""  # a release of etcd on this machine; its restore tool is stored if no node has one
+    is_required: bool = False  # an operation waits for it: it runs at full speed, and is not ended for the quota
 
     @property
     def data_dir(self) -> str:
