@@ -1,4 +1,4 @@
-"""`python -m deploy.lab`: up, down, load, digest, wreck, ls."""
+"""`python -m deploy.lab`: up, down, load, evict, digest, wreck, ls."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from dataclasses import asdict
 from docker.errors import DockerException
 
 from deploy.lab import lab as labs
+from deploy.lab.load import PREFIX, SEED, get_records_prefix
+from deploy.lab.page_cache import evict_member_database
 from deploy.lab.spec import CONTROL_PLANES, ETCD, LINKS, MEMBERS, SHAPES, VARIANTS
 from deploy.lab.wreck import KINDS
 
@@ -56,10 +58,21 @@ def add_options(verb: str, one: argparse.ArgumentParser) -> None:
         one.add_argument("--data-tmpfs-mib", type=int, help="bound the data filesystem, for fill-disk")
         one.add_argument("--quota-mib", type=int, default=8192, help="the quota of etcd's database")
     if verb == "load":
-        one.add_argument("--mib", type=int, default=64)
+        size = one.add_mutually_exclusive_group()
+        size.add_argument("--records", type=parse_count, default=40_000, help="the size of the Kubernetes cluster")
+        size.add_argument("--mib", type=parse_count, help="write so many MiB of large values instead")
+        one.add_argument("--seed", type=int, default=SEED)
+    if verb == "evict":
+        one.add_argument("node", nargs="?", help="a name or a number; all members when left out")
     if verb == "wreck":
         one.add_argument("kind", choices=KINDS)
         one.add_argument("node", nargs="?", help="a name or a number; the first when left out")
+
+
+def parse_count(text: str) -> int:
+    if not text.isdecimal() or not int(text):
+        raise argparse.ArgumentTypeError(f"{text} is not a number above 0")
+    return int(text)
 
 
 def up(asked: argparse.Namespace) -> None:
@@ -88,9 +101,21 @@ def down(asked: argparse.Namespace) -> None:
 
 
 def load(asked: argparse.Namespace) -> None:
-    """Fill etcd with deterministic data."""
-    labs.load(labs.load_lab(asked.lab), asked.mib)
-    say(f"lab: {asked.lab} holds {asked.mib} MiB under /quorate-load/")
+    """Fill etcd with the records of a large Kubernetes cluster."""
+    lab = labs.load_lab(asked.lab)
+    if asked.mib:
+        labs.load(lab, asked.mib, asked.seed)
+        say(f"lab: {asked.lab} holds {asked.mib} MiB under {PREFIX}")
+    else:
+        labs.load_records(lab, asked.records, asked.seed)
+        say(f"lab: {asked.lab} holds {asked.records} records under {get_records_prefix(lab)}")
+
+
+def evict(asked: argparse.Namespace) -> None:
+    """Take the databases of members out of the page cache."""
+    lab = labs.load_lab(asked.lab)
+    for node in (lab.node(asked.node),) if asked.node else lab.nodes:
+        say(f"{node.name}: {evict_member_database(lab, node):.1%} of its database is still in the page cache")
 
 
 def digest(asked: argparse.Namespace) -> None:
@@ -113,7 +138,7 @@ def say(line: str) -> None:
     print(line, flush=True)
 
 
-VERBS = {"up": up, "down": down, "load": load, "digest": digest, "wreck": wreck, "ls": ls}
+VERBS = {"up": up, "down": down, "load": load, "evict": evict, "digest": digest, "wreck": wreck, "ls": ls}
 
 if __name__ == "__main__":
     sys.exit(main())

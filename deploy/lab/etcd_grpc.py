@@ -13,6 +13,8 @@ from deploy.lab.etcd_messages import create_message
 from deploy.lab.https import NEAR_DSCP, TIMEOUT_S, NoAnswerError
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
     from deploy.lab.https import Identity
 
 # The gateway's path, and etcd's service and method.
@@ -21,6 +23,8 @@ METHODS = {
     "/v3/kv/put": ("KV", "Put"),
     "/v3/kv/deleterange": ("KV", "DeleteRange"),
     "/v3/kv/txn": ("KV", "Txn"),
+    "/v3/kv/compaction": ("KV", "Compact"),
+    "/v3/lease/grant": ("Lease", "LeaseGrant"),
     "/v3/cluster/member/list": ("Cluster", "MemberList"),
     "/v3/maintenance/status": ("Maintenance", "Status"),
     "/v3/maintenance/hashkv": ("Maintenance", "HashKV"),
@@ -35,12 +39,14 @@ OPTIONS = (
 
 
 class GrpcCaller:
-    """One connection to a member, used as a `Caller` is; not for two threads at once."""
+    """One connection to a member, used as a `Caller` is. Without an identity, it has no TLS."""
 
-    def __init__(self, url: str, identity: Identity, timeout_s: float = TIMEOUT_S) -> None:
+    def __init__(self, url: str, identity: Identity | None, timeout_s: float = TIMEOUT_S) -> None:
         self.url, self.timeout_s = url, timeout_s
-        ca, key, cert = (Path(path).read_bytes() for path in (identity.ca, identity.key, identity.cert))
-        self.credentials = grpc.ssl_channel_credentials(ca, key, cert)
+        self.credentials = None
+        if identity:
+            ca, key, cert = (Path(path).read_bytes() for path in (identity.ca, identity.key, identity.cert))
+            self.credentials = grpc.ssl_channel_credentials(ca, key, cert)
         self.channel: grpc.Channel | None = None
 
     def call(self, _method: str, path: str, body: Any = None) -> Any:
@@ -49,14 +55,27 @@ class GrpcCaller:
             self.call("POST", "/v3/kv/range", {"key": "AA=="})
             return {"health": "false" if self.call("POST", "/v3/maintenance/alarm").get("alarms") else "true"}
         service, name = METHODS[path]
-        request = ParseDict(body or {}, create_message(f"{name}Request"))
-        self.channel = self.channel or grpc.secure_channel(urlsplit(self.url).netloc, self.credentials, OPTIONS)
-        send: Any = self.channel.unary_unary(f"/etcdserverpb.{service}/{name}", None, None)
+        response = self.send(service, name, ParseDict(body or {}, create_message(f"{name}Request")))
+        return MessageToDict(response, preserving_proto_field_name=True)
+
+    def send(self, service: str, name: str, request: Message) -> Message:
+        """Send one request. Once the caller is connected, several threads may do that at once."""
+        channel = self.channel = self.channel or self.connect()
+        send: Any = channel.unary_unary(f"/etcdserverpb.{service}/{name}", None, None)
         try:
             answer = send(request.SerializeToString(), timeout=self.timeout_s)
         except grpc.RpcError as error:
-            self.channel.close()
-            self.channel = None
+            self.close()
             raise NoAnswerError(f"{name} at {self.url}: {error.details()}") from error
-        response = create_message(f"{name}Response").FromString(answer)
-        return MessageToDict(response, preserving_proto_field_name=True)
+        return create_message(f"{name}Response").FromString(answer)
+
+    def connect(self) -> grpc.Channel:
+        target = urlsplit(self.url).netloc
+        if self.credentials:
+            return grpc.secure_channel(target, self.credentials, OPTIONS)
+        return grpc.insecure_channel(target, OPTIONS)
+
+    def close(self) -> None:
+        channel, self.channel = self.channel, None
+        if channel:
+            channel.close()

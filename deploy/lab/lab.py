@@ -19,7 +19,7 @@ from deploy.lab.distributions import find_distribution
 from deploy.lab.errors import LabError
 from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.link import find_link_process, require_root, start_link, stop_link
-from deploy.lab.load import load
+from deploy.lab.load import load, load_records
 from deploy.lab.node_access import get_container, node_exec, run_checked
 from deploy.lab.node_files import (
     INSTALLERS,
@@ -60,6 +60,7 @@ __all__ = [
     "list_labs",
     "load",
     "load_lab",
+    "load_records",
     "node_exec",
     "up",
     "wreck",

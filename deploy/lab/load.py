@@ -1,4 +1,4 @@
-"""Data to back up: the same bytes for the same seed, and compressing like Kubernetes objects."""
+"""Fill a lab with a large Kubernetes cluster, or with a few large values. The same seed gives the same bytes."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
-from deploy.lab.clients import api_identity, connect_etcd
+from deploy.lab.clients import api_identity, connect_etcd, etcd_identity
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller, NoAnswerError
 
@@ -43,8 +43,26 @@ def format_pod_line(digits: str) -> str:
     return f'{{"kind":"Pod","namespace":"default","uid":"{digits}","phase":"Running"}}\n'
 
 
+def get_records_prefix(lab: Lab) -> str:
+    """Return where the records go. Under the prefix of real API servers, their controllers would act on them."""
+    return PREFIX if lab.kubeconfig else "/registry/"
+
+
+def load_records(lab: Lab, records: int, seed: int = SEED) -> None:
+    """Fill etcd with a Kubernetes cluster of so many records and, with a control plane, some hundred real objects."""
+    from deploy.lab.large_cluster import write_cluster  # late: grpc reads the environment when it is loaded
+
+    try:
+        url, prefix = lab.etcd.endpoints[0], get_records_prefix(lab)
+        write_cluster(url, records, identity=etcd_identity(lab), prefix=prefix, seed=seed)
+        if lab.kubeconfig:
+            create_objects(lab)
+    except NoAnswerError as error:
+        raise LabError(f"cannot fill {lab.name}: {error}; `python -m deploy.lab ls` shows what is down") from error
+
+
 def load(lab: Lab, mib: int, seed: int = SEED) -> None:
-    """Fill etcd with `mib` MiB and, with a control plane, some hundred real objects."""
+    """Fill etcd with `mib` MiB of large values and, with a control plane, some hundred real objects."""
     count = mib * 1024 * 1024 // VALUE_BYTES
     batches = [range(at, min(at + VALUES_A_REQUEST, count)) for at in range(0, count, VALUES_A_REQUEST)]
     shares = [batches[at::WRITERS] for at in range(WRITERS)]
