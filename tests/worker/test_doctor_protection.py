@@ -144,3 +144,14 @@ def test_member_that_answers_but_cannot_write_is_a_warning(tmp_path: Path, troub
 def test_missing_daemon_is_a_warning(tmp_path: Path) -> None:
     check = asyncio.run(check_daemon(Settings(tmp_path / "quorate.yaml", inventory(tmp_path))))
     assert (check.state, str(check.advice)) == ("WARN", "quorate up --detach")
+
+
+@pytest.mark.parametrize(("drill", "is_proof"), [({"schedule": {"every": "1d"}}, True), ({}, False)])
+def test_only_a_scheduled_drill_in_the_sandbox_counts_as_a_regular_proof(tmp_path, drill, is_proof):
+    installation = Installation(tmp_path)
+    scenarios = {"restore-sandbox": {"within": "2d", **drill}}
+    installation.document["clusters"]["demo"] |= {
+        "sandbox": {"host": "127.0.0.9"},
+        "drills": {"scenarios": scenarios},
+    }
+    assert ("scheduled drill restore-sandbox" in installation.check()["proof"].evidence) == is_proof

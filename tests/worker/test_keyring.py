@@ -9,6 +9,8 @@ from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.backup_steps import BackupRun, filled_cluster
 from tests.support.in_process_cli import InProcessCli
+from worker.inventory_file import load_settings
+from worker.service.setup.keys import create_signing_key, read_age_key
 
 pytestmark = pytest.mark.slow
 
@@ -126,3 +128,9 @@ def test_keys_ls_without_encryption_advises_creating_a_key(cli: InProcessCli) ->
     code, out, _ = cli(*following[3:])
     assert (code, "instead of" in out, "beside the old one" in out) == (0, False, False)
     assert (cli.root / "demo-age.key").stat().st_mode & 0o777 == 0o600
+
+
+def test_new_key_file_names_the_signer_of_this_machine(cli: InProcessCli) -> None:
+    signer = create_signing_key(load_settings(cli.config))
+    cli("keys", "new", "demo", "--to", str(cli.root / "new.key"))
+    assert read_age_key(cli.root / "new.key", ()).names_signer(signer)

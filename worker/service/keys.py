@@ -17,6 +17,7 @@ from quorate.ports import Cipher
 from worker.key_checks import SAMPLE, can_decrypt_sample
 from worker.runtime.wiring import Wiring
 from worker.service.backups.lookup import find_snapshot, list_counting_backups
+from worker.service.setup.keys import AgeKey
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,10 +106,11 @@ def decrypt_newest_backup(
 
 
 def create_key(wiring: Wiring, cluster: str, file: Path) -> NewKey:
-    """Create a key pair in a new file. The inventory is not changed."""
+    """Create a key pair in a new file. It names this machine's signer, if there is one. The inventory stays."""
     encrypted_backups = tuple(each.id for each in list_counting_backups(wiring, cluster) if each.encryption)
     pair = wiring.cipher.pair()
-    write_key_file(file.absolute(), f"# public key: {pair.recipient}\n{pair.identity}\n")
+    key = AgeKey(file, (pair.recipient,), pair.identity, is_new=True)
+    write_key_file(file.absolute(), key.format_file(wiring.read_own_key()).decode())
     return NewKey(cluster, pair.recipient, file.absolute(), encrypted_backups)
 
 

@@ -32,7 +32,8 @@ class AgeKey:
 
     def format_file(self, signing_key: str) -> bytes:
         """Format a new file. It names the signing key, so that its copy tells later which signer to trust."""
-        return f"# public key: {self.recipients[0]}\n{format_signer_comment(signing_key)}\n{self.text}\n".encode()
+        signer = f"{format_signer_comment(signing_key)}\n" if signing_key else ""
+        return f"# public key: {self.recipients[0]}\n{signer}{self.text}\n".encode()
 
     def add_signer(self, signing_key: str) -> bool:
         """Append a comment with the signer to a file that exists. False if the file cannot take it."""
