@@ -5,6 +5,7 @@ from urllib.parse import urlsplit
 
 import urllib3
 
+from activities.adapters.proxy_errors import describe_proxy
 from activities.adapters.webhooks import open_pool
 from quorate.errors import Unreachable
 
@@ -13,13 +14,14 @@ RETRIES = urllib3.Retry(total=6, connect=1, read=1, redirect=5, respect_retry_af
 
 
 def download_file(url: str, *, proxy: str) -> Iterator[bytes]:
+    through = describe_proxy(url, proxy)
     try:
         with open_pool(proxy) as pool:
             answer = pool.request("GET", url, retries=RETRIES, preload_content=False)
             if answer.status != 200:
                 hops = answer.retries.history if answer.retries else ()
                 hosts = list(filter(None, (urlsplit(each.redirect_location or "").hostname for each in hops)))
-                raise Unreachable(f"{describe_download(url, *hosts[-1:])} answered {answer.status}")
+                raise Unreachable(f"{describe_download(url, *hosts[-1:])} answered {answer.status}{through}")
             size_bytes = 0
             for chunk in answer.stream(1 << 20, decode_content=False):
                 if (size_bytes := size_bytes + len(chunk)) > DOWNLOAD_BYTES_MAX:
@@ -30,7 +32,7 @@ def download_file(url: str, *, proxy: str) -> Iterator[bytes]:
             getattr(error, "pool", None), "host", ""
         )
         raise Unreachable(
-            f"{describe_download(url, host)} cannot be downloaded: {getattr(error, 'reason', error)}"
+            f"{describe_download(url, host)} cannot be downloaded: {getattr(error, 'reason', error)}{through}"
         ) from error
 
 

@@ -5,8 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from activities.adapters.stores import s3_store
-from activities.adapters.stores.s3_store import S3Stores, parse_answer_time
+from activities.adapters.stores.s3_clients import S3Stores, parse_answer_time
 from quorate.errors import Denied
 from quorate.inventory.stores import S3
 from tests.support.s3_fault_proxy import Fault, run_fault_proxy
@@ -37,16 +36,6 @@ def test_changed_s3_keys_create_new_client() -> None:
     stores = S3Stores(keys)
     first = stores.at(settings()).client
     keys.known["env:S"] = b"another"
-    assert stores.at(settings()).client is not first
-
-
-def test_s3_client_is_recreated_after_its_maximum_age() -> None:
-    stores = S3Stores(Keys())
-    first = stores.at(settings()).client
-    (name,) = stores.made
-    stores.made[name] = s3_store.CachedClient(
-        first, stores.made[name].keys, stores.made[name].at - s3_store.CLIENT_KEPT_S - 1
-    )
     assert stores.at(settings()).client is not first
 
 

@@ -7,12 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.stores.s3_store import S3Store, S3Stores
+from activities.adapters.stores.s3_clients import S3Stores
+from activities.adapters.stores.s3_store import S3Store
 from activities.backup.upload_cleanup import abandon_upload, list_open_uploads
 from deploy.lab import s3 as lab_s3
 from deploy.lab.binaries import VERSITYGW, make_recipe
 from quorate.backup.marks import Mark, MarkKind, write_mark
-from quorate.errors import AlreadyThere, Archived, Corrupt, Unreachable
+from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Unreachable
 from quorate.inventory.stores import S3
 from tests.support.demo_cluster import SNAPSHOT_BYTES
 from tests.support.in_process_cli import Capture, InProcessCli
@@ -339,3 +340,26 @@ def test_store_without_crc32_locks_and_removes_many_objects(store: tuple[S3Store
     there.remove_many(["x/a", "x/b"])
     assert (there.describe_lock("x/c")[:6], [each.key for each in there.ls("")]) == ("locked", ["x/c"])
     assert "DELETE" not in {each.verb for each in around.asked}
+
+
+def test_refused_listing_of_versions_is_not_repeated_for_each_object(store: tuple[S3Store, S3Traffic]) -> None:
+    there, around = store
+    keys = [f"a/{number}" for number in range(10)]
+    for key in keys:
+        put(there, key, b"x")
+    around.faults = allow_only(without="s3:ListBucketVersions")
+    there.remove_many(keys)
+    assert (sum(each.is_("GET", "versions") for each in around.asked), there.ls("a/")) == (1, ())
+    around.faults = allow_only()
+    assert there.list_hidden_keys("a/") == ()
+
+
+def test_store_that_refused_everything_is_tested_for_create_only_writes_again(
+    store: tuple[S3Store, S3Traffic],
+) -> None:
+    there, around = store
+    around.faults = allow_only(frozenset())
+    with pytest.raises(Denied):
+        put(there, "a/object", b"x")
+    around.faults = lambda asked: Fault(lose=True) if asked.is_("PUT", "canary") else None  # it ignores the condition
+    assert put(there, "a/object", b"x") == ("create-only",)

@@ -1,6 +1,7 @@
 """Stores in the S3 server of the lab."""
 
-from activities.adapters.stores.s3_store import S3Store, S3Stores
+from activities.adapters.stores.s3_clients import S3Stores
+from activities.adapters.stores.s3_store import S3Store
 from deploy.lab import s3 as lab_s3
 from quorate.inventory.stores import S3
 

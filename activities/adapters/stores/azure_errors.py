@@ -8,7 +8,9 @@ from http.client import HTTPException
 
 import urllib3.exceptions
 from azure.core.exceptions import AzureError, HttpResponseError
+from requests.utils import get_environ_proxies, select_proxy
 
+from activities.adapters.proxy_errors import describe_proxy
 from quorate.advice import NO_ADVICE, advise
 from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, QuorateError, Unreachable
 
@@ -35,14 +37,23 @@ REASON_CHARACTERS_MAX = 400
 
 
 @contextmanager
-def map_azure_errors(what: str) -> Iterator[None]:
+def map_azure_errors(what: str, url: str = "") -> Iterator[None]:
     """Map the errors of a block that only calls the library. The cause is dropped: its text may have a SAS."""
     try:
         yield
     except LIBRARY_ERRORS as error:
         kind = get_error_kind(error)
         advice = AZURE_PAGE if kind is Denied else NO_ADVICE
-        raise kind(f"{what}: {describe_error(error)}", next=advice) from None
+        raise kind(f"{what}: {describe_error(error)}{explain_proxy(error, url)}", next=advice) from None
+
+
+def explain_proxy(error: BaseException, url: str) -> str:
+    """Name the proxy of the failed request, unless the answer has a request id, which only Azure gives."""
+    response = getattr(error, "response", None)
+    if "x-ms-request-id" in getattr(response, "headers", {}):
+        return ""
+    url = getattr(getattr(response, "request", None), "url", url)  # a managed identity asks another host
+    return describe_proxy(url, select_proxy(url, get_environ_proxies(url)) or "") if url else ""
 
 
 def read_answer(error: BaseException) -> tuple[int, str]:

@@ -1,9 +1,10 @@
 """A store in Azure Blob Storage: puts that never overwrite, blocks with checksums, versions and locks."""
 
+import os
 import secrets
 from collections.abc import Callable, Collection, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
@@ -68,7 +69,7 @@ class AzureStore:
         """
         what = f"put {self._format_url(key)}"
         try:
-            with map_azure_errors(what):
+            with self._map_errors(what):
                 send(content, metadata={MARK_METADATA: mark}, match_condition=MatchConditions.IfMissing, **options)
         except Denied:
             raise
@@ -90,14 +91,14 @@ class AzureStore:
         what = f"get {self._format_url(key)}"
 
         def read_from(offset_bytes: int) -> Iterator[bytes]:
-            with map_azure_errors(what):
+            with self._map_errors(what):
                 rest = self._open_blob(key).download_blob(offset_bytes)
             if rest.properties.etag != download.properties.etag:
                 raise Unreachable(f"{what}: the answer broke off, and the object has changed since")
             return stream_chunks(rest.chunks(), rest.size, what)
 
         try:
-            with map_azure_errors(what):
+            with self._map_errors(what):
                 download = self._open_blob(key).download_blob()
                 return resume_download(stream_chunks(download.chunks(), download.size, what), read_from)
         except Archived as error:
@@ -114,7 +115,7 @@ class AzureStore:
         """List names that have only uncommitted blocks. Azure lists such a name as an empty object."""
         uploads = []
         for key in [self._parse_key(row.name) for row in self._list_rows(prefix, "uncommittedblobs") if not row.size]:
-            with suppress(Missing), map_azure_errors(f"list the blocks of {self._format_url(key)}"):
+            with suppress(Missing), self._map_errors(f"list the blocks of {self._format_url(key)}"):
                 _, blocks = self._open_blob(key).get_block_list("uncommitted")
                 if blocks:
                     uploads.append(
@@ -128,38 +129,49 @@ class AzureStore:
     def _discard_blocks(self, key: str) -> None:
         """Delete a name that has only uncommitted blocks. No object meets the condition, so none is deleted."""
         what = f"abandon {self._format_url(key)}"
-        with suppress(Missing), map_azure_errors(what), suppress(ResourceModifiedError):
+        with suppress(Missing), self._map_errors(what), suppress(ResourceModifiedError):
             self._open_blob(key).delete_blob(if_unmodified_since=BEFORE_ANY_OBJECT)
 
     def remove(self, key: str) -> None:
-        """Delete the object, then its versions: Azure deletes the current version only by its name.
-
-        That request would hide even a locked object, so the lock is read first.
-        """
-        what, blob, is_found = f"remove {self._format_url(key)}", self._open_blob(key), False
-        with suppress(Missing):
-            if lock := self.describe_lock(key):
-                raise Denied(f"{what}: the object is {lock}")
-            is_found = True
-            with map_azure_errors(what):
-                blob.delete_blob(delete_snapshots="include")
-        for row in list(self._list_rows(key, "versions")):
-            if row.name == self._format_name(key) and row.version_id and not row.is_current_version:
-                is_found = True
-                with suppress(Missing), map_azure_errors(what):
-                    blob.delete_blob(version_id=row.version_id)
-        if not is_found:
-            raise Missing(f"{what}: the object does not exist")
+        """Delete the object, then its versions: Azure deletes the current version only by its name."""
+        was_current = self._delete_current(key)
+        if not self._delete_versions({key}) and not was_current:
+            raise Missing(f"remove {self._format_url(key)}: the object does not exist")
 
     def remove_many(self, keys: Collection[str]) -> None:
-        """Remove several objects at a time. A batch request could not spare the locked ones."""
-
-        def remove_if_present(key: str) -> None:
-            with suppress(Missing):
-                self.remove(key)
-
+        """Remove several objects at a time, with one listing. A batch request could not spare the locked ones."""
         with ThreadPoolExecutor(REMOVERS, "remove") as pool:
-            list(pool.map(remove_if_present, keys))
+            deletions = {key: pool.submit(self._delete_current, key) for key in keys}
+        if deleted := [key for key, deletion in deletions.items() if not deletion.exception()]:
+            self._delete_versions(deleted)
+        for deletion in deletions.values():
+            deletion.result()
+
+    def _delete_current(self, key: str) -> bool:
+        """Tell whether the object existed. The request would hide even a locked object, so the lock is read first."""
+        what = f"remove {self._format_url(key)}"
+        try:
+            if lock := self.describe_lock(key):
+                raise Denied(f"{what}: the object is {lock}")
+        except Missing:
+            return False
+        with suppress(Missing), self._map_errors(what):
+            self._open_blob(key).delete_blob(delete_snapshots="include")
+        return True
+
+    def _delete_versions(self, keys: Collection[str]) -> bool:
+        """Delete the earlier versions of these objects, and tell whether there were any."""
+
+        def delete_version(row: BlobProperties) -> None:
+            key = self._parse_key(row.name)
+            with suppress(Missing), self._map_errors(f"remove {self._format_url(key)}"):
+                self._open_blob(key).delete_blob(version_id=row.version_id)
+
+        names = {self._format_name(key) for key in keys}
+        rows = self._list_rows(os.path.commonprefix(list(keys)), "versions")  # noqa: RUF071 - keys are no paths
+        earlier = [row for row in rows if row.name in names and row.version_id and not row.is_current_version]
+        with ThreadPoolExecutor(REMOVERS, "remove") as pool:
+            return bool(list(pool.map(delete_version, earlier)))
 
     def lock(self, key: str, until: datetime, mode: LockMode) -> None:
         """Set the immutability policy of the current version. Azure itself would shorten an unlocked one."""
@@ -169,7 +181,7 @@ class AzureStore:
         mode = "compliance" if present_mode == LOCK_MODES["compliance"].lower() else mode
         if (present.expiry_time, present_mode) == (until, LOCK_MODES[mode].lower()):
             return
-        with map_azure_errors(what):
+        with self._map_errors(what):
             policy = ImmutabilityPolicy(expiry_time=until, policy_mode=LOCK_MODES[mode])
             self._open_blob(key).set_immutability_policy(policy)
 
@@ -190,10 +202,10 @@ class AzureStore:
     def check(self) -> None:
         """List one object: a SAS of a container may not read the container's properties."""
         what = f"container {self.settings.container} of the account {self.settings.account}"
-        with map_azure_errors(what):
+        with self._map_errors(what):
             next(self.client.list_blobs(self._format_name(""), results_per_page=1).by_page())
         has_folders = False
-        with suppress(Denied), map_azure_errors(what):
+        with suppress(Denied), self._map_errors(what):
             has_folders = bool(self.client.get_account_information().get("is_hns_enabled"))
         if has_folders:
             raise Denied(f"{what}: an account with a hierarchical namespace cannot be a store", next=AZURE_PAGE)
@@ -201,7 +213,7 @@ class AzureStore:
     def _list_rows(self, prefix: str, *include: str, skip: str = "") -> Iterator[BlobProperties]:
         """List objects. Azure cannot begin a listing after a name, so with `skip` each other folder is listed."""
         name, details = self._format_name(prefix), list(include) or None
-        with map_azure_errors(f"ls {self._format_url(prefix)}"):
+        with self._map_errors(f"ls {self._format_url(prefix)}"):
             if not skip:
                 yield from self.client.list_blobs(name, details)
                 return
@@ -212,8 +224,11 @@ class AzureStore:
                     yield from self.client.list_blobs(row.name, details)
 
     def _read_properties(self, key: str, action: str) -> BlobProperties:
-        with map_azure_errors(f"{action} {self._format_url(key)}"):
+        with self._map_errors(f"{action} {self._format_url(key)}"):
             return self._open_blob(key).get_blob_properties()
+
+    def _map_errors(self, what: str) -> AbstractContextManager[None]:
+        return map_azure_errors(what, self.settings.account_url)
 
     def _open_blob(self, key: str) -> BlobClient:
         return self.client.get_blob_client(self._format_name(key))

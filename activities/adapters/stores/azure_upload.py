@@ -53,7 +53,7 @@ class BlockUpload:
                 self._wait_for_block(tick)
 
     def _send_block(self, block_id: str, data: bytes) -> None:
-        with map_azure_errors(self.what):
+        with map_azure_errors(self.what, self.blob.url):
             self.blob.stage_block(block_id, data, validate_content=True)
 
     def _wait_for_block(self, tick: Heartbeat) -> None:

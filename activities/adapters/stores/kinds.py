@@ -11,13 +11,14 @@ from typing import TYPE_CHECKING
 
 from activities.adapters.stores.directory_marker import DirectoryMarker
 from activities.adapters.stores.directory_store import DirectoryStore, map_disk_errors
+from activities.adapters.stores.recent_secrets import RecentSecrets
 from quorate.errors import Denied
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, SecretResolver
 
 if TYPE_CHECKING:
     from activities.adapters.stores.azure_clients import AzureStores
-    from activities.adapters.stores.s3_store import S3Stores
+    from activities.adapters.stores.s3_clients import S3Stores
 
 
 @dataclass(frozen=True)
@@ -38,13 +39,13 @@ class StoreAdapters:
 
     @cached_property
     def _s3_stores(self) -> "S3Stores":
-        from activities.adapters.stores.s3_store import S3Stores  # noqa: PLC0415 - it loads boto3
+        from activities.adapters.stores.s3_clients import S3Stores  # noqa: PLC0415 - it loads boto3
 
-        return S3Stores(self.secrets)
+        return S3Stores(RecentSecrets(self.secrets))
 
     @cached_property
     def _azure_stores(self) -> "AzureStores":
-        return self.load_azure(self.secrets)
+        return self.load_azure(RecentSecrets(self.secrets))
 
 
 def create_store(store: Store) -> None:

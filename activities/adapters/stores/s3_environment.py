@@ -6,7 +6,7 @@ from typing import Any
 
 import botocore.session
 
-from activities.adapters.stores.s3_store import map_s3_errors
+from activities.adapters.stores.s3_errors import map_s3_errors
 
 TOKEN_VARIABLES = ("AWS_SESSION_TOKEN", "AWS_SECURITY_TOKEN")
 # With these settings of a profile, the credentials last only until a person has to log in again.

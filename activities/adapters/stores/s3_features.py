@@ -28,6 +28,7 @@ class StoreFeatures:
     create_only: bool = True
     crc32: bool = True
     tried: bool = False
+    versions_refused_until: float = 0.0  # on the monotonic clock
 
     def asked(self, ask: Callable[[], T]) -> T:
         """Send the request. Repeat it with fewer headers for as long as the store refuses one of them."""

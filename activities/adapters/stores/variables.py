@@ -1,8 +1,10 @@
-"""Name the variables of the environment that have a part in the requests to a store. Their values may be secret."""
+"""Name the variables of the environment that have a part in the requests to a store. Their values may be secret.
+
+The adapters name a proxy themselves, in each error.
+"""
 
 from collections.abc import Iterator, Mapping
 from urllib.parse import urlsplit
-from urllib.request import proxy_bypass
 
 from quorate.inventory.stores import S3, Store
 
@@ -29,11 +31,8 @@ def list_store_variables(store: Store, environment: Mapping[str, str]) -> Iterat
         yield from (name for name in environment if name.startswith(prefixes))
     else:
         return
-    parts = urlsplit(url)
-    if parts.scheme == "https" and not store.ca:
+    if urlsplit(url).scheme == "https" and not store.ca:
         yield from ("REQUESTS_CA_BUNDLE", "AWS_CA_BUNDLE" if store.s3 else "CURL_CA_BUNDLE")
-    if not proxy_bypass(parts.netloc):
-        yield from (name for name in environment if name.lower() == f"{parts.scheme}_proxy")
 
 
 def list_overruled_variables(s3: S3) -> tuple[str, ...]:
