@@ -440,11 +440,14 @@ class ChangeLog:
             backup=backup,
             source_chain=source_chain,
         )
+        self.store_record(record)
+
+    def store_record(self, record: LogRecord) -> None:
         with suppress(AlreadyThere):
             document = sign_line(record.encode(), RECORD_NAMESPACE, self.load_key())
             self.store.put(record.key, (document,), lambda _: None)
         self.recent_keys.append(record.key)
-        self.lock_object(record.key, now)
+        self.lock_object(record.key, record.at)
 
     def _require_chain(self, index: LogIndex, chain_id: str) -> Chain:
         if chain := index.find_chain(chain_id):
