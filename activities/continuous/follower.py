@@ -3,12 +3,13 @@
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from activities.continuous.backlog import LONG_BACKLOG, SHORT_BACKLOG, open_backlog
+from activities.continuous.backlog import LONG_BACKLOG, SHORT_BACKLOG, Backlog, open_backlog
 from activities.continuous.backup_keeper import BackupKeeper
 from activities.continuous.chain_recorder import ChainRecorder
 from activities.continuous.majority_check import MajorityCheck
@@ -34,7 +35,7 @@ NEXT_MEMBER_S = 0.05
 ROUND_S_MIN, ROUND_S_MAX = 0.25, 5.0  # the pause after all members have failed
 RETRY_S = 5.0
 SHUTDOWN_S = 5.0  # for the store; what it has not taken by then goes to the spool
-SNAPSHOT_EVERY_S = 15.0  # at most, for a backlog
+SNAPSHOT_EVERY_S = 15.0  # at most, from one member
 GAPS_KEPT = 10
 
 
@@ -66,7 +67,7 @@ class Follower:
     followed_restore: str = ""  # the last restore at whose base a chain was begun
     chain_without_base: str = ""  # that chain, until the store has its base
     has_spared_leader: bool = False
-    snapshot_at: float = -math.inf
+    snapshot_at: dict[str, float] = field(default_factory=dict)  # by member
     rotation: MemberRotation = field(init=False)
 
     def __post_init__(self) -> None:
@@ -280,7 +281,9 @@ class Follower:
             self.rotation.note_answer()
             if keeper is None:
                 return head, NewHistory(target, None)
-            watch = MemberWatch(member, keeper.recorder, keeper, self.rotation, target)
+            watch = MemberWatch(
+                member, keeper.recorder, keeper, self.rotation, target, partial(self._open_backlog, member, target)
+            )
             async with watch.backlog_files:
                 await self._prepare_catching_up(watch, head)
                 if contradiction := await watch.find_contradiction(head):
@@ -299,14 +302,17 @@ class Follower:
             self.has_spared_leader = True
             raise Unreachable(f"{watch.target.name} leads, so another member is asked for the missing revisions")
         if behind > LONG_BACKLOG:
-            await asyncio.sleep(max(0.0, self.snapshot_at + SNAPSHOT_EVERY_S - self.clock.monotonic()))
-            self.snapshot_at = self.clock.monotonic()
             try:
-                backlog = await watch.backlog_files.enter_async_context(open_backlog(member, self.backlog_directory))
+                await watch.fetch_backlog(last)
             except (Denied, NoSpace) as error:
                 self.outbox.warn(f"a watch reads {behind} revisions, which slows {watch.target.name} down: {error}")
-            else:
-                watch.backlog = backlog if await member.has_revision(last) else None
+
+    async def _open_backlog(self, member: WatchedMember, target: EtcdTarget) -> AbstractAsyncContextManager[Backlog]:
+        """Wait until the member may be asked for a further snapshot."""
+        due_at = self.snapshot_at.get(target.name, -math.inf) + SNAPSHOT_EVERY_S
+        await asyncio.sleep(max(0.0, due_at - self.clock.monotonic()))
+        self.snapshot_at[target.name] = self.clock.monotonic()
+        return open_backlog(member, self.backlog_directory)
 
     async def _begin_chain(self, history: NewHistory) -> None:
         """End the present chain and begin the next, unless another daemon has gone on meanwhile."""

@@ -5,15 +5,16 @@ begins with the last revision of the chain, and compares it.
 
 A compaction at that revision, or at the next one, is no gap yet. But the comparison is then incomplete, and older
 releases of etcd drop the deletions of a compacted revision. So the live keys are compared with the log since the
-last backup, and their number with that backup's count. This needs `identities`; without them, the chain ends.
+last backup, and their number with that backup's count. This needs `identities`; without them, the chain ends. The
+keys come from a snapshot, because a listing would make the member's writes wait.
 
 A compaction can also meet a watch while etcd reads older revisions for it, and nothing in the answer shows that. So
 a late answer is recorded only if the revision before it still exists.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator
-from contextlib import AsyncExitStack, aclosing, suppress
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, suppress
 from dataclasses import dataclass, field
 
 from activities.continuous.backlog import LONG_BACKLOG, Backlog
@@ -29,7 +30,7 @@ from quorate.continuous.head_readings import HeadReading
 from quorate.continuous.loop_pace import WatchRounds, align_due_time
 from quorate.continuous.read_pace import ReadPace
 from quorate.continuous.watch import ClusterHead, WatchAnswer, WatchedMember
-from quorate.errors import Corrupt, Denied, QuorateError, Unreachable
+from quorate.errors import Corrupt, Denied, NoSpace, QuorateError, Unreachable
 from quorate.etcd.members import EtcdTarget
 
 BUSY_READ_S, IDLE_READ_S = 1.0, 2.0
@@ -49,6 +50,7 @@ class MemberWatch:
     keeper: BackupKeeper
     rotation: MemberRotation
     target: EtcdTarget
+    open_backlog: Callable[[], Awaitable[AbstractAsyncContextManager[Backlog]]]
     backlog: Backlog | None = None
     backlog_files: AsyncExitStack = field(default_factory=AsyncExitStack)
     heard_at: float = 0.0  # when the member last sent anything, by the monotonic clock
@@ -59,6 +61,11 @@ class MemberWatch:
         """The wait for a revision. It doubles with each attempt, so that a large answer arrives in the end."""
         silent_s = self.rotation.members.find_link(self.target).extend_wait(SILENT_S)
         return silent_s * (1 << min(self.recorder.silent_watches, SILENT_DOUBLINGS_MAX))
+
+    async def fetch_backlog(self, revision: int) -> None:
+        """Fetch a snapshot. It serves as the backlog unless a compaction has passed the revision meanwhile."""
+        backlog = await self.backlog_files.enter_async_context(await self.open_backlog())
+        self.backlog = backlog if await self.member.has_revision(revision) else None
 
     async def find_contradiction(self, head: ClusterHead) -> Contradiction | None:
         """Compare the member with the end of the chain. If the next revision has to be read for that, record it."""
@@ -128,12 +135,18 @@ class MemberWatch:
             return None
         try:
             comparison = await asyncio.to_thread(self._read_log, backup)
-        except (Corrupt, Denied):  # no identity opens the log, or a segment is damaged
+            if not self.backlog:
+                await self.fetch_backlog(revision)
+        except (Corrupt, Denied, NoSpace):  # no identity opens the log, a segment is damaged, or the disk is full
+            return None
+        if not self.backlog:
             return None
         comparison.add_changes(revision, next_changes)
-        async for page in self.member.read_live_keys(revision):
-            comparison.add_live_keys(page)
-        return comparison.is_equal
+        async for answer in self.backlog.read_answers(1):
+            for each, records in answer.revisions:
+                if each <= revision:
+                    comparison.add_records(each, records)
+        return await asyncio.to_thread(lambda: comparison.is_equal)
 
     def _read_log(self, backup: Manifest) -> KeyComparison:
         comparison, end = KeyComparison(backup.revision, backup.keys[""]), self.recorder.sealed

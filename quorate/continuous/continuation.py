@@ -1,5 +1,6 @@
 """Decide whether a member continues a chain, and when the chain ends."""
 
+from array import array
 from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
@@ -9,6 +10,7 @@ from quorate.continuous.follower_state import GapCause
 from quorate.continuous.watch import ClusterHead
 
 MINORITY_WAIT_S = 20.0
+HASH_GROUPS = 251  # a prime, so that all groups are used
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,21 +62,28 @@ class KeyComparison:
     backup_revision: int
     expected_count: int
     written: dict[bytes, int] = field(default_factory=dict)  # the revision of each key's last put; 0 if deleted
-    live_count: int = 0
-    differing_count: int = 0
+    recorded: dict[bytes, int] = field(default_factory=dict)  # the same by the cluster, of keys written since
+    # For each record the hash of its key, whose last bit marks a deletion. A set of the keys would fill the memory.
+    key_hashes: list["array[int]"] = field(default_factory=lambda: [array("q") for _ in range(HASH_GROUPS)])
 
     def add_changes(self, revision: int, changes: tuple[Change, ...]) -> None:
         for change in changes:
             self.written[change.key] = 0 if change.is_deletion else revision
             self.expected_count += (change.version == 1) - change.is_deletion
 
-    def add_live_keys(self, page: Mapping[bytes, int]) -> None:
-        """Add keys of the cluster, after all changes."""
-        self.live_count += len(page)
-        for key, revision in page.items():
-            logged = self.written.pop(key, None)
-            self.differing_count += revision > self.backup_revision if logged is None else revision != logged
+    def add_records(self, revision: int, records: tuple[Change, ...]) -> None:
+        """Add what the cluster's database has of a revision, after all changes and in the order of revisions."""
+        for record in records:
+            key_hash = hash(record.key) & ~1
+            self.key_hashes[key_hash % HASH_GROUPS].append(key_hash | record.is_deletion)
+            if record.is_deletion:
+                self.recorded.pop(record.key, None)
+            elif revision > self.backup_revision or record.key in self.written:
+                self.recorded[record.key] = revision
 
     @property
     def is_equal(self) -> bool:
-        return self.live_count == self.expected_count and not self.differing_count and not any(self.written.values())
+        last_records = ({each >> 1: each & 1 for each in group} for group in self.key_hashes)
+        live_count = sum(len(group) - sum(group.values()) for group in last_records)
+        logged = {key: revision for key, revision in self.written.items() if revision}
+        return live_count == self.expected_count and self.recorded == logged

@@ -1,6 +1,6 @@
 """The answers of a member to the follower, and the interface through which the follower asks."""
 
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from collections.abc import AsyncGenerator, Iterator
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Protocol
@@ -60,15 +60,15 @@ class WatchedMember(Protocol):
         """Read a snapshot. This blocks, so call it in a thread."""
 
     async def read_first_value(self, prefix: bytes, revision: int) -> bytes:
-        """Read the value of the first key under a prefix; b"" if there is none."""
+        """Read the value of the first key under a prefix; b"" if there is none.
+
+        It is b"" too unless the database is small, because etcd walks all keys under the prefix to find the first.
+        """
 
     async def read_setup(self) -> ClusterSetup: ...
 
     async def read_granted_s(self, lease: int) -> int:
         """Return the time that the lease was granted for; 0 if it has ended."""
-
-    def read_live_keys(self, revision: int) -> AsyncIterator[dict[bytes, int]]:
-        """Yield the keys at a revision in pages, each key with the revision of its last write."""
 
     def watch(self, start_revision: int, *, fragments: bool = True) -> AsyncGenerator[WatchAnswer, None]:
         """Watch all keys. Unreachable if the member ends the watch, as it does when it has no leader.

@@ -17,7 +17,7 @@ import grpc
 import pytest
 
 from activities.adapters.etcd import etcd_rpc_pb2 as rpc
-from activities.adapters.etcd.client import GrpcEtcd, GrpcEtcds, get_range_end
+from activities.adapters.etcd.client import GrpcEtcd, GrpcEtcds
 from activities.adapters.etcd.connection import ERROR_KINDS, map_grpc_error, map_grpc_errors
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.undelete.record_write import write_absent_records
@@ -38,6 +38,7 @@ from quorate.errors import (
     TlsRefused,
     Unreachable,
 )
+from quorate.etcd.key_ranges import get_range_end
 from quorate.etcd.members import EtcdTarget, HashKV, KeyValue, ListedMember
 from quorate.etcd.members_in_database import read_stored_members
 from quorate.etcd.transactions import GuardedWrite, StoredRecord, split_into_batches

@@ -142,7 +142,11 @@ def test_majority_outvotes_a_lone_member_unless_that_was_restored(
 def test_live_keys_are_compared_with_backup_and_log(live: dict[bytes, int], *, is_equal: bool) -> None:
     comparison = KeyComparison(backup_revision=10, expected_count=2)
     comparison.add_changes(11, (Change(b"new", b"", 11, 1), Change(b"gone")))
-    comparison.add_live_keys(live)
+    # A compaction that has not finished leaves records which later ones have replaced or deleted.
+    comparison.add_records(2, (Change(b"stale", b"", 2, 1), *(Change(key, b"", 2, 1) for key in live)))
+    comparison.add_records(3, (Change(b"stale"),))
+    for key, revision in sorted(live.items(), key=lambda each: each[1]):
+        comparison.add_records(revision, (Change(key, b"", 2, 2),))
     assert comparison.is_equal is is_equal
 
 

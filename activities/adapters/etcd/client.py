@@ -40,6 +40,7 @@ from quorate.errors import (
     Unreachable,
 )
 from quorate.etcd.key_differences import LISTED_KEY_BYTES, PAGE_KEYS, KeyRecord
+from quorate.etcd.key_ranges import RANGE_END_ALL, KeyRanges, get_range_end, select_neighbours
 from quorate.etcd.members import (
     EtcdStatus,
     EtcdTarget,
@@ -56,7 +57,6 @@ from quorate.ports import EtcdClient, SecretResolver
 from quorate.restore.canary_writes import PUTS_IN_FLIGHT
 
 R = TypeVar("R", bound=Message)
-RANGE_END_ALL = b"\0"  # as the end of a range: every key from its start on
 FIRST_KEY = b"\0"  # a role that may read all keys may read this one
 
 # Every wait has a limit: a call has a deadline, and a stream must deliver bytes.
@@ -229,28 +229,36 @@ class GrpcEtcd:
         return self._call("KV/Range", request, rpc.RangeResponse, SCAN_S).count
 
     def key_pages(self, revision: int = 0, page_keys: int = PAGE_KEYS) -> Iterator[tuple[KeyRecord, ...]]:
-        start, more, fast = RANGE_END_ALL, True, self._lists_without_leases()
+        fast = self._lists_without_leases()
         page_s = self.call_s + self.link.compute_transfer_s(2 * page_keys * LISTED_KEY_BYTES)  # on a shared link
-        while more:
-            request = rpc.RangeRequest(
-                key=start,
-                range_end=RANGE_END_ALL,
-                limit=page_keys,
-                revision=revision,
-                serializable=bool(revision),
-                keys_only=True,
-            )
-            answer = self._call("KV/Range", request, rpc.RangeResponse, page_s)
-            revision, more = revision or answer.header.revision, answer.more
-            after = answer.kvs[-1].key + b"\0" if answer.kvs else b""
-            leased = (
-                self._list_leased_keys(start, after, revision, page_s) if fast and after else find_leased_keys(answer)
-            )
+        for at, page in self._read_pages(b"", revision, page_keys, page_s, is_local=bool(revision)):
+            first, after = page.kvs[0].key, page.kvs[-1].key + b"\0"
+            leased = self._list_leased_keys(first, after, at, page_s) if fast else find_leased_keys(page)
             yield tuple(
                 KeyRecord(each.key.decode(errors="backslashreplace"), each.mod_revision, each.key in leased)
-                for each in answer.kvs
+                for each in page.kvs
             )
-            start = after
+
+    def _read_pages(
+        self, prefix: bytes, revision: int, page_keys: int, page_s: float, *, is_local: bool = False
+    ) -> Iterator[tuple[int, rpc.RangeResponse]]:
+        """Yield the keys under a prefix in pages that are not empty, with the one revision of all pages."""
+        ranges = KeyRanges(prefix or FIRST_KEY, [get_range_end(prefix)])
+        while ranges.ends:
+            request = rpc.RangeRequest(
+                key=ranges.start,
+                range_end=ranges.ends[-1],
+                limit=page_keys,
+                revision=revision,
+                serializable=is_local,
+                keys_only=True,
+            )
+            page = self._call("KV/Range", request, rpc.RangeResponse, page_s)
+            revision, is_local = revision or page.header.revision, True
+            rest = max(1, page.count - len(page.kvs)) if page.more else 0
+            ranges.note_page([each.key for each in page.kvs], rest=rest)
+            if page.kvs:
+                yield revision, page
 
     def _lists_without_leases(self) -> bool:
         """Whether a list of keys does not load leases: since 3.7 it comes from an index without them."""
@@ -308,28 +316,24 @@ class GrpcEtcd:
         return next((KeyValue(each.value, each.mod_revision) for each in answer.kvs), None)
 
     def list_keys(self, prefix: bytes, revision: int = 0) -> Iterator[bytes]:
-        request = rpc.RangeRequest(
-            key=prefix, range_end=get_range_end(prefix), limit=PAGE_KEYS, revision=revision, keys_only=True
-        )
-        while True:
-            answer = self._call("KV/Range", request, rpc.RangeResponse, SCAN_S)
-            yield from (each.key for each in answer.kvs)
-            if not answer.more:
-                return
-            request.key, request.revision = answer.kvs[-1].key + b"\0", request.revision or answer.header.revision
+        for _, page in self._read_pages(prefix, revision, PAGE_KEYS, SCAN_S):
+            yield from (each.key for each in page.kvs)
 
     def read_records(self, keys: Iterable[bytes], revision: int = 0) -> dict[bytes, StoredRecord]:
         """Read neighbouring keys as one range. A transaction of reads can crash an old etcd if it is cut off."""
         wanted = set(keys)
         ordered, done, records = sorted(wanted), 0, dict[bytes, StoredRecord]()
-        while page := ordered[done : done + PAGE_RECORDS]:
+        page_keys = PAGE_RECORDS
+        while done < len(ordered):
+            page = select_neighbours(ordered[done : done + page_keys])
             request = rpc.RangeRequest(key=page[0], range_end=page[-1] + b"\0", limit=len(page), revision=revision)
             answer = self._call("KV/Range", request, rpc.RangeResponse, SCAN_S)
             for each in answer.kvs:
                 if each.key in wanted:
                     records[each.key] = StoredRecord(each.value, each.mod_revision, each.create_revision, each.lease)
             revision = revision or answer.header.revision
-            done = bisect_right(ordered, answer.kvs[-1].key if answer.more else page[-1])
+            before, done = done, bisect_right(ordered, answer.kvs[-1].key if answer.more else page[-1])
+            page_keys = done - before if answer.more else min(PAGE_RECORDS, 2 * page_keys)  # few if they lie apart
         return records
 
     def commit_write(self, write: GuardedWrite) -> int:
@@ -525,14 +529,6 @@ def format_hex(number: int) -> str:
 
 def find_leased_keys(answer: rpc.RangeResponse) -> set[bytes]:
     return {each.key for each in answer.kvs if each.lease}
-
-
-def get_range_end(prefix: bytes) -> bytes:
-    """Return the first key after all keys with the prefix."""
-    for at in reversed(range(len(prefix))):
-        if prefix[at] < 0xFF:
-            return prefix[:at] + bytes((prefix[at] + 1,))
-    return RANGE_END_ALL
 
 
 def parse_alarms(errors: Any) -> tuple[tuple[str, str], ...]:

@@ -15,13 +15,14 @@ import grpc
 from google.protobuf.message import Message
 
 from activities.adapters.etcd import etcd_rpc_pb2 as rpc
-from activities.adapters.etcd.client import RANGE_END_ALL, STALE_TOKEN_MESSAGES, GrpcEtcds, build_member, format_hex
+from activities.adapters.etcd.client import FIRST_KEY, STALE_TOKEN_MESSAGES, GrpcEtcds, build_member, format_hex
 from activities.adapters.etcd.connection import CALL_S, find_member_link, map_grpc_error, map_grpc_errors
 from activities.cluster.tunnels import Tunnels, tunnel_to_member
 from quorate.continuous.changes import Change
 from quorate.continuous.watch import ClusterHead, ClusterSetup, WatchAnswer, WatchedMember
 from quorate.errors import Denied, Failed, Missing, QuorateError, Unreachable
-from quorate.etcd.key_differences import PAGE_KEYS
+from quorate.etcd.hash_comparison import SMALL_DATABASE_BYTES
+from quorate.etcd.key_ranges import RANGE_END_ALL
 from quorate.etcd.members import EtcdTarget
 from quorate.link import Link
 
@@ -70,12 +71,12 @@ class GrpcWatchedMember:
     methods: dict[str, Any] = field(default_factory=dict, repr=False)  # grpc's callables, by name
 
     async def read_head(self) -> ClusterHead:
-        request = rpc.RangeRequest(key=RANGE_END_ALL, count_only=True)  # one key, so that etcd counts nothing
+        request = rpc.RangeRequest(key=FIRST_KEY, count_only=True)  # one key, so that etcd counts nothing
         header = (await self._call("KV/Range", request, rpc.RangeResponse, HEAD_S)).header
         return ClusterHead(format_hex(header.cluster_id), header.revision)
 
     async def has_revision(self, revision: int) -> bool:
-        request = rpc.RangeRequest(key=RANGE_END_ALL, count_only=True, revision=revision, serializable=True)
+        request = rpc.RangeRequest(key=FIRST_KEY, count_only=True, revision=revision, serializable=True)
         try:
             await self._call("KV/Range", request, rpc.RangeResponse)
         except Failed as error:
@@ -96,6 +97,9 @@ class GrpcWatchedMember:
             yield from etcd.snapshot()
 
     async def read_first_value(self, prefix: bytes, revision: int) -> bytes:
+        status = await self._call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
+        if status.dbSizeInUse > SMALL_DATABASE_BYTES:
+            return b""
         request = rpc.RangeRequest(
             key=prefix, range_end=prefix + b"\xff", limit=1, revision=revision, serializable=True
         )
@@ -144,16 +148,6 @@ class GrpcWatchedMember:
             return (await self._call("Lease/LeaseTimeToLive", request, rpc.LeaseTimeToLiveResponse)).grantedTTL
         except Missing:
             return 0
-
-    async def read_live_keys(self, revision: int) -> AsyncIterator[dict[bytes, int]]:
-        start = RANGE_END_ALL
-        while start:
-            request = rpc.RangeRequest(
-                key=start, range_end=RANGE_END_ALL, limit=PAGE_KEYS, revision=revision, keys_only=True
-            )
-            page = await self._call("KV/Range", request, rpc.RangeResponse)
-            yield {each.key: each.mod_revision for each in page.kvs}
-            start = page.kvs[-1].key + b"\0" if page.more else b""
 
     async def watch(self, start_revision: int, *, fragments: bool = True) -> AsyncGenerator[WatchAnswer, None]:
         what = f"Watch of {self.target.name} ({self.target.url})"

@@ -1,0 +1,53 @@
+"""Divide the reading of many keys into ranges that cost a member little.
+
+etcd counts all keys of a range, whatever the limit is, and writes wait for that (server/storage/mvcc/index.go). If
+each page were asked for up to the end of all keys, the work would grow with the square of their number.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from itertools import takewhile
+from os.path import commonprefix
+
+RANGE_END_ALL = b"\0"  # as the end of a range: every key from its start on
+UNDIVIDED_PAGES = 4  # a rest of so many pages is not worth further round trips
+
+
+def get_range_end(prefix: bytes) -> bytes:
+    """Return the first key after all keys with the prefix."""
+    for at in reversed(range(len(prefix))):
+        if prefix[at] < 0xFF:
+            return prefix[:at] + bytes((prefix[at] + 1,))
+    return RANGE_END_ALL
+
+
+@dataclass(slots=True)
+class KeyRanges:
+    """The ranges of a listing that are left. The next one is from `start` to the last of `ends`.
+
+    A long rest is divided at the ends of the prefixes at which earlier pages have branched. So a key is counted once
+    for each branch before it, and not once for each page.
+    """
+
+    start: bytes
+    ends: list[bytes]
+    last_key: bytes = b""
+    branch_lengths: set[int] = field(default_factory=set)  # of the prefixes that `last_key` shares with earlier keys
+
+    def note_page(self, keys: Sequence[bytes], *, rest: int) -> None:
+        """Go on after a page. `rest` is the number of further keys in its range."""
+        if keys:
+            shared = len(commonprefix([self.last_key or keys[0], keys[-1]]))  # noqa: RUF071 - these are no paths
+            self.last_key = keys[-1]
+            self.branch_lengths = {shared, *(each for each in self.branch_lengths if each < shared)}
+        self.start = self.last_key + b"\0" if rest else self.ends.pop()
+        if rest > UNDIVIDED_PAGES * len(keys):
+            for end in (get_range_end(self.last_key[:length]) for length in sorted(self.branch_lengths)):
+                if self.start < end and (end < self.ends[-1] or self.ends[-1] == RANGE_END_ALL):
+                    self.ends.append(end)
+
+
+def select_neighbours(keys: Sequence[bytes]) -> list[bytes]:
+    """Select the first of the sorted keys as far as they are in one directory, so that their range spans no other."""
+    directory = keys[0].rpartition(b"/")[0]
+    return list(takewhile(lambda key: key.rpartition(b"/")[0] == directory, keys))
