@@ -7,8 +7,9 @@ from typing import Any, TypeVar
 
 from activities.cluster.queries import try_asking
 from activities.cluster.tunnels import ForwardedApis, Tunnels, read_metrics, tunnel_to_api_server
+from quorate.engine.member_scans import is_scan_unnoticed
 from quorate.errors import NoAnswer, QuorateError, Unreachable
-from quorate.etcd.latencies import ClusterVitals, MemberLatencies
+from quorate.etcd.latencies import NODE_RECORDS, ClusterVitals, MemberLatencies
 from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.api_health import ApiHealth
@@ -16,7 +17,6 @@ from quorate.ports import ApiHealthReader, ApiServerClients, EtcdClients, Latenc
 from quorate.remote.command import build_node
 
 T = TypeVar("T")
-NODES_PREFIX = "/registry/minions/"  # where kube-apiserver stores its nodes by default
 PARALLEL = 32
 
 
@@ -26,7 +26,7 @@ class PendingDetails:
 
     members: dict[str, Future[MemberLatencies]] = field(default_factory=dict)
     apis: dict[str, Future[str]] = field(default_factory=dict)
-    nodes: tuple[Future[int], ...] = ()
+    nodes: tuple[Future[int | None], ...] = ()
     v2_keys: dict[str, Future[bool]] = field(default_factory=dict)
 
     def heard(self, within_s: float) -> ClusterVitals:
@@ -86,9 +86,10 @@ class HealthDetails:
     def _latencies(self, member: EtcdTarget) -> MemberLatencies:
         return read_metrics(self.tunnels, member, self.meters.latencies)
 
-    def _nodes(self, member: EtcdTarget) -> int:
+    def _nodes(self, member: EtcdTarget) -> int | None:
+        """Count in a small database. For a large one, the newest backup tells the number."""
         with self.etcds.at(member) as etcd:
-            return etcd.count(NODES_PREFIX)
+            return etcd.count(f"{NODE_RECORDS}/") if is_scan_unnoticed([etcd.look()]) else None
 
     def _version(self, cluster: Cluster, url: str) -> str:
         assert cluster.kubernetes, "there is a URL of it"

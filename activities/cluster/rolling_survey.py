@@ -15,6 +15,7 @@ from activities.cluster.tunnels import ForwardedApis
 from activities.cluster.upgrade_survey import survey_upgrade
 from quorate.advice import advise
 from quorate.cluster.state import ClusterState
+from quorate.engine.member_scans import UNCOMPARED, is_scan_unnoticed
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import FlagOptions, MemberOptions, MembershipOptions, UpgradeOptions
 from quorate.engine.plan import Plan
@@ -277,6 +278,8 @@ def add_api_machines(hosts: RemoteNodes, request: OperationRequest, seen: Cluste
 def read_hashes(etcds: EtcdClients, request: OperationRequest, seen: ClusterState) -> dict[str, HashKV | NoAnswer]:
     """Request hashes at a common revision, one after another, because each blocks its member's writes."""
     members = {each.name: each for each in request.settings.members if each.name in seen.answering}
+    if not (request.may_scan or is_scan_unnoticed(seen.answering.values())):
+        return dict.fromkeys(members, NoAnswer(f"{UNCOMPARED}, which a dry run or a remedy does not start"))
     revision = min((each.revision for each in seen.answering.values()), default=0)
 
     def read(member: Member) -> HashKV:

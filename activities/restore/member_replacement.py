@@ -11,6 +11,7 @@ from activities.restore.cluster_verification import read_member_states
 from activities.restore.node_activities import build_node_ticket
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import MemberReplacement, NodePlan
+from quorate.engine.member_scans import UNCOMPARED, is_scan_unnoticed
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import MemberChange
 from quorate.errors import Denied, Failed, Missing, Unreachable
@@ -26,6 +27,7 @@ from quorate.etcd.membership import (
 )
 from quorate.etcd.own_keys import build_canary_key
 from quorate.ports import EtcdClient
+from quorate.text.actor_names import is_remedy
 
 POLL_S = 0.5
 
@@ -113,13 +115,16 @@ class MemberReplacementActivities:
             raise Unreachable(silent)
         if wrong := find_membership_problem(seen, get_replaced(task).former):
             raise Failed(f"this is not the expected cluster: {wrong}")
-        hashes = self._hashes(task, seen)
-        if wrong := find_hash_mismatch(hashes):
+        is_spared = is_remedy(task.actor) and not is_scan_unnoticed(seen.values())
+        hashes = {} if is_spared else self._hashes(task, seen)
+        if hashes and (wrong := find_hash_mismatch(hashes)):
             raise Failed(f"the members differ: {wrong}")
         cleared = self._disarm_former_alarms(task, seen)
         for node_plan in task.shares:
             self._write_canary(task, node_plan)
         mine = seen[get_replaced(task).member]
+        if is_spared:
+            return MemberChange(member_id=mine.member_id, uncompared=UNCOMPARED, cleared=cleared)
         return MemberChange(member_id=mine.member_id, hash_kv=next(iter(hashes.values())).hash, cleared=cleared)
 
     def _hashes(self, task: ClusterStepInput, seen: dict[str, EtcdStatus]) -> dict[str, HashKV]:

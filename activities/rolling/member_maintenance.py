@@ -10,6 +10,7 @@ from activities.continuous.compaction_wait import ReadFollowerState, read_no_fol
 from activities.rolling.member_drain import drain_member, end_drain
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices, find_leader
 from quorate.converge import Receipt
+from quorate.engine.member_scans import UNCOMPARED, is_scan_unnoticed
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import Compaction, Defragmentation, MemberChange, QuotaState
 from quorate.errors import CommandFailed, DidNotConverge, Failed, NoSpace, Unreachable
@@ -35,6 +36,7 @@ from quorate.node.facts.probe import Probe
 from quorate.ports import RevisionSamples
 from quorate.remote.command import Command
 from quorate.rolling.maintain_gates import COPY_FACTOR
+from quorate.text.actor_names import is_remedy
 
 AGAIN_S = 2.0
 DRAIN_MARGIN_S = 30.0
@@ -156,7 +158,10 @@ class MaintenanceActivities:
         until = clock.monotonic() + cluster.task.patience_s
         cluster.write()
         while True:
-            hashes = cluster.hash(get_statuses(cluster.settle(0.0)))
+            seen = get_statuses(cluster.settle(0.0))
+            if is_remedy(cluster.task.actor) and not is_scan_unnoticed(seen.values()):
+                return MemberChange(uncompared=UNCOMPARED).encode()
+            hashes = cluster.hash(seen)
             if not (wrong := find_hash_mismatch(hashes)):
                 return MemberChange(hash_kv=next(iter(hashes.values())).hash).encode()
             if len({each.compact_revision for each in hashes.values()}) == 1 or clock.monotonic() >= until:

@@ -4,10 +4,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TypeVar
+from typing import TypeVar, cast
 
 from activities.continuous.change_log import ChangeLog
 from activities.engine.services import Services
+from activities.undelete.snapshot_listing import SnapshotListingClient
 from activities.undelete.state_folds import StateFolds
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, find_backup
@@ -16,6 +17,7 @@ from quorate.continuous.log_index import LogIndex
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.object_keys import decode_key
 from quorate.converge import Heartbeat
+from quorate.engine.member_scans import is_scan_unnoticed
 from quorate.engine.operation import OperationRequest
 from quorate.engine.operation_records import load_lineages
 from quorate.engine.plan import Gate
@@ -168,6 +170,8 @@ class RecordSources:
                 except (Unreachable, Failed) as error:
                     reasons.append(str(error))
                     continue
+                if not (ticket or request.may_scan or is_scan_unnoticed([etcd.look()])):
+                    etcd = cast("EtcdClient", SnapshotListingClient(etcd, stack, self.services.fold_directory, tick))
                 folds = folds or stack.enter_context(
                     closing(StateFolds(self.open_log(request), self.services.fold_directory))
                 )

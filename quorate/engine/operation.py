@@ -78,6 +78,7 @@ class OperationRequest(Generic[OptionsT_co]):
     adopted: AdoptedOperation | None = None  # continue this operation; nothing is planned or approved again
     backup: BackupRequest | None = None  # for the steps that take a backup; with None they are skipped
     timeout_s: float = 0.0  # of `quorate --timeout`: the daemon waits as long for each answer when it plans again
+    may_scan: bool = False  # planning may make a member scan a large database; never for a plan that is only shown
 
     __pydantic_serializer__: ClassVar[SchemaSerializer]  # Temporal's converter encodes a value without its type
 
@@ -126,6 +127,7 @@ class RequestPayload:
     endpoint: str = ""
     with_old_token: bool = False
     flags: tuple[tuple[str, str], ...] = ()
+    may_scan: bool = False
 
 
 COMMON_FIELDS = tuple(each.name for each in fields(OperationRequest) if each.name != "options")

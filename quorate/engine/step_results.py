@@ -110,6 +110,7 @@ class MemberChange(StepResult):
     member_id: str | None = None
     hash_kv: int | None = None
     cleared: str | None = None  # the alarms of its former id
+    uncompared: str | None = None  # why there is no hash
 
 
 @dataclass(frozen=True)

@@ -12,6 +12,7 @@ DATABASE_METRICS = ("etcd_server_quota_backend_bytes", "etcd_debugging_mvcc_comp
 DATABASE_SAMPLE = re.compile(
     rf"\n({'|'.join(DATABASE_METRICS)}) ([0-9]{{1,20}}(?:\.[0-9]+)?(?:e\+[0-9]{{2}})?)$", re.MULTILINE
 )
+NODE_RECORDS = "/registry/minions"  # where kube-apiserver stores its nodes by default
 HistogramBuckets = tuple[
     tuple[float, float], ...
 ]  # (bound in seconds, count up to it), rising; the last bound is infinite

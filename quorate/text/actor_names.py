@@ -9,7 +9,8 @@ NAME_PLACEHOLDER = "NAME"  # in advised commands
 # Several people work under these: the superuser, the daemon's account, and the logins of cloud images.
 SHARED_ACCOUNTS = frozenset({"root", "quorate", "admin", "ubuntu", "debian", "centos", "ec2-user", "azureuser"})
 PROVING_LOGINS = ("passkey", "proxy")  # whoever makes a link to the console chooses its name
-AUTOMATIC_ACTOR = re.compile(r"schedule|follower|Temporal|remedy:\S+")
+REMEDY_PREFIX = "remedy:"
+AUTOMATIC_ACTOR = re.compile(rf"schedule|follower|Temporal|{REMEDY_PREFIX}\S+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +31,11 @@ class Actor:
 
     def mark_if_unproved(self) -> "Actor":
         return replace(self, is_marked=self.is_unproved)
+
+
+def is_remedy(actor: str) -> bool:
+    """Tell whether the daemon has started an operation by itself, to mend a fault."""
+    return actor.startswith(REMEDY_PREFIX)
 
 
 def is_same_person(name: str, other_name: str) -> bool:

@@ -26,7 +26,7 @@ from worker.service.text.plan_summary import summarize_plan
 
 FORMER_HISTORIES = RELEASED / "0.4.0" / "histories"
 QUESTION_ROWS = 2
-ROWS_MAX = 20
+ROWS_MAX = 21
 ENDINGS = {"restore": "from-member", "undelete": "exact"}
 PLANNED = sorted(
     each.name for each in list_runbooks() if each.name not in {"backup", "verify", "prune", "prove", "drill"}
@@ -61,7 +61,7 @@ def render_words(plan: Plan) -> str:
 
 
 @pytest.mark.parametrize("source", ["member", "backup", "exact", "undeleted"])
-def test_usual_plan_takes_at_most_20_rows_with_its_question(source: str) -> None:
+def test_usual_plan_takes_at_most_21_rows_with_its_question(source: str) -> None:
     if source in {"member", "backup"}:
         plan = plan_after_lost_quorum(**({"from_member": "a"} if source == "member" else {}))
     else:

@@ -1,5 +1,6 @@
 """`quorate revert`: give objects or keys a former version."""
 
+from dataclasses import replace
 from typing import Annotated
 
 import typer
@@ -84,6 +85,7 @@ def revert(
         query = read_change_query(wiring, cluster, store, change) if change else query
         request = build_revert_request(wiring.settings, cluster, shared.requester, query, store=store)
         if not shared.dry_run:
+            request = replace(request, may_scan=True)
             check_requester(cli, request)
             check_confirmation(cli, "revert", cluster, shared.confirm)
             check_daemon_runs(wiring.settings, has_daemon=asyncio.run(has_free_daemon(wiring.settings, cluster)))

@@ -1,6 +1,7 @@
 """`quorate undelete`: create a deleted namespace, or deleted objects, again."""
 
 from contextlib import nullcontext
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -129,6 +130,7 @@ def undelete(
         )
         request = build_undelete_request(wiring.settings, cluster, shared.requester, choice, store=store)
         if not shared.dry_run:
+            request = replace(request, may_scan=True)
             check_requester(cli, request)
             check_confirmation(cli, "undelete", cluster, shared.confirm)
             check_daemon_runs(wiring.settings, has_daemon=asyncio.run(has_free_daemon(wiring.settings, cluster)))

@@ -69,6 +69,8 @@ def run_planned_command(
         if not shared.dry_run:
             check_requester(cli, request)
             check_confirmation(cli, name, cluster, shared.confirm)
+            # Only the hashes show which member differs. Other operations compare the members once they are confirmed.
+            request = replace(request, may_scan=name == "replace-member")
         starts_at_once = bool(shared.confirm) and not shared.dry_run
         planned = asyncio.run(plan_operation(planner, name, request, starts_at_once=starts_at_once))
         plan = planned.plan

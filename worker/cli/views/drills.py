@@ -28,8 +28,17 @@ def render_drill_plan(cluster: str, scenario: "Scenario", paint: TextColours) ->
     for number, stage in enumerate(scenario.stages, 1):
         lines += [f"  {number}. {stage.title}", *(f"     {each}" for each in describe_stage(stage))]
     lines += ["", f"checks at the end: {', '.join(each.check for each in scenario.proof)}"]
+    lines += [f"load: {each}" for each in describe_drill_scans(scenario)]
     heading = paint(f"DRILL {scenario.scenario} on {cluster}", "bold")
     return "\n".join((heading, "", *map(show_on_one_line, lines)))
+
+
+def describe_drill_scans(scenario: "Scenario") -> tuple[str, ...]:
+    from quorate.engine.member_scans import COMPARE_MEMBERS, LIST_KEYS, describe_purposes
+
+    runs = {stage.run for stage in scenario.stages}
+    compares = "same-data" in scenario.steady or bool(runs & {"restore", "replace-member"})
+    return describe_purposes([LIST_KEYS] * ("restore" in runs) + [COMPARE_MEMBERS] * compares)
 
 
 def describe_stage(stage: "Stage") -> Iterator[str]:

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Iterator
 
+from quorate.engine.member_scans import describe_scans
 from quorate.engine.operation import AdoptedOperation
 from quorate.engine.plan import Plan
 from quorate.text.control_characters import show_on_one_line
@@ -19,7 +20,8 @@ def render_plan(plan: Plan, style: ViewStyle) -> str:
     """Render the plan as its requester saw it."""
     plan = show_line_breaks(plan)
     if style.is_verbose:
-        parts = [render_plan_details(plan, style), *format_other_way(describe_other_way(plan), style, "")]
+        scans = (f"{style.paint('load', 'yellow')} {each}" for each in describe_scans(plan.chosen.steps))
+        parts = [render_plan_details(plan, style), *scans, *format_other_way(describe_other_way(plan), style, "")]
         return "\n\n".join((*parts, *format_refusals(plan, style.paint)))
     summary = summarize_plan(plan, time.time())
     title = style.paint(show_on_one_line(summary.title), "bold")

@@ -80,7 +80,7 @@ class PlanAnswerActivity:
             return planning.plan(runbook, request)
         began = time.monotonic()
         look = start_detached(lambda: wiring.observer.look(request.cluster, request.settings, within_s=LOOK_S))
-        plan = planning.plan(runbook, request)
+        plan = planning.plan(runbook, replace(request, may_scan=True))  # the operation makes no plan of its own
         # A slow survey always has a message. Without one, the time went into other work, such as reading the log.
         is_late = bool(messages) and time.monotonic() - began >= (planning.surveyor.limits.node_s or math.inf)
         if not (plan.refusals or stores.hung_at or is_late):

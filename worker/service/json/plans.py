@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING, Any
 
 from quorate.advice import AdviceFormat
+from quorate.engine.member_scans import describe_scans
 from quorate.engine.operation import AdoptedOperation
 from quorate.engine.plan import Gate, Plan
 from worker.service.json.values import moment_json
@@ -17,7 +18,7 @@ from worker.service.operations.plans import (
 if TYPE_CHECKING:
     from activities.cluster.plan_activities import TidySurvey
 
-RESTORE_FIELDS = ("cluster", "snapshot", "digest", "refusals", "overrides", "steps", "losses")
+RESTORE_FIELDS = ("cluster", "snapshot", "digest", "refusals", "overrides", "steps", "losses", "scans")
 REPLACEMENT_FIELDS = (
     "cluster",
     "member",
@@ -26,6 +27,7 @@ REPLACEMENT_FIELDS = (
     "overrides",
     "steps",
     "losses",
+    "scans",
     "quorum",
     "afterwards",
 )
@@ -58,6 +60,7 @@ def plan_json(plan: Plan, format_advice: AdviceFormat) -> dict[str, Any]:
             for step in chosen.steps
         ],
         "losses": list(plan.losses),
+        "scans": list(describe_scans(chosen.steps)),
         "ways": [
             {"id": way.id, "what": way.what, "loses": way.loses, "command": format_advice(way.advice)}
             for way in plan.ways

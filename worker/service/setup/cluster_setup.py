@@ -6,6 +6,7 @@ from dataclasses import replace
 from quorate.advice import Advice
 from quorate.cluster.state import ClusterState
 from quorate.discovery.etcd_settings import find_own_restore_tool
+from quorate.engine.member_scans import is_scan_unnoticed
 from quorate.errors import HostKeyChanged, QuorateError, Unreachable
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
@@ -98,6 +99,8 @@ def is_kubernetes_empty(wiring: Wiring, cluster: Cluster, survey: ClusterState) 
     """
     member = next((each for each in cluster.members if each.name in survey.reads), None)
     if member is None or not may_any_be_from_kubeadm(each.process for each in cluster.control_plane):
+        return False
+    if not is_scan_unnoticed(survey.answering.values()):  # an empty cluster has a small database
         return False
     with suppress(QuorateError), wiring.etcds.at(build_etcd_target(cluster, member)) as etcd:
         has_objects = any(etcd.count(f"{REGISTRY_PREFIX}{kind}/") for kind in ("minions", "deployments"))

@@ -8,6 +8,7 @@ from quorate.advice import NO_ADVICE, Advice
 from quorate.continuous.moment_text import describe_moment
 from quorate.diagnosis.option_comparison import compare_recovery_options, is_planned_option, judge_other_ways
 from quorate.engine.approved_plan import Step
+from quorate.engine.member_scans import describe_scans
 from quorate.engine.plan import Plan
 from quorate.engine.undeletion import Untouched
 from quorate.text.quantities import format_size
@@ -179,6 +180,7 @@ def list_action_facts(plan: Plan) -> Iterator[PlanFact]:
             yield PlanFact("renews", [f"{len(renewals)} certificates, with their keys{also}"])
     yield PlanFact({"undelete": "how", "lay": "by hand"}.get(chosen.runbook, "changes"), plan.changes)
     yield PlanFact("quorum", plan.quorum)
+    yield PlanFact("load", describe_scans(chosen.steps))
 
 
 def is_among_losses(plan: Plan, remark: str) -> bool:

@@ -249,6 +249,7 @@ PLAN = JsonObject(
         Field("powered_off", "list", "The nodes that you declared switched off, each as `NODE=EVIDENCE`."),
         Field("without", "list", "The lost members that the restore removes and blocks."),
         Field("losses", "list", "Sentences that say what will be lost."),
+        Field("scans", "list", "Sentences that say why the operation makes members scan their data."),
         Field(
             "steps",
             "list",
