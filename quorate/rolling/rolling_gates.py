@@ -41,6 +41,14 @@ class RollingContext:
         """The names of the members that answer, in the order of their turns."""
         return tuple(sorted(self.up))
 
+    def describe_uncompared(self) -> tuple[str, ...]:
+        """Name the members whose hash is unknown, with the reason."""
+        reasons = {name: each.reason for name, each in sorted(self.hashes.items()) if isinstance(each, NoAnswer)}
+        return tuple(
+            f"{', '.join(name for name in reasons if reasons[name] == reason)}: {reason}"
+            for reason in dict.fromkeys(reasons.values())
+        )
+
     def get_node(self, name: str) -> NodeState:
         return self.seen.reachable.get(name, NodeState())
 

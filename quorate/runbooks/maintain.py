@@ -73,7 +73,7 @@ def plan_maintain(request: OperationRequest, seen: ClusterState, hashes: Mapping
         whole,
         refusals=refusals,
         overridden=overridden,
-        seen=(*whole.seen, *describe_databases(case)),
+        seen=(*whole.seen, *describe_databases(case), *case.describe_uncompared()),
         losses=(
             "no key, only former values of keys: clients that watch from an older revision list all keys again",
             *describe_waits(case, draining),

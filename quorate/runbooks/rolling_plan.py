@@ -102,6 +102,7 @@ def build_rolling_plan(
         chosen=replace(whole.chosen, steps=framed),
         refusals=refusals,
         overridden=overridden,
+        seen=(*whole.seen, *case.describe_uncompared()),
         changes=tuple(describe_edits(own)),
         losses=("no data", *describe_gaps(case, own)),
         size_bytes=max((each.db_bytes for each in case.up.values()), default=0),

@@ -15,6 +15,7 @@ from activities.adapters.etcd.metrics import EtcdMetrics
 from activities.rolling.member_maintenance import MaintenanceActivities
 from activities.rolling.rolling_cluster import RollingServices
 from quorate.cluster.state import ClusterState
+from quorate.engine.member_scans import UNCOMPARED
 from quorate.engine.plan import Plan
 from quorate.errors import Busy, DidNotConverge, Failed, NoAnswer, NoSpace
 from quorate.etcd.members import EtcdTarget, HashKV, ListedMember
@@ -182,12 +183,21 @@ def test_machine_of_an_api_server_is_surveyed_and_may_be_away(world: OperationsO
 class TestHashes:
     """The plan compares all members. A member that is hashed takes no write."""
 
-    def hash_all(self, world: OperationsOnFakes, hashing: Callable[[HashKV], HashKV], **changes: Any) -> Plan:
+    def hash_all(
+        self, world: OperationsOnFakes, hashing: Callable[[HashKV], HashKV], *, may_scan: bool = True, **changes: Any
+    ) -> Plan:
         surveyor = SimpleNamespace(
             survey=lambda *_: survey(world, **changes), etcds=FakeCluster(hashing=hashing, revision=50)
         )
         planning = replace(world.planning, surveyor=surveyor)  # type: ignore[arg-type]
-        return planning.maintain(world.request("maintain", overrides=()))
+        return planning.maintain(world.request("maintain", overrides=(), may_scan=may_scan))
+
+    def test_plan_that_is_only_shown_hashes_no_large_member_and_says_so(self, world: OperationsOnFakes) -> None:
+        hashed = []
+        shown = self.hash_all(world, hashed.append, may_scan=False)
+        assert (refusals(shown), hashed) == ([], [])
+        assert [line for line in shown.seen if line.startswith("a, b, c: not compared")]
+        assert shown.chosen.digest() == self.hash_all(world, lambda found: found).chosen.digest()
 
     def test_under_nospace_no_hash_delays_the_first_write(self, world: OperationsOnFakes) -> None:
         hashed = []
@@ -249,9 +259,9 @@ class Bench:
         shares = tuple(replace(s, target=self.targets.get(s.member, s.target)) for s in whole.chosen.shares)
         return replace(whole, chosen=replace(whole.chosen, steps=(*steps, *members), shares=shares))
 
-    def run(self, key: str) -> dict[str, str]:
+    def run(self, key: str, actor: str = "ann") -> dict[str, str]:
         step = self.plan.get_step(key)
-        (task,) = self.plan.build_step_inputs(step, 3, "ann")
+        (task,) = self.plan.build_step_inputs(step, 3, actor)
         run: Callable[..., Any] = getattr(self.activities, step.verb.partition(".")[2])
         facts: dict[str, str] = ActivityEnvironment().run(run, task).facts
         return facts
@@ -406,6 +416,13 @@ class TestAlarm:
     def test_without_the_alarm_a_file_that_stays_full_is_only_reported(self) -> None:
         bench = Bench()
         assert (list(bench.run("disarm")), bench.acts) == (["tight", "db_bytes"], [])
+
+
+def test_remedy_compares_only_small_databases_and_says_so() -> None:
+    bench = Bench()
+    assert bench.run("verify", "remedy:fragmented") == {"uncompared": UNCOMPARED}
+    bench.cluster.sizes = {}
+    assert bench.run("verify", "remedy:fragmented")["hash_kv"]
 
 
 def test_members_that_differ_afterwards_are_told() -> None:
