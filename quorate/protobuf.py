@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 
+VARINT_BITS_MAX = 70  # ten bytes hold any 64-bit number
+
 
 def read_protobuf_integers(data: bytes) -> dict[int, int]:
     """Read the integers of a protobuf message by field number."""
@@ -14,8 +16,11 @@ def read_protobuf_message(data: bytes, wanted: int) -> bytes:
     )
 
 
-def read_protobuf_fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
-    """Read the fields of a protobuf message as far as possible; these messages have only varints and lengths."""
+def read_protobuf_fields(data: bytes, *, is_strict: bool = False) -> Iterator[tuple[int, int | bytes]]:
+    """Read the fields of a protobuf message; these messages have only varints and lengths.
+
+    A damaged message is read as far as possible. With `is_strict`, it raises ValueError at that place.
+    """
     at, end = 0, len(data)
     while at < end:
         if at + 1 < end and (tag := data[at]) < 0x80 and (value := data[at + 1]) < 0x80:  # the usual, fast case
@@ -30,18 +35,24 @@ def read_protobuf_fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
                 yield tag >> 3, data[at : at + value]
                 at += value
             case _:
-                return
+                break
+    else:
+        if at == end:
+            return
+    if is_strict:
+        raise ValueError("the protobuf message is cut off or damaged")
 
 
 def read_varint(data: bytes, at: int) -> tuple[int, int]:
+    """Return a number and the position after it. If the number has no end, that position is beyond the data."""
     value = shift = 0
-    while at < len(data):
+    while at < len(data) and shift < VARINT_BITS_MAX:
         byte = data[at]
         value |= (byte & 0x7F) << shift
         at, shift = at + 1, shift + 7
         if not byte & 0x80:
-            break
-    return value, at
+            return value, at
+    return value, len(data) + 1
 
 
 def encode_varint(number: int) -> bytes:

@@ -20,13 +20,16 @@ from quorate.kubernetes.kinds import (
     parse_object_selectors,
 )
 from quorate.kubernetes.namespace_contents import NamespaceContents, ObjectRemark
+from quorate.kubernetes.scaled_fields import get_field
 from quorate.kubernetes.skipped_objects import UNREAD_KINDS
+from quorate.kubernetes.stored_objects import is_understood
 from quorate.sandbox.api_server import PAGE_OBJECTS, ApiAnswer, describe_api_answer
 
 AT_ONCE = 4  # parallel requests; sshd permits ten on a connection
 OK, NOT_FOUND, UNAVAILABLE = 200, 404, 503
 NAMESPACES = "/api/v1/namespaces"
 VOLUMES = "/api/v1/persistentvolumes"
+VOLUME = ObjectKind("", "v1", "persistentvolumes", "PersistentVolume")
 DEFINITION = ObjectKind("apiextensions.k8s.io", "v1", "customresourcedefinitions", "CustomResourceDefinition")
 DEFINITIONS = f"/apis/{DEFINITION.api_version}/{DEFINITION.plural}"
 # Kinds that are read with a wanted one. Endpoints of a Service without a selector were written by a person. A
@@ -36,6 +39,8 @@ RELATED_KINDS = {
     "StatefulSet": ObjectKind("", "v1", "persistentvolumeclaims", "PersistentVolumeClaim"),
 }
 ELSEWHERE = "another API server serves it, so the sandbox cannot read it; its objects may be in the backup"
+NOT_UNDERSTOOD = "its record is in a format that Quorate does not know"
+ListedObjects = tuple[tuple[KubeObject, ...], tuple[ObjectRemark, ...]]  # those that were read, and the others
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +53,7 @@ class NamespaceObjects:
     def read(self, namespace: str, words: tuple[str, ...]) -> tuple[NamespaceContents, tuple[ObjectSelector, ...]]:
         """Read the whole namespace, or what `words` name. BadInput: the backup does not have it."""
         home = self._read_namespace(namespace)
-        definitions = tuple(add_kind(DEFINITION, each) for each in iterate_items(self.backup, DEFINITIONS))
+        definitions, odd_definitions = read_objects(self.backup, DEFINITION, DEFINITIONS)
         custom = tuple(kind for each in definitions if (kind := parse_custom_kind(each)))
         with AttemptThreads(AT_ONCE, "objects") as pool:
             built_in, elsewhere = self._find_built_in_kinds({kind.group for kind in custom}, pool)
@@ -62,8 +67,9 @@ class NamespaceObjects:
                     f"this backup has no {each.kind.plural}/{each.name} in {namespace}", next=self.older_backup_advice
                 )
         claims = any(each["kind"] == "PersistentVolumeClaim" for each in objects)
-        volumes = {each["metadata"]["name"]: each for each in iterate_items(self.backup, VOLUMES)} if claims else {}
-        unread = tuple(remark for _, remark in answers if remark)
+        listed_volumes = read_objects(self.backup, VOLUME, VOLUMES)[0] if claims else ()
+        volumes = {each["metadata"]["name"]: each for each in listed_volumes}
+        unread = (*(() if asked else odd_definitions), *(each for _, remarks in answers for each in remarks))
         return NamespaceContents(
             home, objects, volumes, definitions, unread, () if asked else elsewhere, (*built_in, *custom)
         ), asked
@@ -98,14 +104,23 @@ class NamespaceObjects:
                     kinds.setdefault((kind.group, kind.plural), kind)
         return tuple(kinds.values()), tuple(elsewhere)
 
-    def _list_kind(self, each: ObjectSelector, namespace: str) -> tuple[tuple[KubeObject, ...], ObjectRemark | None]:
+    def _list_kind(self, each: ObjectSelector, namespace: str) -> ListedObjects:
         """Return the objects, or why they cannot be read: no conversion webhook can be reached from the sandbox."""
         kind, only = each.kind, f"&fieldSelector=metadata.name%3D{each.name}" if each.name else ""
         try:
-            items = tuple(iterate_items(self.backup, kind.path(namespace), only))
+            return read_objects(self.backup, kind, kind.path(namespace), only)
         except CommandFailed as error:
-            return (), ObjectRemark(kind.name, each.name, str(error))
-        return tuple(add_kind(kind, item) for item in items), None
+            return (), (ObjectRemark(kind.name, each.name, str(error)),)
+
+
+def read_objects(backup: ServedBackup, kind: ObjectKind, path: str, only: str = "") -> ListedObjects:
+    objects, remarks = list[KubeObject](), list[ObjectRemark]()
+    for item in iterate_items(backup, path, only):
+        if is_understood(each := add_kind(kind, item)):
+            objects.append(each)
+        else:
+            remarks.append(ObjectRemark(kind.name, str(get_field(each, ("metadata", "name")) or ""), NOT_UNDERSTOOD))
+    return tuple(objects), tuple(remarks)
 
 
 def iterate_items(backup: ServedBackup, path: str, only: str = "") -> Iterator[KubeObject]:
@@ -132,7 +147,10 @@ def add_related_kinds(asked: tuple[ObjectSelector, ...]) -> tuple[ObjectSelector
 def parse_answer(answer: ApiAnswer) -> KubeObject:
     """Return the JSON of an answer. CommandFailed has the server's own message, and never a part of an object."""
     if answer.status == OK:
-        found: KubeObject = json.loads(answer.body)
+        try:
+            found: KubeObject = json.loads(answer.body)
+        except (ValueError, RecursionError):
+            raise CommandFailed("its answer is no JSON, or is nested too deeply") from None
         return found
     if not answer.status and answer.body.startswith(b"HTTP/"):
         raise CommandFailed("its answer was incomplete")

@@ -149,7 +149,7 @@ class DeletedRecords:
 
 
 def is_retained(volume: KubeObject | None) -> bool:
-    return bool(volume and volume["spec"].get("persistentVolumeReclaimPolicy") == "Retain")
+    return bool(volume and volume.get("spec", {}).get("persistentVolumeReclaimPolicy") == "Retain")
 
 
 def has_replaced_account(key: ObjectKey, former: KubeObject, present: LiveState) -> bool:

@@ -238,7 +238,7 @@ class RecordWrite:
             owners = each["metadata"].get("ownerReferences") or []
             for owner in (owner for owner in owners if owner["uid"] not in uids):
                 found = live.read_object(
-                    ObjectName(owner["apiVersion"], owner["kind"], name.namespace, owner["name"])
+                    ObjectName(owner.get("apiVersion", ""), owner["kind"], name.namespace, owner["name"])
                 )
                 uids[owner["uid"]] = found["metadata"]["uid"] if found and not is_terminating(found) else ""
             linked = [owner | {"uid": uids[owner["uid"]]} for owner in owners if uids[owner["uid"]]]

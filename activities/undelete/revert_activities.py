@@ -26,13 +26,12 @@ from quorate.kubernetes.encryption import is_encrypted
 from quorate.kubernetes.kinds import KubeObject
 from quorate.kubernetes.object_content import FieldDifference, build_replacement, compare_content
 from quorate.kubernetes.scaled_fields import get_field, is_autoscaler, list_autoscaled_paths
-from quorate.kubernetes.stored_objects import decode_stored_object
 from quorate.kubernetes.written_fields import list_field_managers
 from quorate.ports import EtcdClient
 from quorate.remote.command import Ticket
 from quorate.runbooks.revert import RevertStepInput, encode_reverted_items, get_reversion
 from quorate.undelete.comparison import name_object
-from quorate.undelete.record_keys import RecordKeys
+from quorate.undelete.record_keys import RecordKeys, decode_object
 
 ATTEMPTS = 5  # a controller may write the status in between
 CHANGED_REASON = "it has changed since the plan"
@@ -91,7 +90,7 @@ class ObjectVersions:
         return self.live.explain_rejection(name, str(error))
 
     def decode_record(self, key: bytes, value: bytes) -> KubeObject | None:
-        return self.keys.decode_record(key, value) if is_encrypted(value) else decode_stored_object(value)
+        return self.keys.decode_record(key, value) if is_encrypted(value) else decode_object(key, value)
 
     def is_same(self, key: bytes, one: StoredRecord, other: StoredRecord) -> bool:
         return one.value == other.value or not compare_content(self._open(key, one), self._open(key, other))
@@ -118,7 +117,7 @@ class ObjectVersions:
         path = self.live.format_path(name)
         written = audit.record_call(("replace", *name.arguments), lambda: client.replace_object(path, replacement))
         # Quorate manages the changed fields now, so the next server-side apply would report a conflict.
-        if any(each["operation"] == "Apply" for each in list_field_managers(wanted)):
+        if any(each.get("operation") == "Apply" for each in list_field_managers(wanted)):
             former_entries = (each for each in list_field_managers(wanted) if not is_autoscaler(each))
             kept_entries = (
                 each
@@ -132,6 +131,8 @@ class ObjectVersions:
 
     def _open(self, key: bytes, record: StoredRecord) -> KubeObject:
         if (each := self.decode_record(key, record.value)) is None:
+            if not is_encrypted(record.value):
+                raise Refusal(f"its record of revision {record.revision} is in a format that Quorate does not know")
             raise Refusal("no key on the nodes opens its record; `quorate snapshots extract` reads it in the sandbox")
         each["metadata"]["resourceVersion"] = str(record.revision)
         return each

@@ -1,6 +1,6 @@
 """Read the objects of an undelete through the API server in the sandbox, from all namespaces that it reaches."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
 from activities.drill.sandbox_objects import (
@@ -8,9 +8,9 @@ from activities.drill.sandbox_objects import (
     NAMESPACES,
     OK,
     NamespaceObjects,
-    add_kind,
     iterate_items,
     parse_answer,
+    read_objects,
 )
 from activities.drill.sandbox_session import ServedBackup
 from quorate.continuous.object_keys import ObjectKey
@@ -35,7 +35,9 @@ class ServedObjects:
 
     def add_kind(self, kind: ObjectKind) -> None:
         try:
-            self._add_objects(kind, list_objects(self.backup, kind))
+            objects, remarks = read_objects(self.backup, kind, format_list_path(kind))
+            self._add_objects(kind, objects)
+            self.unread |= {self.name_resource(kind): each for each in remarks}
         except CommandFailed as error:
             self.unread[self.name_resource(kind)] = ObjectRemark(kind.name, "", str(error))
 
@@ -53,7 +55,7 @@ class ServedObjects:
         custom = f"{kind.plural}.{kind.group}"
         return custom if ObjectKey(DEFINITION.plural, "", custom) in self.objects else kind.plural
 
-    def _add_objects(self, kind: ObjectKind, objects: list[KubeObject]) -> None:
+    def _add_objects(self, kind: ObjectKind, objects: Iterable[KubeObject]) -> None:
         for each in objects:
             metadata = each["metadata"]
             self.objects[ObjectKey(self.name_resource(kind), metadata.get("namespace", ""), metadata["name"])] = each
@@ -104,7 +106,6 @@ def discover_kinds(backup: ServedBackup) -> Iterator[ObjectKind]:
             yield from list_cluster_kinds(parse_answer(answer))
 
 
-def list_objects(backup: ServedBackup, kind: ObjectKind) -> list[KubeObject]:
-    """List the objects of a kind, in all namespaces if it has any."""
-    path = f"/{'apis' if kind.group else 'api'}/{kind.api_version}/{kind.plural}"
-    return [add_kind(kind, each) for each in iterate_items(backup, path)]
+def format_list_path(kind: ObjectKind) -> str:
+    """Return the path of all objects of a kind, in all namespaces if it has any."""
+    return f"/{'apis' if kind.group else 'api'}/{kind.api_version}/{kind.plural}"

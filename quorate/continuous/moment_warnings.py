@@ -1,6 +1,10 @@
-"""Collect from the writes before a moment what would go wrong after its restore."""
+"""Collect from the writes before a moment what would go wrong after its restore.
+
+The warnings only explain a moment. So if the deletions cannot be worked out, a warning says that, and nothing fails.
+"""
 
 from collections.abc import Container, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from quorate.continuous.backup_triggers import ENVELOPE_HEAD_BYTES
@@ -15,6 +19,7 @@ from quorate.text.control_characters import show_on_one_line
 from quorate.text.times import format_utc_time
 
 LARGE_DELETION_KEYS, DELETIONS_SHOWN = 20, 3
+RULE_ERRORS = (ArithmeticError, AssertionError, AttributeError, LookupError, RecursionError, TypeError, ValueError)
 CONTAINER_RESOURCES = frozenset({"namespaces", "customresourcedefinitions"})
 
 
@@ -25,11 +30,12 @@ class MomentWarnings:
     lease_by_key: dict[bytes, int] = field(default_factory=dict)
     granted_s: dict[int, int] = field(default_factory=dict)
     returned_keys: set[bytes] = field(default_factory=set)  # they were deleted, and exist again
+    defect: str = ""  # the error that has ended the search for deletions
 
     def add_unfinished_deletions(self, before_backup: Iterable[Transaction]) -> None:
         earlier = BurstCollector()
         for transaction in before_backup:
-            earlier.add_transaction(transaction)
+            self._collect(earlier, transaction)
         for burst in earlier.terminating.values():  # it may have begun sooner, and before every backup
             burst.is_exact = False
         self.collector.terminating |= earlier.terminating
@@ -40,7 +46,7 @@ class MomentWarnings:
                 self.returned_keys.discard(change.key)
             elif change.key in self.collector.deleted:
                 self.returned_keys.add(change.key)
-        self.collector.add_transaction(transaction)
+        self._collect(self.collector, transaction)
         self.granted_s.update(transaction.leases)
         for change in transaction.changes:
             if change.lease and not is_heartbeat_key(change.key):
@@ -52,12 +58,30 @@ class MomentWarnings:
                 self.storage_keys.add(StorageKey(envelope.provider, envelope.name))
 
     def list_warnings(self) -> Iterator[str]:
-        yield from describe_deletions(self.collector, self.returned_keys)
+        with self._note_defect():
+            yield from describe_deletions(self.collector, self.returned_keys)
+        if self.defect:
+            yield (
+                "it is unknown whether this moment contains a large or an unfinished deletion, because Quorate has "
+                f"failed to examine its writes ({self.defect})"
+            )
         if count := sum(self.granted_s.get(each) == SHORTEST_S for each in self.lease_by_key.values()):
             yield (
                 f"the lease of {count} key{'s' * (count > 1)} has {SHORTEST_S} s, as the change log notes for an "
                 "unknown time; such a key may expire seconds after the restore"
             )
+
+    def _collect(self, collector: BurstCollector, transaction: Transaction) -> None:
+        if not self.defect:
+            with self._note_defect():
+                collector.add_transaction(transaction)
+
+    @contextmanager
+    def _note_defect(self) -> Iterator[None]:
+        try:
+            yield
+        except RULE_ERRORS as error:
+            self.defect = type(error).__name__  # its message may quote a value
 
 
 def describe_deletions(collector: BurstCollector, returned_keys: Container[bytes]) -> Iterator[str]:

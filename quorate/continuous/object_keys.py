@@ -2,11 +2,13 @@
 
 import re
 from dataclasses import dataclass
+from functools import lru_cache
 
 from quorate.kubernetes.storage_names import DERIVED_KINDS, REGISTRY_PREFIX, RESOURCE_NAMES, name_resource
 
 # A kind has two parts if the first is an API group, which has a dot, and for services and their endpoints.
-OBJECT_KEY = re.compile(r"/registry/((?:[^/]*\.[^/]*/|services/)?[^/]+)/(?:([^/]+)/)?([^/]+)")
+OBJECT_KEY = re.compile(r"/registry/((?:[^/.]*\.[^/]*/|services/)?[^/]+)/(?:([^/]+)/)?([^/]+)")
+KIND_LENGTH_MAX = 253 + 1 + 63  # a group and a plural
 NAMESPACES, DEFINITIONS = "namespaces", "customresourcedefinitions"
 STORED_KINDS = {resource: kind for kind, resource in RESOURCE_NAMES.items()}
 DERIVED_RESOURCES = frozenset(
@@ -120,9 +122,23 @@ def decode_key(key: bytes) -> str:
 
 
 def parse_object_key(key: bytes) -> ObjectKey | None:
-    """Return the object under a key; None if Kubernetes has not written the key."""
-    match = OBJECT_KEY.fullmatch(decode_key(key))
-    return ObjectKey(name_resource(match[1]), match[2] or "", match[3]) if match else None
+    """Return the object under a key; None if Kubernetes has not written the key.
+
+    `format_object_key` gives the same key again.
+    """
+    try:
+        match = OBJECT_KEY.fullmatch(key.decode())
+    except UnicodeDecodeError:
+        return None
+    resource = match and len(match[1]) <= KIND_LENGTH_MAX and find_resource(match[1])
+    return ObjectKey(resource, match[2] or "", match[3]) if match and resource else None
+
+
+@lru_cache(maxsize=4096)
+def find_resource(kind: str) -> str:
+    """Return the resource that Kubernetes stores under this part of a key; "" if it would store it elsewhere."""
+    resource = name_resource(kind)
+    return resource if format_object_key(resource, "", "") == f"{REGISTRY_PREFIX}{kind}".encode() else ""
 
 
 def format_object_key(resource: str, namespace: str, name: str) -> bytes:

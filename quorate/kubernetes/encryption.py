@@ -1,5 +1,6 @@
 """The keys with which an API server encrypts its records, and the header of such a record."""
 
+import re
 from base64 import b64decode
 from dataclasses import dataclass, field
 
@@ -7,9 +8,9 @@ import yaml
 
 from quorate.protobuf import read_protobuf_message
 
-ENCRYPTED_PREFIX = b"k8s:enc:"
 LOCAL_PROVIDERS = ("aescbc", "aesgcm", "secretbox")  # their keys are in the configuration
 KMS, IDENTITY = "kms", "identity"
+ENVELOPE_HEAD = re.compile(rf"k8s:enc:({'|'.join((*LOCAL_PROVIDERS, KMS))}):(v\d+):([^:]*):".encode())
 KMS_KEY_ID_FIELD = 2  # of `EncryptedObject` in KMS v2
 
 
@@ -50,13 +51,13 @@ class EncryptionConfig:
 
 
 def is_encrypted(value: bytes) -> bool:
-    return value.startswith(ENCRYPTED_PREFIX)
+    return bool(ENVELOPE_HEAD.match(value))
 
 
 def parse_envelope(value: bytes) -> RecordEnvelope:
-    if is_encrypted(value) and len(parts := value.split(b":", 5)) == 6:
-        provider, version, name = (each.decode(errors="replace") for each in parts[2:5])
-        return RecordEnvelope(provider, version, name, parts[5])
+    if head := ENVELOPE_HEAD.match(value):
+        provider, version, name = (each.decode(errors="replace") for each in head.groups())
+        return RecordEnvelope(provider, version, name, value[head.end() :])
     return RecordEnvelope(IDENTITY, "", "", value)
 
 

@@ -4,16 +4,17 @@ from typing import Any
 
 import yaml
 
+from quorate.kubernetes.object_shapes import is_kubeadm_config
 from quorate.text.yaml_reader import load_typed_yaml
 
 
 def parse_config(text: str) -> dict[str, Any]:
-    """Parse the configuration; empty if there is none, or if it is no YAML within the limits."""
+    """Parse the configuration; empty if there is none, or if it is not understood."""
     try:
         found = load_typed_yaml(text)
     except (ValueError, yaml.YAMLError):
         return {}
-    return found if isinstance(found, dict) else {}
+    return found if is_kubeadm_config(found) else {}
 
 
 def read_endpoint(text: str) -> str:

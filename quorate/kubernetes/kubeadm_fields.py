@@ -68,7 +68,7 @@ def list_record_edits(old: str, new: str) -> list[str]:
 def _flatten(path: str, value: Any) -> Iterator[tuple[str, str]]:
     """Name the entries of a list of arguments or volumes, so that both of kubeadm's forms give the same fields."""
     if isinstance(value, list) and all(isinstance(each, dict) and "name" in each for each in value):
-        value = {each["name"]: each.get("value", each) for each in value}
+        value = {str(each["name"]): each.get("value", each) for each in value}
     if isinstance(value, dict):
         for key, each in value.items():
             yield from _flatten(f"{path}.{key}" if path else str(key), each)
@@ -111,6 +111,9 @@ def correct_server_list(text: str, member_urls: tuple[str, ...], former_hosts: C
     """Record the present members in the list for API servers. One that names no member's machine stays as it is."""
     recorded = read_etcd_servers(text)
     hosts = {*former_hosts, *(urlsplit(url).hostname for url in member_urls)}
-    direct = any(urlsplit(url).hostname in hosts for url in recorded)
+    try:
+        direct = any(urlsplit(url).hostname in hosts for url in recorded)
+    except ValueError:
+        return text
     outdated = member_urls and direct and set(recorded) != set(member_urls)
     return set_etcd_servers(text, member_urls) if outdated else text

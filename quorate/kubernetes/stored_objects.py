@@ -3,6 +3,8 @@
 Custom resources are stored as JSON, and Kubernetes' own kinds as protobuf. Of these, Quorate names only the fields
 that its rules read. Every other field is kept under its number, such as `#7`, so it can be compared and sent back.
 The numbers are those of the files `generated.proto` in k8s.io/api and k8s.io/apimachinery.
+
+Only here do bytes become an object. Whatever is not understood here is an unknown value to all rules.
 """
 
 import json
@@ -13,12 +15,17 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
+from pydantic_core import from_json
+
 from quorate.kubernetes.kinds import KubeObject
+from quorate.kubernetes.object_shapes import has_known_shape
 from quorate.protobuf import encode_protobuf_field, read_protobuf_fields, read_protobuf_message
 
 PROTOBUF_PREFIX = b"k8s\x00"
 UNNAMED = "#"
 PROTOBUF_MARK = f"{UNNAMED}protobuf"  # a key of an object that has to be sent as protobuf
+RECORD_BYTES_MAX = 16 << 20  # an API server accepts 3 MiB
+JSON_LEVELS_MAX = 200  # the limit of `from_json`; the rules walk an object recursively
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +41,7 @@ Schema = dict[int, tuple[str, FieldType]]
 
 def decode_message(data: bytes, schema: Schema) -> dict[str, Any]:
     occurrences = dict[int, list[Any]]()
-    for number, value in read_protobuf_fields(data):
+    for number, value in read_protobuf_fields(data, is_strict=True):
         occurrences.setdefault(number, []).append(value)
     return dict(
         (schema[number][0], schema[number][1].decode(values)) if number in schema else (f"{UNNAMED}{number}", values)
@@ -75,6 +82,11 @@ def define_map(value: FieldType) -> FieldType:
     )
 
 
+def parse_json(data: bytes | str) -> Any:
+    """Parse JSON. ValueError if it is invalid, or has more than `JSON_LEVELS_MAX` levels."""
+    return from_json(data, allow_inf_nan=False, cache_strings="keys")
+
+
 def decode_time(data: bytes) -> str | None:
     seconds = dict(read_protobuf_fields(data)).get(1)
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%SZ}" if isinstance(seconds, int) else None
@@ -95,7 +107,7 @@ BYTES = define_scalar(lambda data: b64encode(data).decode(), b64decode)
 NUMBER, FLAG = define_scalar(int, int), define_scalar(bool, int)
 TIME = define_scalar(decode_time, encode_time)
 RAW_JSON = define_scalar(
-    lambda data: json.loads(read_protobuf_message(data, 1) or b"{}"),
+    lambda data: parse_json(read_protobuf_message(data, 1) or b"{}"),
     lambda value: encode_protobuf_field(1, json.dumps(value).encode()),
 )
 OWNER = define_texts(kind=1, name=3, uid=4, apiVersion=5) | {6: ("controller", FLAG), 7: ("blockOwnerDeletion", FLAG)}
@@ -185,17 +197,24 @@ POD_TEMPLATE = {2: ("spec", define_message({2: ("containers", define_list(define
 
 
 def decode_stored_object(value: bytes) -> KubeObject | None:
-    """Decode the value of a record; None if it is encrypted, or is no object."""
+    """Decode the value of a record; None if it is encrypted, damaged, too large, or of an unknown shape."""
+    if len(value) > RECORD_BYTES_MAX:
+        return None
     try:
         if value.startswith(PROTOBUF_PREFIX):
-            envelope = value.removeprefix(PROTOBUF_PREFIX)
-            found = decode_message(read_protobuf_message(envelope, 1), OBJECT_TYPE) | {PROTOBUF_MARK: True}
-            found |= decode_message(read_protobuf_message(envelope, 2), get_schema(found["kind"]))
-        else:
-            found = convert_to_served_version(json.loads(value))
-        return found if found["apiVersion"] and found["kind"] and found["metadata"]["name"] else None
-    except (ValueError, LookupError, TypeError, AttributeError, OverflowError, OSError, RecursionError):
+            envelope: dict[int, Any] = dict(read_protobuf_fields(value.removeprefix(PROTOBUF_PREFIX), is_strict=True))
+            found = decode_message(envelope[1], OBJECT_TYPE) | {PROTOBUF_MARK: True}
+            found |= decode_message(envelope[2], get_schema(found["kind"]))
+        elif PROTOBUF_MARK in (found := convert_to_served_version(parse_json(value))):
+            return None
+        return found if has_known_shape(found) else None
+    except (ValueError, LookupError, TypeError, AttributeError, OverflowError, OSError):
         return None
+
+
+def is_understood(served: KubeObject) -> bool:
+    """Tell whether an object from an API server is understood. A server passes on much that it would not accept."""
+    return decode_stored_object(json.dumps(served).encode()) is not None and "uid" in served["metadata"]
 
 
 def encode_stored_object(each: KubeObject) -> bytes:

@@ -37,7 +37,7 @@ def is_spec_field_written(each: KubeObject, field: str) -> bool:
 
 def is_node_port_written(service: KubeObject, port: dict[str, Any]) -> bool:
     """Whether a client has chosen the node port of this entry of `spec.ports`."""
-    applied = read_applied_spec(service).get("ports") or ()
+    applied = ports if isinstance(ports := read_applied_spec(service).get("ports"), list) else ()
     key = f'k:{{"port":{port.get("port")},"protocol":"{port.get("protocol", "TCP")}"}}'
     return any(isinstance(each, dict) and each.get("nodePort") == port["nodePort"] for each in applied) or any(
         "f:nodePort" in spec.get("f:ports", {}).get(key, {}) for spec in list_managed_specs(service)
@@ -52,6 +52,6 @@ def read_applied_spec(each: KubeObject) -> dict[str, Any]:
     """Return the `spec` of the last client-side apply. The annotation is free text, so it may hold anything."""
     try:
         spec = json.loads(get_annotations(each)[LAST_APPLIED])["spec"]
-    except (KeyError, TypeError, ValueError):
+    except (KeyError, TypeError, ValueError, RecursionError):
         return {}
     return spec if isinstance(spec, dict) else {}

@@ -62,7 +62,7 @@ def name_owners(each: RecreatedObject) -> dict[str, ObjectName]:
     """Name the owners of an object by their former uids. The namespace is ignored for a kind that has none."""
     namespace = name_object(each.manifest).namespace
     return {
-        owner["uid"]: ObjectName(owner["apiVersion"], owner["kind"], namespace, owner["name"])
+        owner["uid"]: ObjectName(owner.get("apiVersion", ""), owner["kind"], namespace, owner["name"])
         for owner in each.owners
     }
 
@@ -191,6 +191,8 @@ def find_volume_obstacle(claim: ObjectName, former: BoundClaim, volume: KubeObje
     name = former.volume
     if volume is None:
         return "" if former.was_retained else f"its volume {name} was not retained, and is deleted"
+    if "spec" not in volume:
+        return f"the record of its volume {name} cannot be read"
     holder = volume["spec"].get("claimRef") or {}
     if holder and (holder.get("namespace"), holder.get("name")) != (claim.namespace, claim.name):
         return f"its volume {name} now belongs to the claim {holder.get('name')} in {holder.get('namespace')}"
@@ -258,7 +260,7 @@ def choose_volumes(
         subject, volume = name_claim_data(claim), live.get(name_volume(name))
         obstacle = find_volume_obstacle(claim, former, volume)
         if claim not in created:
-            is_replaced = claim in lasting and lasting[claim]["spec"].get("volumeName") != name
+            is_replaced = claim in lasting and lasting[claim].get("spec", {}).get("volumeName") != name
             if is_replaced and (former.was_retained or not obstacle):
                 fate = ", which still exists and can be bound again" if volume and not obstacle else ""
                 reason = f"a new claim has this name; the former one had the volume {name}{fate}"

@@ -12,6 +12,7 @@ from quorate.kubernetes.kinds import KubeObject, get_controller, get_group_kind,
 from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE
 from quorate.kubernetes.object_content import compare_content
 from quorate.kubernetes.recreation import RecreatedObject, Recreation, list_foreign_finalizers
+from quorate.kubernetes.scaled_fields import get_field
 from quorate.kubernetes.skipped_objects import HISTORY_KINDS
 from quorate.kubernetes.stored_objects import UNNAMED
 from quorate.undelete.comparison import LiveState, index_objects, is_superseded, name_object, name_volume
@@ -111,7 +112,7 @@ class StateComparison:
             is_generated = each.former["metadata"].get("generateName") or (name.group, name.kind) in HISTORY_KINDS
             is_back = name in listed or (is_generated and name_family(name, each.former) in families)
             if each.creator_uid in created_uids and not is_back:
-                owner_name = ObjectName(owner["apiVersion"], owner["kind"], name.namespace, owner["name"])
+                owner_name = ObjectName(owner.get("apiVersion", ""), owner["kind"], name.namespace, owner["name"])
                 inspection = Advice("kubectl describe", owner_name.arguments)
                 advice = inspection if is_generated else self._advise("undelete", name, each.revision)
                 yield Omission(self._format(name), "its controller has not created it again", next=str(advice))
@@ -197,11 +198,12 @@ def list_lost_fields(each: RecreatedObject, present: KubeObject) -> Iterator[str
     if present["metadata"]["uid"] == each.old_uid or not isinstance(status := former.get("status"), dict):
         return
     if is_custom_object(each):
-        yield from (f"status.{name}" for name in status if name not in (present.get("status") or ()))
+        kept = present["status"] if isinstance(present.get("status"), dict) else {}
+        yield from (f"status.{name}" for name in status if name not in kept)
     elif (
         each.kind == "Service"
         and status.get("loadBalancer")
-        and status["loadBalancer"] != present["status"].get("loadBalancer")
+        and status["loadBalancer"] != get_field(present, ("status", "loadBalancer"))
     ):
         yield "status.loadBalancer"
 

@@ -10,12 +10,24 @@ from dataclasses import dataclass, field
 from quorate.continuous.object_keys import ObjectKey, parse_object_key
 from quorate.kubernetes.encryption import IDENTITY, KMS, EncryptionConfig, StorageKey, parse_envelope
 from quorate.kubernetes.kinds import KubeObject, get_group_kind
+from quorate.kubernetes.object_shapes import SHAPE_BY_KIND
 from quorate.kubernetes.stored_objects import UNNAMED, decode_stored_object
 
 DecryptRecord = Callable[[StorageKey, bytes, bytes], bytes]  # with the key in etcd, and the encrypted data
 SEALED_FIELD = f"{UNNAMED}sealed"
 # The kinds that Quorate can write without a look inside.
 SEALED_KINDS = {"secrets": "Secret", "configmaps": "ConfigMap"}
+KIND_BY_RESOURCE = {f"{kind.lower()}s": (group, kind) for group, kind in SHAPE_BY_KIND}
+
+
+def decode_object(key: bytes, value: bytes) -> KubeObject | None:
+    """Decode a record that may be brought back. None unless it has a uid, and is the object that its key names."""
+    if not ((name := parse_object_key(key)) and (found := decode_stored_object(value))):
+        return None
+    metadata, kind = found["metadata"], get_group_kind(found)
+    is_same_name = (metadata.get("namespace", ""), metadata["name"]) == (name.namespace, name.name)
+    is_same_kind = KIND_BY_RESOURCE.get(name.resource) == (kind if kind in SHAPE_BY_KIND else None)
+    return found if is_same_name and is_same_kind and metadata.get("uid") else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,8 +38,8 @@ class RecordKeys:
     decrypt: DecryptRecord
 
     def decode_record(self, key: bytes, value: bytes) -> KubeObject | None:
-        """Return the object; None if no key opens it, as with KMS, or if the key is not Kubernetes'."""
-        return next((each for _, each in self._try_keys(key, value)), None) if parse_object_key(key) else None
+        """Return the object; None if no key opens it, as with KMS, or if it is not understood."""
+        return next((each for _, each in self._try_keys(key, value)), None)
 
     def open_record(self, key: bytes, value: bytes) -> KubeObject:
         """Return the object. A stand-in for one that cannot be decoded is equal only to that of the same bytes."""
@@ -36,7 +48,7 @@ class RecordKeys:
         if found := self.decode_record(key, value):
             return found
         metadata = {"name": name.name, "namespace": name.namespace, "uid": f"{UNNAMED}{hash((key, value))}"}
-        kind = SEALED_KINDS.get(name.resource, name.resource)
+        kind = SEALED_KINDS.get(name.resource, name.resource.lower())
         return {"apiVersion": "v1", "kind": kind, "metadata": metadata, SEALED_FIELD: value}
 
     def explain_unreadable(self, name: ObjectKey, key: bytes, value: bytes, former: KubeObject) -> str:
@@ -66,4 +78,4 @@ class RecordKeys:
             known = {each for config in self.configs.values() for keys in config.keys.values() for each in keys}
             fitting = (each for each in known if (each.provider, each.name) == (envelope.provider, envelope.name))
             plain = {each: self.decrypt(each, key, envelope.data) for each in fitting}
-        return ((each, found) for each, data in plain.items() if (found := decode_stored_object(data)))
+        return ((each, found) for each, data in plain.items() if (found := decode_object(key, data)))

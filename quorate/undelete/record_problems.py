@@ -7,6 +7,7 @@ from quorate.continuous.object_keys import ObjectKey
 from quorate.engine.undeletion import ObjectName
 from quorate.kubernetes.encryption import KMS, parse_envelope
 from quorate.kubernetes.kinds import KubeObject
+from quorate.kubernetes.scaled_fields import get_field
 from quorate.undelete.comparison import DEFINITION_KIND, LiveState, is_terminating
 from quorate.undelete.record_keys import SEALED_FIELD, RecordKeys
 
@@ -51,4 +52,5 @@ def find_record_problem(
 
 def is_stored_version(record: FormerRecord, present: LiveState) -> bool:
     definition = present.get(ObjectName("apiextensions.k8s.io/v1", DEFINITION_KIND, "", record.key.resource))
-    return definition is None or record.name.api_version.rpartition("/")[2] in definition["status"]["storedVersions"]
+    versions = get_field(definition, ("status", "storedVersions")) or ()
+    return definition is None or record.name.api_version.rpartition("/")[2] in versions

@@ -134,3 +134,12 @@ def test_secrets_with_read_values_are_named() -> None:
     part = {"kind": "PartialObjectMetadata", "metadata": metadata}
     assert list_secrets(answer({"kind": "Table", "rows": [{"object": part}]})) == ()
     assert list_secrets(answer({"kind": "ConfigMap", "metadata": metadata, "data": {"a": '"Secret'}})) == ()
+
+
+def test_object_that_is_not_understood_is_reported_and_the_others_are_read(backup: Backup) -> None:
+    items = [{"metadata": {"name": "no-uid"}}, {"metadata": {"name": "sound", "uid": "1"}}]
+    backup.answers["/api/v1/namespaces/shop/secrets"] = answer({"metadata": {}, "items": items})
+    backup.answers["/apis/apps/v1/namespaces/shop/deployments"] = ApiAnswer(200, b"[" * 100_000)
+    found, _ = NamespaceObjects(backup).read("shop", ("secrets", "deployments"))  # type: ignore[arg-type]
+    assert [each["metadata"]["name"] for each in found.objects] == ["sound"]
+    assert [(each.kind, each.name) for each in found.unread] == [("Secret", "no-uid"), ("Deployment", "")]

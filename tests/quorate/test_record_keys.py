@@ -14,7 +14,9 @@ from quorate.kubernetes.encryption import parse_encryption_config
 from quorate.undelete.record_keys import RecordKeys
 
 KEY, RIGHT, WRONG = b"/registry/secrets/shop/db", b"r" * 32, b"w" * 32
-PLAIN = b'{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db"}}'.ljust(79)
+PLAIN = b'{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db", "namespace": "shop", "uid": "1"}}'.ljust(
+    111
+)
 ENCRYPTED = {
     "aescbc": bytes(16) + Cipher(algorithms.AES(RIGHT), modes.CBC(bytes(16))).encryptor().update(PLAIN + b"\x01"),
     "aesgcm": bytes(12) + AESGCM(RIGHT).encrypt(bytes(12), PLAIN, KEY),

@@ -15,7 +15,8 @@ def encode_field(number: int, data: bytes) -> bytes:
 
 def encode_object(deleted_at: float | None = None, content: bytes = SECRET_VALUE, *, is_owned: bool = False) -> bytes:
     """Encode an object in Kubernetes' protobuf, with a name and perhaps a deletionTimestamp."""
-    metadata = encode_field(1, b"name") + encode_field(13, encode_field(4, b"owner")) * is_owned
+    owner = encode_field(1, b"Thing") + encode_field(3, b"owner") + encode_field(4, b"owner")
+    metadata = encode_field(1, b"name") + encode_field(13, owner) * is_owned
     if deleted_at is not None:
         seconds = bytes(int(deleted_at) >> shift & 0x7F | (0x80 if shift < 28 else 0) for shift in range(0, 35, 7))
         metadata += encode_field(9, b"\x08" + seconds)

@@ -10,6 +10,6 @@ def resource_definition(kind: str) -> KubeObject:
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
-        "metadata": {"name": f"{plural}.example.com"},
+        "metadata": {"name": f"{plural}.example.com", "uid": plural},
         "spec": {**spec, "versions": versions},
     }
