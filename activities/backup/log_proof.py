@@ -2,13 +2,16 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 
+from activities.backup.kept_backup import KEPT_FOLDER, KeptBackupStore, remove_other_backups
 from activities.continuous.change_log import ChangeLog
 from activities.continuous.fold_proof import prove_log
 from activities.engine.services import Services
 from activities.streams.snapshot_reader import read_snapshot
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.changes import Transaction
+from quorate.continuous.log_index import LogIndex
 from quorate.converge import Heartbeat
 from quorate.errors import Corrupt, Failed, QuorateError
 from quorate.runbooks.verify import LogProofs, select_due_pairs
@@ -32,8 +35,9 @@ class LogProver:
         for chain, earlier, later in pairs:
             part = f"the change log between {earlier.id} and {later.id}"
             self.tick(f"proving {part}")
+            remove_other_backups(self._folder, pairs[0][2], earlier, later)
             try:
-                if difference := self._prove_part(chain, earlier, later):
+                if difference := self._prove_part(index, chain, earlier, later):
                     findings.append(f"{part} is quarantined, so its moments cannot be restored: {difference}")
                     has_damage = True
                 else:
@@ -41,15 +45,19 @@ class LogProver:
             except QuorateError as error:
                 findings.append(f"{part} was not proved: {error}")
                 has_damage |= isinstance(error, Corrupt) or isinstance(error.__cause__, Corrupt)
+        if pairs:
+            remove_other_backups(self._folder, pairs[0][2])
         return LogProofs(tuple(proved), tuple(findings), has_damage)
 
-    def _prove_part(self, chain: str, earlier: Manifest, later: Manifest) -> str:
+    def _prove_part(self, index: LogIndex, chain: str, earlier: Manifest, later: Manifest) -> str:
         """Compare, and store the result in the log. Return how the two differ; "" if they do not."""
         log, now = self.log, self.services.clock.time()
         differences = prove_log(
-            read_snapshot(log.store, self.services.cipher, earlier, log.identities),
-            lambda: fail_on_damage(log.read_transactions(chain, after=earlier.revision, until=later.revision)),
-            read_snapshot(log.store, self.services.cipher, later, log.identities),
+            self._read_backup(earlier),
+            lambda: fail_on_damage(
+                log.read_transactions(chain, after=earlier.revision, until=later.revision, index=index)
+            ),
+            self._read_backup(later),
             directory=self.services.fold_directory,
             tick=self.tick,
         )
@@ -58,6 +66,14 @@ class LogProver:
         else:
             log.record_proof(chain, first=earlier.revision + 1, last=later.revision, now=now)
         return reason
+
+    def _read_backup(self, manifest: Manifest) -> Iterator[bytes]:
+        store = KeptBackupStore(self.log.store, manifest, self._folder)
+        return read_snapshot(store, self.services.cipher, manifest, self.log.identities)
+
+    @property
+    def _folder(self) -> Path:
+        return self.services.fold_directory / KEPT_FOLDER / self.log.cluster
 
 
 def fail_on_damage(transactions: Iterator[Transaction]) -> Iterator[Transaction]:

@@ -23,6 +23,8 @@ MACHINE_SANDBOX_ENTRY = InventoryEntry(
     source="Open backups on a spare machine. It can take etcd from `etcd.programs`. See `quorate page prove`.",
     commented_out=True,
 )
+# With 7d, each hourly backup would be downloaded for a verification in the hour before it is removed.
+VERIFY_WITHIN_ENTRY = InventoryEntry("verify_within", "8d", "Verify the backups that stay longer than 7 days again.")
 RESTORE_WITHIN_ENTRY = InventoryEntry(
     "restore_within", "7d", "Restore a backup in the sandbox every 7 days. This needs `sandbox`.", commented_out=True
 )
@@ -80,6 +82,7 @@ def build_backup_entries(protection: Protection | None) -> tuple[InventoryEntry,
         InventoryEntry("recipients", (protection.recipient,), "Backups are encrypted for these public keys."),
         InventoryEntry("identities", protection.identities, "The private keys. Keep a copy on another machine."),
         build_retention_entry(is_written=not protection.has_backups),
+        VERIFY_WITHIN_ENTRY,
         RESTORE_WITHIN_ENTRY,
     )
 

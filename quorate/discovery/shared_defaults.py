@@ -16,7 +16,10 @@ from quorate.inventory.writer import InventoryEntry, build_entry
 DISCOVERED_SECTIONS = ("distribution", "ssh", "etcd", "control_plane", "kubernetes")
 UNDISCOVERED_FIELDS = frozenset({"connect_timeout_s", "programs", "auth", "authority", "grace_s", "drain_members"})
 SUGGESTED_FIELDS = frozenset(
-    {"objectives", "approval", "every", "first_at_once", "schedule", "continuous", "default_source", "retention"}
+    {
+        *("objectives", "approval", "every", "first_at_once", "schedule", "continuous", "default_source"),
+        *("retention", "verify_within"),
+    }
 )
 KEY_LISTS = frozenset({"recipients", "identities", "trust"})
 # `init` leaves these out to protect earlier backups, so no default may bring them back.

@@ -7,10 +7,12 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from activities.backup.backup_verification import VerifyActivities
+from activities.backup.kept_backup import KEPT_FOLDER
 from quorate.continuous.changes import Change, Transaction
 from quorate.runbooks.verify import VerifyRequest, VerifyResult, VerifyStepInput
 from tests.fakes.etcd import FakeCluster
 from tests.fakes.store import MemoryStore
+from tests.support.age_key_file import AgeKeyFile
 from tests.support.backup_steps import STORE_SETTINGS, BackupRun
 from tests.support.change_log import build_change_log, write_log
 from tests.support.folds import build_put, write_snapshot
@@ -21,9 +23,11 @@ KEYS_BETWEEN = 3
 class LoggedBackups:
     """Three backups of a cluster that creates one key with each revision, and the transactions between them."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, key: AgeKeyFile | None = None) -> None:
         self.folder, self.store, cluster = folder, MemoryStore(), FakeCluster()
         self.backup_run, self.log = BackupRun(cluster, self.store), build_change_log(self.store, "prod")
+        if key:
+            self.backup_run.recipients, self.backup_run.identities = (key.recipient,), (key.reference,)
         self.transactions: list[Transaction] = []
         records, clock = {}, self.backup_run.clock
         cluster.sends = lambda _: iter([write_snapshot({b"key": records, b"meta": {}})])
@@ -46,6 +50,7 @@ class LoggedBackups:
     def verify(self, within_s: float = 86400.0) -> VerifyResult:
         activities = VerifyActivities(replace(self.backup_run.services, fold_directory=self.folder))
         request = VerifyRequest("verify-1", "prod", STORE_SETTINGS, "ada", verify_within_s=within_s, proves_log=True)
+        request = replace(request, identities=self.backup_run.identities)
         return ActivityEnvironment().run(activities.verify, VerifyStepInput(request, "verify", 2))
 
     def list_ranges(self) -> list[tuple[int, int]]:
@@ -100,3 +105,31 @@ def test_backup_that_the_log_has_not_reached_is_left_for_the_next_run(site: Logg
     site.write_log()
     result = site.verify()
     assert (result.outcome, result.log_proved) == ("sound", (site.backups[1].id,))
+
+
+@pytest.mark.parametrize("is_kept_file_damaged", [False, True])
+def test_proof_downloads_each_encrypted_backup_once(tmp_path: Path, is_kept_file_damaged: bool) -> None:
+    site, downloads = LoggedBackups(tmp_path, AgeKeyFile(tmp_path)), []
+    site.write_log()
+
+    def note_download(key: str, data: bytes) -> bytes:
+        downloads.append(key)
+        return data
+
+    site.store.gives_back = note_download
+    newest = site.store.objects.pop(site.backups[2].manifest_key)
+    assert site.verify().log_proved == (site.backups[1].id,)
+    (kept,) = (tmp_path / KEPT_FOLDER).glob("*/*")
+    assert kept.read_bytes() == site.store.objects[site.backups[1].key]
+    if is_kept_file_damaged:
+        kept.write_bytes(kept.read_bytes()[:-1])
+    site.store.objects[site.backups[2].manifest_key] = newest
+    assert site.verify().log_proved == (site.backups[2].id,)
+    assert [downloads.count(each.key) for each in site.backups] == [1, 1 + is_kept_file_damaged, 1]
+    assert [each.name for each in (tmp_path / KEPT_FOLDER).glob("*/*")] == [site.backups[2].stored_sha256]
+
+
+def test_proof_keeps_no_unencrypted_backup_on_the_disk(site: LoggedBackups) -> None:
+    site.write_log()
+    assert site.verify().log_proved
+    assert not list((site.folder / KEPT_FOLDER).glob("*/*"))
