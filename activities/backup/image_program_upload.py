@@ -21,6 +21,7 @@ from quorate.backup.image_programs import (
 )
 from quorate.backup.pod_sources import PodSource
 from quorate.backup.request import BackupRequest
+from quorate.backup.restore_tools import list_object_sizes
 from quorate.converge import Heartbeat
 from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import get_minor_version
@@ -84,7 +85,7 @@ class ImageProgramUpload:
         attempt = f"{ticket.operation}-{ticket.turn}-{ticket.attempt}"
         prefix = format_program_prefix(self.cluster, found)
         # An upload that stalled may have left its object. Without this, every backup would leave another.
-        leftover_key = max((each.key for each in self.store.ls(prefix) if each.key.endswith(".zst")), default="")
+        leftover_key = max((key for key in list_object_sizes(self.store, prefix) if key.endswith(".zst")), default="")
         stored = upload.store_program(f"{prefix}{attempt}.zst", leftover_key=leftover_key)
         record = ProgramRecord(
             **stored.build_record_fields(ticket.operation, self.services.clock),

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, Literal, Self
 
@@ -403,11 +403,14 @@ def select_newest_objects(listing: Collection[StoredObject], last: int) -> tuple
 
 
 def build_backup_index(
-    listing: Iterable[StoredObject], read: Mapping[str, Manifest | Corrupt | Archived]
+    listing: Collection[StoredObject], read: Mapping[str, Manifest | Corrupt | Archived]
 ) -> BackupIndex:
     """Build the index from a listing and its manifests, or the reasons why these are invalid."""
     sizes = {stored.key: stored.size_bytes for stored in listing}
-    marks = read_mark_states(sizes)
+    marks = dict(read_mark_states(sizes))
+    for stored in listing:
+        if stored.is_archived and "/marks/" not in stored.key and (home := find_snapshot_directory(stored.key)):
+            marks[home] = replace(marks.get(home, UNMARKED), archived=True)
     manifests, damaged, archived = [], {}, {}
     for key, found in read.items():
         try:

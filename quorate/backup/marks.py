@@ -83,7 +83,8 @@ class Mark(MarkName):
 class MarkState:
     """The state of a snapshot from its marks; each time is that of the newest mark of its kind.
 
-    A quarantine ends when the snapshot is later proved sound.
+    A quarantine ends when the snapshot is later proved sound. `archived` is no mark: the listing shows that the store
+    has moved the snapshot or its bundle to an archive.
     """
 
     verified: datetime | None = None
@@ -91,6 +92,7 @@ class MarkState:
     quarantined: datetime | None = None
     protected: bool = False
     pruned: bool = False
+    archived: bool = False
 
     def after(self, kind: MarkKind, at: datetime) -> "MarkState":
         match kind:
@@ -108,7 +110,8 @@ class MarkState:
     @property
     def words(self) -> tuple[str, ...]:
         """States that differ from a normal backup."""
-        return (*(["quarantined"] if self.quarantined else []), *(["protected"] if self.protected else []))
+        states = {"quarantined": self.quarantined, "protected": self.protected, "archived": self.archived}
+        return tuple(word for word, state in states.items() if state)
 
 
 UNMARKED = MarkState()

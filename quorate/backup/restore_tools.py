@@ -158,7 +158,8 @@ def read_signed_tools(
 
 
 def list_object_sizes(store: ObjectStore, prefix: str) -> dict[str, int]:
-    return {each.key: each.size_bytes for each in store.ls(prefix)}
+    """List the objects that can be read. An archived program counts as missing, so a backup stores it again."""
+    return {each.key: each.size_bytes for each in store.ls(prefix) if not each.is_archived}
 
 
 def choose_stored_tool(
@@ -180,12 +181,15 @@ def choose_stored_tool(
 def find_stored_tool(store: ObjectStore, version: str, architecture: str) -> ToolManifest | None:
     """Read the plain manifest of a tool, which proves no origin; None if there is none.
 
-    Raise Corrupt if its size is wrong.
+    Raise Corrupt if its size is wrong. An archived tool counts as none.
     """
-    sizes = list_object_sizes(store, format_tools_prefix(version))
+    listing = store.ls(format_tools_prefix(version))
+    sizes = {each.key: each.size_bytes for each in listing if not each.is_archived}
     if not (key := find_tool_key(sizes, version, architecture)):
         return None
     tool = parse_tool_manifest(read_small_object(store, key), key)
+    if any(each.key == tool.key and each.is_archived for each in listing):
+        return None
     if (found := sizes.get(tool.key)) != tool.stored_bytes:
         raise Corrupt(f"{tool.key} should have {tool.stored_bytes} bytes, found {found or 'nothing'}")
     return tool

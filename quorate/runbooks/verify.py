@@ -101,9 +101,13 @@ def build_verify_request(
 def find_due_verifications(
     index: BackupIndex, within_s: float, doubted: Mapping[str, str], now: datetime
 ) -> DueVerifications:
-    """Choose what to verify. Untrusted snapshots are not fetched: they do not count, sound or not."""
+    """Choose what to verify. Untrusted snapshots are not fetched: they do not count, sound or not.
+
+    Archived ones cannot be fetched.
+    """
     limit = now - timedelta(seconds=within_s)
-    ages = [(get_verification_time(index, each), each.id) for each in index.manifests if each.id not in doubted]
+    readable = (each for each in index.manifests if not index.standing(each).archived)
+    ages = [(get_verification_time(index, each), each.id) for each in readable if each.id not in doubted]
     old = [id_ for at, id_ in sorted(ages) if at <= limit]
     why = tuple(f"{id_} was not verified: {reason}" for id_, reason in sorted(doubted.items(), reverse=True))
     marks = [

@@ -59,15 +59,16 @@ class S3Traffic:
 
     faults: FaultRule = lambda asked: None
     asked: list[S3Request] = field(default_factory=list)
+    answered_bytes: dict[int, int] = field(default_factory=dict)  # by the `id` of a request that the server answered
     lock: threading.Lock = field(default_factory=threading.Lock)
 
-    def judge(self, verb: str, target: str, headers: Mapping[str, str]) -> Fault:
+    def judge(self, verb: str, target: str, headers: Mapping[str, str]) -> tuple[S3Request, Fault]:
         parts = urlsplit(target)
         with self.lock:
             asked = S3Request(verb, parts.path, parts.query, headers=headers)
             asked = replace(asked, number=1 + sum(each.kind == asked.kind for each in self.asked))
             self.asked.append(asked)
-        return self.faults(asked) or Fault()
+        return asked, self.faults(asked) or Fault()
 
 
 def drop_young_objects(listing: bytes, since: float) -> bytes:
@@ -85,7 +86,7 @@ class FaultHandler(BaseHTTPRequestHandler):
 
     def pass_on(self) -> None:
         body = self.rfile.read(int(self.headers.get("content-length", 0)))
-        fault = self.traffic.judge(
+        asked, fault = self.traffic.judge(
             self.command, self.path, {name.lower(): value for name, value in self.headers.items()}
         )
         time.sleep(fault.slow_s)
@@ -103,6 +104,7 @@ class FaultHandler(BaseHTTPRequestHandler):
         if fault.spoil and body:
             body = body[:-1] + bytes([body[-1] ^ 1])
         status, headers, answer = self.asked_behind(body)
+        self.traffic.answered_bytes[id(asked)] = len(answer)
         if fault.unlisted_s and b"<List" in answer[:100]:
             answer = drop_young_objects(answer, time.time() - fault.unlisted_s)
         if fault.unheard:

@@ -189,12 +189,18 @@ def to_listing_row(each: StoredObject) -> tuple[str, int, str]:
 
 
 def encode_listing(listing: Iterable[StoredObject]) -> str:
-    return json.dumps([to_listing_row(each) for each in listing], separators=(",", ":"))
+    """Encode a row for each object. That of an archived one has a fourth field."""
+    return json.dumps(
+        [(*to_listing_row(each), *[True] * each.is_archived) for each in listing], separators=(",", ":")
+    )
 
 
 def decode_listing(text: str) -> tuple[StoredObject, ...]:
     try:
-        return tuple(StoredObject(key, size_bytes, etag) for key, size_bytes, etag in json.loads(text))
+        return tuple(
+            StoredObject(key, size_bytes, etag, is_archived=bool(rest))
+            for key, size_bytes, etag, *rest in json.loads(text)
+        )
     except (ValueError, TypeError):
         return ()
 

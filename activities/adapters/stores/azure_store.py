@@ -28,6 +28,7 @@ from quorate.ports import StoredObject
 BLOCK_BYTES = 5 << 20  # an object may have 50,000 blocks
 REMOVERS = 8
 MARK_METADATA = "quorate_put"  # object metadata with the id of a put
+ARCHIVE_TIER = "Archive"  # an object keeps it until it is back
 BLOCKS_ID = "uncommitted-blocks"  # Azure has no id for an upload
 BEFORE_ANY_OBJECT = datetime(2000, 1, 1, tzinfo=UTC)
 LOCK_MODES: dict[LockMode, str] = {"compliance": "Locked", "governance": "Unlocked"}
@@ -108,7 +109,12 @@ class AzureStore:
 
     def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
         rows = self._list_rows(prefix, skip=skip)
-        objects = (StoredObject(self._parse_key(row.name), row.size, row.etag or "") for row in rows)
+        objects = (
+            StoredObject(
+                self._parse_key(row.name), row.size, row.etag or "", is_archived=row.blob_tier == ARCHIVE_TIER
+            )
+            for row in rows
+        )
         return tuple(sorted(objects, key=lambda stored: stored.key))
 
     def list_unfinished_uploads(self, prefix: str) -> tuple[IncompleteUpload, ...]:

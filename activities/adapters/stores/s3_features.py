@@ -28,6 +28,7 @@ class StoreFeatures:
     create_only: bool = True
     crc32: bool = True
     tried: bool = False
+    has_archive: bool = False  # a listing has shown an archived object
     versions_refused_until: float = 0.0  # on the monotonic clock
 
     def asked(self, ask: Callable[[], T]) -> T:

@@ -15,6 +15,12 @@ class ListingKind:
 
 OBJECT_LISTING = ListingKind("list_objects_v2", ("Contents",))
 VERSION_LISTING = ListingKind("list_object_versions", ("Versions", "DeleteMarkers"))  # these lack Size
+ARCHIVE_CLASSES = frozenset({"GLACIER", "DEEP_ARCHIVE"})  # GLACIER_IR can be read at once
+
+
+def is_archived(row: Mapping[str, Any]) -> bool:
+    """Tell whether a listed object is in an archive, and has no restored copy."""
+    return row.get("StorageClass") in ARCHIVE_CLASSES and not row.get("RestoreStatus", {}).get("RestoreExpiryDate")
 
 
 def list_rows(client: Any, kind: ListingKind, where: Mapping[str, Any], skip: str) -> Iterator[Any]:

@@ -14,7 +14,7 @@ from botocore import exceptions as boto
 from activities.adapters.stores.part_reader import PartReader
 from activities.adapters.stores.s3_errors import get_error_code, get_error_kind, map_s3_errors
 from activities.adapters.stores.s3_features import StoreFeatures
-from activities.adapters.stores.s3_listing import OBJECT_LISTING, VERSION_LISTING, ListingKind, list_rows
+from activities.adapters.stores.s3_listing import OBJECT_LISTING, VERSION_LISTING, ListingKind, is_archived, list_rows
 from activities.adapters.stores.s3_upload import PartUpload
 from activities.adapters.stores.slow_link import resume_download
 from quorate.advice import Advice
@@ -141,9 +141,27 @@ class S3Store:
 
     def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
         with self._map_errors(f"ls {self._url(prefix)}"):
-            rows = self._list_rows(OBJECT_LISTING, prefix, skip)
-            found = [StoredObject(self._relative(row["Key"]), row["Size"], row.get("ETag", "")) for row in rows]
+            knew_of_archive = self.abilities.has_archive
+            found = self._list_objects(prefix, skip, with_restores=knew_of_archive)
+            if not knew_of_archive and any(each.is_archived for each in found):
+                self.abilities.has_archive = True
+                found = self._list_objects(prefix, skip, with_restores=True)
         return tuple(sorted((each for each in found if each.key != CANARY_KEY), key=lambda stored: stored.key))
+
+    def _list_objects(self, prefix: str, skip: str, *, with_restores: bool) -> list[StoredObject]:
+        """List objects. Only a store with an archive is asked for restored copies, since others may refuse that."""
+        options = {"OptionalObjectAttributes": ["RestoreStatus"]} if with_restores else {}
+        try:
+            return [
+                StoredObject(
+                    self._relative(row["Key"]), row["Size"], row.get("ETag", ""), is_archived=is_archived(row)
+                )
+                for row in self._list_rows(OBJECT_LISTING, prefix, skip, **options)
+            ]
+        except boto.ClientError as error:
+            if not with_restores or get_error_kind(error) is not Denied:
+                raise
+            return self._list_objects(prefix, skip, with_restores=False)
 
     def list_unfinished_uploads(self, prefix: str) -> tuple[IncompleteUpload, ...]:
         """List uploads that a killed worker could not abort.
@@ -285,8 +303,8 @@ class S3Store:
             with self._map_errors(f"bucket {self.settings.bucket}"):
                 self.client.list_objects_v2(**self._bucket(), Prefix=self._key(""), MaxKeys=1)
 
-    def _list_rows(self, kind: ListingKind, prefix: str, skip: str = "") -> Iterator[Any]:
-        where = {**self._bucket(), "Prefix": self._key(prefix)}
+    def _list_rows(self, kind: ListingKind, prefix: str, skip: str = "", **options: Any) -> Iterator[Any]:
+        where = {**self._bucket(), "Prefix": self._key(prefix), **options}
         return list_rows(self.client, kind, where, skip and self._key(skip))
 
     def _put_parts(self, key: str, mark: str, first: bytearray, cutter: PartReader, tick: Heartbeat) -> int:
