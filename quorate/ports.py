@@ -215,7 +215,14 @@ class EtcdClient(Protocol):
 
     def snapshot(self) -> Iterator[bytes]: ...
 
-    def hash_kv(self, revision: int) -> HashKV: ...
+    def hash_kv(self, revision: int) -> HashKV:
+        """Make the member hash all of its data. It serves no client meanwhile."""
+
+    def recall_hash(self, revision: int) -> HashKV | None:
+        """Return the hash that the member noted when it compacted to this revision. It never reads its data.
+
+        None if it has forgotten that compaction, or has not begun a later one.
+        """
 
     def count(self, prefix: str, revision: int = 0) -> int: ...
 

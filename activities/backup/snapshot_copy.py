@@ -10,7 +10,8 @@ from functools import cache
 
 from temporalio import activity
 
-from activities.backup.snapshot_upload import CHUNKS_AHEAD, lock_objects
+from activities.backup.snapshot_read_back import CHUNKS_AHEAD
+from activities.backup.snapshot_upload import lock_objects
 from activities.backup.tool_upload import write_tool_manifests
 from activities.backup.upload_cleanup import clean_up_uploads
 from activities.engine.services import Services

@@ -1,25 +1,23 @@
-"""Upload a snapshot and read it back: without a temporary file, and with a few megabytes of memory at any size.
+"""Upload a snapshot, read it back and publish its manifest.
 
-To read back means to decrypt, to decompress and to check every page. Only that finds a typing error in a recipient,
-a damaged page, or a store that returns other bytes. Object Lock is set after the manifest, because half a backup
+Object Lock is set after the manifest, because half a backup
 under a compliance lock could not be removed for weeks.
 """
 
 from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, wait
-from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
-from functools import partial
 
 from temporalio import activity
 
 from activities.attempt import AttemptThreads, show_transfer
 from activities.backup.image_program_upload import keep_sandbox_programs
+from activities.backup.member_comparison import MemberComparison
 from activities.backup.member_stream import open_member_stream
 from activities.backup.node_facts import NodeFactsReader
-from activities.backup.revision_measurement import RevisionMeasurement
-from activities.backup.stream_check import StreamCheck
+from activities.backup.snapshot_examination import SnapshotExamination
+from activities.backup.snapshot_read_back import CHUNKS_AHEAD, read_back_snapshot
 from activities.backup.throttle import find_defragmenting, note_unwatched_disk, read_disks
 from activities.backup.tool_upload import RestoreToolUpload
 from activities.backup.upload_cleanup import clean_up_uploads
@@ -29,9 +27,7 @@ from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.engine.step_tracker import StepTracker, track_nothing
 from activities.streams.checksums import StreamChecksum, drain_stream
-from activities.streams.compression import ZSTD_LEVEL, compress_zstd, decompress_zstd
-from activities.streams.encryption import decrypt_stream
-from activities.streams.page_walk import PageWalk, read_page_uses
+from activities.streams.compression import ZSTD_LEVEL, compress_zstd
 from activities.streams.pipeline import (
     StreamFilter,
     prefetch_chunks,
@@ -52,8 +48,7 @@ from quorate.backup.catalogue import (
 from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.member_choice import choose_backup_member, choose_least_damaged_member, list_member_problems
 from quorate.converge import Heartbeat
-from quorate.database.page_reader import decode_page_usage, encode_page_usage
-from quorate.errors import AlreadyThere, Corrupt, Failed, NoAnswer, QuorateError, Refusal, Unreachable
+from quorate.errors import AlreadyThere, Failed, NoAnswer, QuorateError, Refusal, Unreachable
 from quorate.etcd.hash_comparison import order_hash_requests
 from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.inventory.backup_policy import Lock
@@ -64,6 +59,7 @@ from quorate.runbooks.backup import (
     BackupSource,
     BackupStepInput,
     ReadBackResult,
+    SnapshotMeasurements,
     StreamedSnapshot,
     build_backup_result,
     build_manifest,
@@ -72,7 +68,6 @@ from quorate.runbooks.backup import (
 from quorate.runbooks.backup_quorum_check import explain_failed_reads, require_timely_answer
 from quorate.runbooks.backup_shrink_check import BackupBaseline, find_backup_baseline
 
-CHUNKS_AHEAD = 1  # buffered chunk between the threads that read, check and compress; a second one gains nothing
 RATE_SAMPLE_S, RATE_SAMPLE_BYTES = 1.0, 4 << 20
 LISTING_S = 1.0
 LOOK_AGAIN_S = 0.5
@@ -308,10 +303,11 @@ class SnapshotActivities:
         where = format_snapshot_directory(
             request.cluster, choice.cluster_id, datetime.fromtimestamp(started, UTC), floor
         )
-        passing = StreamCheck(floor)
+        examination, written = SnapshotExamination(floor), StreamChecksum()
         with (
             prefetch_chunks(chunks(), CHUNKS_AHEAD, tick) as sent,
-            prefetch_chunks(passing.examined(sent), CHUNKS_AHEAD, tick) as pieces,
+            prefetch_chunks(examination.check_bytes(sent), CHUNKS_AHEAD, tick) as checked,
+            prefetch_chunks(examination.check_pages(checked), CHUNKS_AHEAD, tick) as pieces,
         ):
             others = clean_up_uploads(  # while the member begins to send
                 store, place, f"{request.cluster}/{choice.cluster_id}/", self.uploads, self.services.clock.time()
@@ -319,11 +315,11 @@ class SnapshotActivities:
             try:
                 with self.uploads.storing(place, join_key(where, name)):
                     stored = store.put(
-                        join_key(where, name), passing.out(sealed(self.copy_compressed(compress_zstd(pieces)))), tick
+                        join_key(where, name), written.of(sealed(self.copy_compressed(compress_zstd(pieces)))), tick
                     )
             except AlreadyThere as error:
                 raise Failed(f"{error}: another attempt started in the same second") from error
-        facts = passing.known()
+        facts, counted = examination.check.facts(), examination.count_keys()
         return StreamedSnapshot(
             directory=where,
             key=stored.key,
@@ -332,12 +328,14 @@ class SnapshotActivities:
             sha256=facts.sha256,
             db_sha256=facts.db_sha256,
             stored_bytes=stored.size_bytes,
-            stored_sha256=passing.stored.sha256,
+            stored_sha256=written.sha256,
             level=ZSTD_LEVEL,
             started=started,
-            keys={},
-            findings=others,
-            uses=encode_page_usage(passing.uses),
+            keys=counted.keys,
+            hash_kv=counted.hash_kv,
+            live=counted.live,
+            findings=(*others, *counted.findings),
+            walked=examination.walked,
             unchecked=stored.unchecked,
         )
 
@@ -351,45 +349,14 @@ class SnapshotActivities:
         return ENCRYPTED_SNAPSHOT_FILE, lambda chunks: self.services.cipher.encrypted(chunks, recipients)
 
     def _proof(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> ReadBackResult:
-        """Read back in one thread while the members compute their hashes, which costs this machine nothing."""
-        put = get_streamed(task)
-        if put.keys:  # a daemon of 0.4.0 has measured them with the stream
-            return self._read_back(task, ticket, tick)
-        measure = partial(RevisionMeasurement(self.services).of, task, ticket, put, tick)
-        found, measured = run_both(lambda: self._read_back(task, ticket, tick), measure)
-        return replace(found, measured=measured if measured.keys else measure())  # the source may be back by now
+        """Read back in one thread, and compare the members in another."""
+        comparison = MemberComparison(self.services, task, get_choice(task), get_streamed(task), ticket, tick)
+        found, agreement = run_both(lambda: self._read_back(task, ticket, tick), comparison.compare_members)
+        return replace(found, measured=SnapshotMeasurements(findings=agreement.findings, notes=agreement.notes))
 
     def _read_back(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> ReadBackResult:
-        wanted, request = get_streamed(task), task.request
-        stored, sent = StreamChecksum(), StreamChecksum()
-        store = self.services.stores.at(request.store, ticket)
-        if request.recipients and not request.identities:
-            with prefetch_chunks(self._download(task, store), CHUNKS_AHEAD, tick) as chunks:
-                drain_stream(stored.of(chunks))
-            return require_same_bytes(
-                ReadBackResult(wanted.size_bytes, wanted.sha256, stored.sha256, decrypted=False), wanted
-            )
-        walking = PageWalk(decode_page_usage(wanted.uses) or self._uses(task, store, tick))
-        with self._clear(task, store, stored, sent, tick) as pieces:
-            drain_stream(walking.of(pieces))
-        found = require_same_bytes(ReadBackResult(sent.size_bytes, sent.sha256, stored.sha256), wanted)
-        return replace(found, walked=walking.walked())
-
-    @contextmanager
-    def _clear(
-        self, task: BackupStepInput, store: ObjectStore, stored: StreamChecksum, sent: StreamChecksum, tick: Heartbeat
-    ) -> Iterator[Iterator[bytes]]:
-        """Fetch, decrypt and decompress the object, in threads with about equal work."""
-        request, key = task.request, get_streamed(task).key
-        with prefetch_chunks(self._download(task, store), CHUNKS_AHEAD, tick) as chunks:
-            clear = decrypt_stream(
-                self.services.cipher, stored.of(chunks), request.recipients, request.identities, key
-            )
-            with (
-                prefetch_chunks(decompress_zstd(clear, key), CHUNKS_AHEAD, tick) as whole,
-                prefetch_chunks(sent.of(whole), CHUNKS_AHEAD, tick) as pieces,
-            ):
-                yield pieces
+        download = self._download(task, self.services.stores.at(task.request.store, ticket))
+        return read_back_snapshot(download, get_streamed(task), task.request, self.services.cipher, tick)
 
     def _download(self, task: BackupStepInput, store: ObjectStore) -> Iterator[bytes]:
         """Read the stored snapshot. If it is large enough to show the rate of the store, note that."""
@@ -398,14 +365,6 @@ class SnapshotActivities:
         elapsed_s = self.services.clock.monotonic() - began
         if self.link_surveyor and elapsed_s >= RATE_SAMPLE_S and put.stored_bytes >= RATE_SAMPLE_BYTES:
             self.services.links.note_rate((task.request.store.place,), put.stored_bytes / elapsed_s)
-
-    def _uses(self, task: BackupStepInput, store: ObjectStore, tick: Heartbeat) -> bytes:
-        """Read the snapshot again to learn how its pages are used.
-
-        There were too many to be passed on by the previous step.
-        """
-        with self._clear(task, store, StreamChecksum(), StreamChecksum(), tick) as pieces:
-            return read_page_uses(pieces, get_streamed(task).revision)
 
     def _publish(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> BackupResult:
         made = sign_manifest(build_manifest(task), self.signing)
@@ -432,20 +391,6 @@ def lock_objects(store: ObjectStore, lock: Lock, made: Manifest) -> tuple[str, .
     except QuorateError as error:
         return (f"it was not locked: {error}",)
     return ()
-
-
-def require_same_bytes(found: ReadBackResult, wanted: StreamedSnapshot) -> ReadBackResult:
-    if (found.size_bytes, found.sha256, found.stored_sha256) != (
-        wanted.size_bytes,
-        wanted.sha256,
-        wanted.stored_sha256,
-    ):
-        raise Corrupt(
-            f"the store returned other data than was written to {wanted.key}: {found.size_bytes} bytes with "
-            f"sha256 {found.sha256[:12]}…, etcd sent {wanted.size_bytes} with {wanted.sha256[:12]}…; no "
-            "manifest was written"
-        )
-    return found
 
 
 def build_choice(

@@ -1,45 +1,14 @@
-"""Check a snapshot while it is uploaded, and that the member's leader does not change."""
+"""Check that the member's leader does not change while it sends a snapshot."""
 
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from collections.abc import Iterator
 
 from activities.cluster.queries import try_asking
-from activities.streams.checksums import StreamChecksum
 from activities.streams.pipeline import StreamGuards
-from quorate.database.snapshot_check import SnapshotCheck, SnapshotProperties
-from quorate.errors import Corrupt, NoAnswer, Unreachable
+from quorate.errors import NoAnswer, Unreachable
 from quorate.etcd.members import EtcdStatus
 from quorate.ports import EtcdClient
 
 STEADY_S = 1.0  # interval between two checks of the leader
-
-
-@dataclass(slots=True)
-class StreamCheck:
-    """Collects the properties of a snapshot. It holds back the last byte unless the snapshot is sound."""
-
-    floor: int
-    stored: StreamChecksum = field(default_factory=StreamChecksum)
-    facts: SnapshotProperties | None = None
-    uses: bytes = b""
-
-    def examined(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
-        examination = SnapshotCheck(self.floor)
-        for piece in pieces:
-            examination.feed(piece)
-            yield piece
-        self.facts, self.uses = examination.facts(), examination.uses
-        if self.facts.revision < self.floor:
-            raise Corrupt(
-                f"the snapshot is older than revision {self.floor}, which the member had before it started to send"
-            )
-
-    def out(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
-        return self.stored.of(chunks)
-
-    def known(self) -> SnapshotProperties:
-        assert self.facts is not None, "asked before the last byte"
-        return self.facts
 
 
 def require_steady_leader(

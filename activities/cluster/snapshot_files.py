@@ -19,14 +19,13 @@ from typing import IO, Any
 import zstandard
 
 from activities.continuous.fold_file import open_file_copy
-from activities.streams.checksums import drain_stream
 from activities.streams.compression import decompress_zstd
-from activities.streams.page_walk import PageWalk
 from quorate.advice import Advice, advise
 from quorate.backup.snapshot_file import FileLocation, SnapshotFile
 from quorate.converge import Heartbeat
 from quorate.database.bbolt import read_meta_page
 from quorate.database.last_revision import ReadAt
+from quorate.database.page_check import PageCheck
 from quorate.database.snapshot_check import PIECE_BYTES, TRAILER_BYTES, SnapshotCheck, join_blobs
 from quorate.errors import BadInput, CommandFailed, Corrupt
 from quorate.etcd.snapshot_origin import read_snapshot_origin
@@ -152,15 +151,15 @@ def name_damaged_file(location: FileLocation) -> Iterator[None]:
 
 def check_snapshot_file(opened: OpenedFile, tick: Heartbeat) -> SnapshotFile:
     """Check the checksum and the pages, and read what the snapshot tells. Corrupt names the defect."""
-    examination = SnapshotCheck()
+    examination, pages = SnapshotCheck(), PageCheck()
     with name_damaged_file(opened.location):
         require_whole_length(opened)
         for piece in opened.read_chunks():
             examination.feed(piece)
+            pages.feed(piece)
             tick(f"{examination.size_bytes} bytes read")
-        facts, walk = examination.facts(), PageWalk(examination.uses)
-        drain_stream(walk.of(opened.read_chunks()))
-        walk.walked()
+        facts = examination.facts()
+        pages.end(examination.usage)
         origin = read_snapshot_origin(opened.read)
     return SnapshotFile(
         location=opened.location,

@@ -9,8 +9,7 @@ from typing import NoReturn
 from activities.continuous.change_log import ChangeLog
 from activities.continuous.fold import Fold, check_fold_room, open_fold
 from activities.streams.checksums import check_before_last, drain_stream
-from activities.streams.page_walk import PageWalk
-from activities.streams.snapshot_reader import feed_examination, read_snapshot
+from activities.streams.snapshot_reader import check_pages, feed_examination, read_snapshot
 from quorate.backup.catalogue import Manifest
 from quorate.backup.signers import TrustedSigners
 from quorate.continuous.changes import Moment
@@ -38,7 +37,6 @@ class FoldedSnapshot:
     def __init__(self, backup: Manifest, fold: Fold) -> None:
         self._backup, self._fold = backup, fold
         self._manifest: Manifest | None = None
-        self._page_uses = b""
         self.size_bytes = fold.size_bytes  # known without a reading
 
     @property
@@ -61,18 +59,16 @@ class FoldedSnapshot:
 
     def check_pages(self) -> None:
         """Check every page and record, as the verification of a backup does."""
-        if self._manifest is None:
-            drain_stream(self.read_chunks())
-        walk = PageWalk(self._page_uses)
-        drain_stream(walk.of(self._fold.read_chunks()))
-        walk.walked()
+        examination = SnapshotCheck(self._fold.revision)
+        pages = check_pages(feed_examination(self._fold.read_database(), examination))
+        self._note_properties(examination)
+        pages.end(examination.usage)
 
     def _note_properties(self, examination: SnapshotCheck) -> None:
         examination.feed(examination.compute_trailer())
         found = examination.facts()
         if found.revision != self._fold.revision:
             raise Corrupt(f"the folded snapshot has revision {found.revision}, not {self._fold.revision}")
-        self._page_uses = examination.uses
         self._manifest = self._backup.model_copy(
             update={
                 "revision": found.revision,

@@ -15,10 +15,9 @@ from activities.drill.sandbox_programs import SandboxPrograms, refuse_damaged_pr
 from activities.engine.audited import AuditedStores
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
-from activities.streams.checksums import drain_stream
 from activities.streams.node_upload import FileSource, send_file, send_restore_tool
-from activities.streams.page_walk import PageWalk
 from activities.streams.pipeline import RateLimit
+from activities.streams.snapshot_reader import check_pages, feed_examination
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, ManifestContent, parse_manifest, read_small_object
 from quorate.backup.image_programs import ETCD, RESTORE_TOOL
@@ -300,26 +299,20 @@ class SandboxActivities:
         if manifest.content is None:
             return BackupComparison(note="the manifest has no content digest: only HashKV was compared")
         command = Command(("cat", "--", trial.db), prints_much=True)
-        examination = SnapshotCheck(manifest.revision)
+        examination, found = SnapshotCheck(manifest.revision), list[DatabaseContent]()
 
-        def examined(chunks: Iterator[bytes]) -> str:
-            for piece in join_blobs(append_sha256(report_progress(chunks, tick))):
-                examination.feed(piece)
-            return f"revision {examination.facts().revision}"
-
-        def walked(chunks: Iterator[bytes]) -> str:
-            drain_stream(walking.of(join_blobs(append_sha256(report_progress(chunks, tick)))))
-            return walking.walked().content.digest
+        def read_content(chunks: Iterator[bytes]) -> str:
+            pieces = join_blobs(append_sha256(report_progress(chunks, tick)))
+            pages = check_pages(feed_examination(pieces, examination))
+            examination.facts()
+            found.append(pages.end(examination.usage).content)
+            return found[0].digest
 
         try:
-            self.services.hosts.process_output(task.request.node, command, ticket, examined)
-            walking = PageWalk(examination.uses)
-            digest = self.services.hosts.process_output(task.request.node, command, ticket, walked)
+            digest = self.services.hosts.process_output(task.request.node, command, ticket, read_content)
         except Corrupt as error:
             return BackupComparison(differs=f"the restored data is damaged: {error}")
-        return BackupComparison(
-            compare_content(walking.walked().content, manifest.content), facts={"content": digest}
-        )
+        return BackupComparison(compare_content(found[0], manifest.content), facts={"content": digest})
 
     def _start(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> BackupComparison:
         manifest, trial = self._manifest(task, ticket), task.request.trial

@@ -179,6 +179,9 @@ class AuditedEtcd:
     def hash_kv(self, revision: int) -> HashKV:
         return self.writer.record_call(("etcd", "hashkv", str(revision)), lambda: self.etcd.hash_kv(revision))
 
+    def recall_hash(self, revision: int) -> HashKV | None:
+        return self.etcd.recall_hash(revision)
+
     def count(self, prefix: str, revision: int = 0) -> int:
         return self.etcd.count(prefix, revision)
 

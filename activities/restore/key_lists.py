@@ -11,7 +11,6 @@ from dataclasses import dataclass, replace
 from temporalio import activity
 
 from activities.attempt import get_attempt
-from activities.backup.key_counts import choose_page_keys
 from activities.cluster.queries import ask_all, try_asking
 from activities.continuous.change_log import open_change_log
 from activities.engine.services import Services
@@ -29,6 +28,7 @@ from quorate.etcd.data_loss import LossAccount, account_loss
 from quorate.etcd.key_differences import (
     KEYS_MAX,
     LISTED_KEY_BYTES,
+    PAGE_KEYS,
     KeyDifference,
     KeyRecord,
     compare_keys,
@@ -42,6 +42,7 @@ from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.ports import EtcdClient, ObjectStore
 from quorate.remote.command import Ticket
 
+PAGE_BYTES = 16 << 20  # approximate size of the values that a member holds in memory for one page
 PAGES_MAX = 50
 LIST_S, LOG_S = 20.0, 15.0
 STOPPED_BEFORE = "etcd was stopped before the restore"
@@ -183,3 +184,8 @@ class KeyListActivities:
 def build_list_key(task: ClusterStepInput) -> str:
     suffix = ".age" if task.snapshot.recipients else ""
     return f"{get_record_directory(task.cluster, task.operation)}/{KEYS_FILE}{suffix}"
+
+
+def choose_page_keys(keys: int, size_bytes: int) -> int:
+    """Choose the page size by the memory that a member can spare."""
+    return max(16, min(PAGE_KEYS, PAGE_BYTES * keys // max(1, size_bytes)))

@@ -5,10 +5,9 @@ from collections.abc import Iterator
 from activities.streams.checksums import check_before_last, drain_stream, verify_sha256
 from activities.streams.compression import decompress_zstd
 from activities.streams.encryption import decrypt_stream
-from activities.streams.page_walk import PageWalk
 from quorate.backup.catalogue import Manifest, ManifestContent
-from quorate.database.content_digest import DatabaseContent
-from quorate.database.page_check import PageCheckResult
+from quorate.database.content_digest import OTHER_PREFIXES, DatabaseContent
+from quorate.database.page_check import PageCheck, PageCheckResult
 from quorate.database.snapshot_check import SnapshotCheck, SnapshotProperties, join_blobs
 from quorate.errors import Corrupt
 from quorate.ports import Cipher, ObjectStore
@@ -40,30 +39,37 @@ def feed_examination(pieces: Iterator[bytes], examination: SnapshotCheck) -> Ite
         yield piece
 
 
-def verify_snapshot(store: ObjectStore, cipher: Cipher, manifest: Manifest, identities: tuple[str, ...]) -> None:
-    """Verify the snapshot. Corrupt if it differs from the manifest, or if a used page or the content is damaged.
+def check_pages(pieces: Iterator[bytes]) -> PageCheck:
+    """Feed all pieces. The result is known once the examination of the same pieces says which pages are in use."""
+    pages = PageCheck()
+    for piece in pieces:
+        pages.feed(piece)
+    return pages
 
-    It is read twice if the manifest lists its contents: which pages are in use is known only at the end.
-    """
+
+def verify_snapshot(store: ObjectStore, cipher: Cipher, manifest: Manifest, identities: tuple[str, ...]) -> None:
+    """Verify the snapshot. Corrupt if it differs from the manifest, or if a used page or the content is damaged."""
     examination = SnapshotCheck(manifest.revision)
-    drain_stream(read_snapshot(store, cipher, manifest, identities, examination))
-    if manifest.content:
-        walking = PageWalk(examination.uses)
-        drain_stream(walking.of(read_snapshot(store, cipher, manifest, identities)))
-        walked = walking.walked()
-        check_content(walked.content, manifest.content, manifest.id)
-        check_pages(walked, manifest)
+    pieces = read_snapshot(store, cipher, manifest, identities, examination)
+    if not manifest.content:
+        drain_stream(pieces)
+        return
+    walked = check_pages(pieces).end(examination.usage)
+    check_content(walked.content, manifest.content, manifest.id)
+    check_page_counts(walked, manifest)
 
 
 def check_content(found: DatabaseContent, wanted: ManifestContent, snapshot: str) -> None:
-    if (found.digest, found.records, found.prefixes) != (wanted.digest, wanted.records, wanted.prefixes):
+    """Compare the content. Which of very many prefixes are listed can depend on the release that counted them."""
+    is_listed_alike = found.prefixes == wanted.prefixes or OTHER_PREFIXES in wanted.prefixes
+    if (found.digest, found.records) != (wanted.digest, wanted.records) or not is_listed_alike:
         raise Corrupt(
             f"{snapshot} has {found.records} records with the content digest {found.digest[:12]}…, but its "
             f"manifest says {wanted.records} with {wanted.digest[:12]}…"
         )
 
 
-def check_pages(found: PageCheckResult, manifest: Manifest) -> None:
+def check_page_counts(found: PageCheckResult, manifest: Manifest) -> None:
     seen = (found.used, found.free, found.torn)
     if manifest.pages and seen != (wanted := (manifest.pages.used, manifest.pages.free, manifest.pages.torn)):
         raise Corrupt(f"{manifest.id} has {seen} pages in use, free and damaged, but its manifest says {wanted}")

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 
 from quorate.backup.pod_sources import PodSource, list_pod_sources
+from quorate.etcd.hash_comparison import get_scan_limit_bytes
 from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.inventory.backup_policy import UNENCRYPTED_CONSENT, Lock
 from quorate.inventory.distribution_files import locate_files
@@ -65,7 +66,7 @@ class BackupRequest:
     shrink_percent: int = 100
     accepted: str = ""  # reason why it counts although the cluster has shrunk
     member: str = ""  # the member to use; "" chooses one
-    compare_bytes: int = 0  # up to this size of the database the members' data is compared
+    compare_bytes: int = 0  # up to this size of the database, the members hash their data to be compared
     lock: Lock | None = None
     copies: dict[str, Store] = field(default_factory=dict)  # by name
     when_sick: str = "refuse"  # or "degraded": take a backup even if no member is healthy
@@ -74,6 +75,7 @@ class BackupRequest:
     images: tuple[PodSource, ...] = ()  # pods whose programs the store keeps for the sandbox
     programs: str = ""  # a release of etcd on this machine; its restore tool is stored if no node has one
     is_required: bool = False  # an operation waits for it: it runs at full speed, and is not ended for the quota
+    compares_remembered: bool = False  # above `compare_bytes`, hashes that the members remember are compared
 
     @property
     def data_dir(self) -> str:
@@ -104,7 +106,8 @@ def build_backup_request(
         shrink_percent=policy.shrink_percent,
         accepted=accepted,
         member=member,
-        compare_bytes=policy.compare_mib << 20,
+        compare_bytes=get_scan_limit_bytes(policy.compare_mib),
+        compares_remembered=policy.compare_mib is None,
         lock=policy.lock,
         when_sick=policy.when_sick,
         copies={name: inventory.stores[name] for name in policy.copies},

@@ -10,6 +10,8 @@ from quorate.errors import Corrupt
 BBOLT_MAGIC = 0xED0CDAED
 PAGE_SIZES = frozenset(1 << n for n in range(10, 17))
 DB_BYTES_MAX = 1 << 40  # far above etcd's recommended 8 GiB; a damaged header must not make Quorate reserve memory
+RUN_BYTES_MAX = 1 << 28  # of one page with its overflow, for the same reason
+META_PAGES = 2
 HEADER_BYTES = ELEMENT_BYTES = 16
 BRANCH_PAGE, LEAF_PAGE, FREELIST_PAGE = 1, 2, 0x10
 BUCKET_FLAG = 1

@@ -1,32 +1,31 @@
-"""Check every page of a database while it is streamed, once it is known which pages are in use.
+"""Check every page of a database while it is streamed.
 
-A damaged page that is in use means a damaged database. A free page may contain anything, even half of what a later
-transaction wrote while the file was sent: it is only counted.
+Which pages are in use is known only at the end of the stream. So every page that has a header is checked, and the
+results of the free ones are dropped at the end. A damaged page that is in use means a damaged database. A free page
+may contain anything, even half of what a later transaction wrote while the file was sent: it is only counted.
 """
 
+import struct
+from array import array
 from dataclasses import dataclass
+from itertools import compress, count
 
 from quorate.database.bbolt import (
     BRANCH_PAGE,
-    BUCKET_FLAG,
-    BUCKET_HEADER,
-    ELEMENT_BYTES,
     FREELIST_PAGE,
-    HEADER_BYTES,
-    LEAF_ELEMENT,
     LEAF_PAGE,
+    META_PAGES,
     PAGE_HEADER,
+    RUN_BYTES_MAX,
     MetaPage,
     is_page_torn,
-    read_element_table,
     read_meta_page,
     read_page_keys,
 )
-from quorate.database.content_digest import ContentTally, DatabaseContent
-from quorate.database.page_reader import PAGE_ABOVE, PAGE_OTHER, PAGE_RECORDS, PAGE_UNUSED
+from quorate.database.content_digest import DatabaseContent
+from quorate.database.page_reader import PAGE_ABOVE, PageUsage
+from quorate.database.record_table import RecordTable
 from quorate.errors import Corrupt
-
-META_PAGES = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,111 +39,97 @@ class PageCheckResult:
 
 
 class PageCheck:
-    """Checks pages that are fed in pieces, as to `PageReader`. `uses` is the result of that reader.
+    """Checks pages that are fed in pieces, as to `PageReader`. `records` has the records of all leaves."""
 
-    Raise Corrupt at the first damaged page that is in use.
-    """
-
-    def __init__(self, uses: bytes) -> None:
-        self._uses = uses
-        self._tally = ContentTally()
+    def __init__(self) -> None:
+        self.records = RecordTable()
         self._meta: MetaPage | None = None
-        self._number = self._used = self._torn = 0
-        self._held: list[memoryview] = []
-        self._held_bytes = self._wanted_bytes = 0
-        self._reserved_end = META_PAGES
+        self._fed_bytes = 0
+        self._flags, self._runs = array("H"), array("I")  # of each page; a run of 0 pages if it has no header
+        self._damage: dict[int, str] = {}
+        self._torn: list[int] = []
+        self._unfinished: list[tuple[int, int]] = []  # where those pages start and end that need further pieces
+        self._held: list[tuple[int, bytes]] = []  # their pieces, each with its offset
 
     def feed(self, piece: bytes) -> None:
-        """Check a piece; a page that is not complete yet is kept until the next piece."""
-        if self._meta is None:
-            self._meta = read_meta_page(piece)
-        begin, whole = 0, memoryview(piece)
-        while self._held and self._number < self._meta.pages:
-            lacking = self._wanted_bytes - self._held_bytes
-            self._hold(whole[begin : begin + lacking])
-            begin += lacking
-            if begin > len(piece):
-                return
-            data = b"".join(self._held)
-            self._held, self._held_bytes = [], 0
-            self._hold(memoryview(data)[self._check_pages(data, 0, self._meta) :])
-        if self._number < self._meta.pages:
-            self._hold(whole[self._check_pages(piece, begin, self._meta) :])
-
-    def _hold(self, data: memoryview) -> None:
-        """Keep the part of an unfinished page. Only such pages are copied, once they are complete."""
-        if data:
-            self._held.append(data)
-            self._held_bytes += len(data)
-
-    def end(self) -> PageCheckResult:
-        pages = self._meta.pages if self._meta else 0
-        if not pages or self._number != pages:
-            raise Corrupt(f"the database ends inside its page {self._number}")
-        return PageCheckResult(self._tally.content(), self._used, pages - self._used, self._torn)
-
-    def _check_pages(self, data: bytes, at: int, meta: MetaPage) -> int:
-        """Check every complete page from this offset on, and return the offset of the first incomplete one."""
-        self._wanted_bytes = meta.page_bytes
-        while self._number < meta.pages and at + meta.page_bytes <= len(data):
-            page, flags, count, overflow = PAGE_HEADER.unpack_from(data, at)
-            pages = 1
-            if self._uses[self._number] != PAGE_UNUSED:
-                if overflow or page != self._number:
-                    pages += self._alone(page, overflow)
-                if at + pages * meta.page_bytes > len(data):
-                    self._wanted_bytes = pages * meta.page_bytes
-                    break
-                self._look(flags, count, data, at, at + pages * meta.page_bytes)
-                self._used += pages
-            elif page == self._number and flags in {BRANCH_PAGE, LEAF_PAGE}:
-                self._torn += is_page_torn(flags, count, data, at, at + (overflow + 1) * meta.page_bytes)
+        if (meta := self._meta) is None:
+            meta = self._meta = read_meta_page(piece)
+        offset, self._fed_bytes = self._fed_bytes, self._fed_bytes + len(piece)
+        self._held.append((offset, piece))
+        self._finish_pages(meta)
+        page_bytes, first = meta.page_bytes, offset // meta.page_bytes
+        pages = max(0, min(len(piece) // page_bytes, meta.pages - first))
+        self._flags.frombytes(bytes(pages * self._flags.itemsize))
+        self._runs.frombytes(bytes(pages * self._runs.itemsize))
+        headers = struct.iter_unpack(
+            f"{PAGE_HEADER.format}{page_bytes - PAGE_HEADER.size}x", memoryview(piece)[: pages * page_bytes]
+        )
+        for number, (stated_number, flags, elements, overflow) in enumerate(headers, first):
+            if stated_number != number:
+                continue
+            self._flags[number], self._runs[number] = flags, min(overflow, meta.pages) + 1
+            if flags not in {LEAF_PAGE, BRANCH_PAGE}:
+                continue
+            start = (number - first) * page_bytes
+            end = start + (overflow + 1) * page_bytes
+            if end <= len(piece):
+                if self._check_page(number, flags, elements, piece, start, end):
+                    continue
+            elif end - start > RUN_BYTES_MAX:
+                self._damage[number] = f"it claims the {overflow} pages behind it"
             else:
-                self._used += self._is_reserved(flags, overflow, meta)
-            at += pages * meta.page_bytes
-            self._number += pages
-        return at
+                self._unfinished.append((offset + start, offset + end))
+            if is_page_torn(flags, elements, piece, start, end):
+                self._torn.append(number)
+        needed = self._unfinished[0][0] if self._unfinished else self._fed_bytes
+        self._held = [(at, held) for at, held in self._held if at + len(held) > needed]
 
-    def _is_reserved(self, flags: int, overflow: int, meta: MetaPage) -> bool:
-        """Whether the page is a meta page or part of the free list, which etcd does not store."""
-        if self._number == meta.freelist and flags == FREELIST_PAGE:
-            self._reserved_end = self._number + overflow + 1
-        return self._number < self._reserved_end
+    def end(self, usage: PageUsage) -> PageCheckResult:
+        """Raise Corrupt at the first damaged page that is in use."""
+        meta, uses = self._meta, usage.uses
+        if meta is None or len(self._runs) != meta.pages:
+            raise Corrupt(f"the database ends inside its page {len(self._runs)}")
+        taken = bytearray(uses)
+        for number in compress(count(), uses):
+            overflow, flags = self._runs[number] - 1, self._flags[number]
+            if overflow < 0:
+                raise build_damage_error(number, "its header has another page number")
+            if overflow:
+                if uses.count(0, number + 1, number + 1 + overflow) < overflow:
+                    why = f"it claims the {overflow} pages behind it, which are in use elsewhere"
+                    raise build_damage_error(number, why)
+                taken[number + 1 : number + 1 + overflow] = b"\1" * overflow
+            if flags != (BRANCH_PAGE if uses[number] == PAGE_ABOVE else LEAF_PAGE):
+                raise build_damage_error(number, f"its flags are {flags:#x}")
+            if number in self._damage:
+                raise build_damage_error(number, self._damage[number])
+        free = taken.count(0, META_PAGES)
+        if meta.freelist < meta.pages and self._flags[meta.freelist] == FREELIST_PAGE:  # etcd stores none
+            free -= taken.count(0, meta.freelist, meta.freelist + self._runs[meta.freelist])
+        torn = sum(not taken[number] for number in self._torn)
+        return PageCheckResult(self.records.sum_content(uses), meta.pages - free, free, torn)
 
-    def _alone(self, page: int, overflow: int) -> int:
-        """Return how many following pages belong to this one; none of them may be in use separately."""
-        if page != self._number:
-            raise self._build_damage_error(f"its header has the page number {page}")
-        behind = self._uses[self._number + 1 : self._number + 1 + overflow]
-        if len(behind) < overflow or any(behind):
-            raise self._build_damage_error(f"it claims the {overflow} pages behind it, which are in use elsewhere")
-        return overflow
+    def _finish_pages(self, meta: MetaPage) -> None:
+        """Check the pages that the last piece has completed. Only such pages are copied."""
+        for start, end in self._unfinished:
+            if end <= self._fed_bytes:
+                page = b"".join(memoryview(held)[max(0, start - at) : max(0, end - at)] for at, held in self._held)
+                _, flags, elements, _ = PAGE_HEADER.unpack_from(page)
+                self._check_page(start // meta.page_bytes, flags, elements, page, 0, len(page))
+        self._unfinished = [(start, end) for start, end in self._unfinished if end > self._fed_bytes]
 
-    def _look(self, flags: int, count: int, data: bytes, page: int, end: int) -> None:
-        use = self._uses[self._number]
+    def _check_page(self, number: int, flags: int, elements: int, data: bytes, start: int, end: int) -> bool:
+        """Return whether the page is sound."""
         try:
-            if flags != (BRANCH_PAGE if use == PAGE_ABOVE else LEAF_PAGE):
-                raise Corrupt(f"its flags are {flags:#x}")
-            if use == PAGE_RECORDS:
-                self._tally.add(data, page, count, end)
+            if flags == LEAF_PAGE:
+                self.records.add_leaf(number, data, start, elements, end)
             else:
-                read_page_keys(flags, data, page, count, end)
-            if use == PAGE_OTHER:
-                self._records_in_a_bucket(data, page, count, end)
+                read_page_keys(flags, data, start, elements, end)
         except Corrupt as error:
-            raise self._build_damage_error(str(error)) from error
+            self._damage[number] = str(error)
+            return False
+        return True
 
-    def _records_in_a_bucket(self, data: bytes, page: int, count: int, end: int) -> None:
-        """Add the records of a bucket `key` that is small enough to be stored inside its parent page."""
-        at = page + HEADER_BYTES
-        for flags, position, key_bytes, value_bytes in LEAF_ELEMENT.iter_unpack(
-            read_element_table(data, page, count, end)
-        ):
-            bucket = at + position + key_bytes
-            if flags & BUCKET_FLAG and data[at + position : bucket] == b"key" and value_bytes > BUCKET_HEADER.size:
-                inner = bucket + BUCKET_HEADER.size
-                self._tally.add(data, inner, PAGE_HEADER.unpack_from(data, inner)[2], bucket + value_bytes)
-            at += ELEMENT_BYTES
 
-    def _build_damage_error(self, why: str) -> Corrupt:
-        return Corrupt(f"page {self._number} of the database is in use and damaged: {why}")
+def build_damage_error(number: int, why: str) -> Corrupt:
+    return Corrupt(f"page {number} of the database is in use and damaged: {why}")

@@ -7,9 +7,7 @@ of branch pages.
 """
 
 import struct
-import zlib
 from array import array
-from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
@@ -33,7 +31,6 @@ from quorate.errors import Corrupt
 
 RUN_PAGES_MAX = 16  # a page with buckets is one page long; longer runs are not read completely
 LEVELS_MAX = 64
-ENCODED_USAGE_MAX = 96 << 10  # keeps a payload with all its other fields below 128 KiB
 
 COMPACTION_KEYS = (b"scheduledCompactRev", b"finishedCompactRev")
 REVISION_SIZES = frozenset({17, 18})  # 8 bytes main revision, '_', 8 bytes sub revision, and a 't' on a tombstone
@@ -46,24 +43,20 @@ _ENDED = bytes((PAGE_UNUSED, PAGE_RECORDS, PAGE_OTHER, PAGE_ABOVE, PAGE_UNUSED, 
 
 
 @dataclass(frozen=True, slots=True)
+class Compaction:
+    """The revisions of the last compaction that began, and of the last one that ended; 0 if there is none."""
+
+    begun: int = 0
+    ended: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class PageUsage:
     """The result for a file. `uses` has one byte per page; of a run of pages only the first is marked."""
 
     revision: int  # 0 if it is lower than the requested floor
     uses: bytes
-
-
-def encode_page_usage(uses: bytes) -> str:
-    """Encode the page usage as text for a payload; "" if it is too long, since it can be read from the file again.
-
-    Adjacent pages in use take almost no space. At random places they take one bit each, so 1.3 GiB of them still fit.
-    """
-    text = b64encode(zlib.compress(uses)).decode()
-    return text if len(text) <= ENCODED_USAGE_MAX else ""
-
-
-def decode_page_usage(text: str) -> bytes:
-    return zlib.decompress(b64decode(text)) if text else b""
+    compaction: Compaction
 
 
 @dataclass(slots=True)
@@ -97,7 +90,7 @@ class PageReader:
         self._branches = BranchIndex()
         self._leaves, self._revisions = array("I"), array("Q")  # a leaf page and the last revision in it
         self._buckets: dict[int, dict[bytes, bytes]] = {}
-        self._compactions: dict[int, int] = {}
+        self._compactions: dict[int, Compaction] = {}
         self._open: list[_PendingRead] = []
         self._headers = struct.Struct(f"{PAGE_HEADER.format}{meta.page_bytes - PAGE_HEADER.size}x")
 
@@ -123,8 +116,9 @@ class PageReader:
         for name, bucket in buckets.items():
             if name != b"key" and (root := read_bucket_root(bucket)[0]):
                 self._reach(root, PAGE_OTHER)
-        revision = max(1, last, self._get_compact_revision(meta))
-        return PageUsage(revision if revision >= self._floor else 0, bytes(self._uses.translate(_ENDED)))
+        compaction = self._get_compaction(meta)
+        revision = max(1, last, compaction.begun)
+        return PageUsage(revision if revision >= self._floor else 0, bytes(self._uses.translate(_ENDED)), compaction)
 
     def _advance_read(self, reading: _PendingRead) -> bool:
         if ended := reading.take(self._piece, self._at):
@@ -183,8 +177,8 @@ class PageReader:
             self._buckets[number] = buckets
 
     def _named_numbers(self, number: int, page: bytes) -> None:
-        if compacted := _read_compacted_revision(dict(read_leaf_elements(page))):
-            self._compactions[number] = compacted
+        if (compaction := _read_compaction(page)).begun:
+            self._compactions[number] = compaction
 
     def _revision(self, number: int, main: bytes) -> None:
         self._ends_with(number, int.from_bytes(main, "big"))
@@ -251,13 +245,14 @@ class PageReader:
                 raise Corrupt(f"page {number} of the database is used twice")
         return wanted
 
-    def _get_compact_revision(self, bucket: bytes) -> int:
+    def _get_compaction(self, bucket: bytes) -> Compaction:
         if len(bucket) < BUCKET_HEADER.size:
-            return 0
+            return Compaction()
         root, page = read_bucket_root(bucket)
-        return self._compactions.get(root, 0) if root else _read_compacted_revision(dict(read_leaf_elements(page)))
+        return self._compactions.get(root, Compaction()) if root else _read_compaction(page)
 
 
-def _read_compacted_revision(bucket: Mapping[bytes, bytes]) -> int:
-    """Return the main revision of the last compaction that began or ended."""
-    return max((int.from_bytes(bucket[name][:8], "big") for name in COMPACTION_KEYS if name in bucket), default=0)
+def _read_compaction(page: bytes) -> Compaction:
+    numbers = dict(read_leaf_elements(page))
+    scheduled, finished = (int.from_bytes(numbers.get(name, b"")[:8], "big") for name in COMPACTION_KEYS)
+    return Compaction(max(scheduled, finished), finished)

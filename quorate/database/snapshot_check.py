@@ -3,9 +3,10 @@
 import hashlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from functools import cached_property
 
 from quorate.database.bbolt import MetaPage, read_meta_page
-from quorate.database.page_reader import PageReader
+from quorate.database.page_reader import PageReader, PageUsage
 from quorate.errors import Corrupt
 
 TRAILER_BYTES = 32
@@ -50,7 +51,6 @@ class SnapshotCheck:
 
     def __init__(self, floor: int = 0) -> None:
         self.size_bytes = 0
-        self.uses = b""  # use of its pages, for `PageCheck`
         self._floor = floor
         self._hash = hashlib.sha256()
         self._tail = b""
@@ -95,9 +95,13 @@ class SnapshotCheck:
             )
         whole = self._hash.copy()
         whole.update(self._tail)
-        tree = self._pages.end()
-        self.uses = tree.uses
-        return SnapshotProperties(self.size_bytes, whole.hexdigest(), self._tail.hex(), tree.revision)
+        return SnapshotProperties(self.size_bytes, whole.hexdigest(), self._tail.hex(), self.usage.revision)
+
+    @cached_property
+    def usage(self) -> PageUsage:
+        """How the pages are used. Read it after `facts`."""
+        assert self._pages, "asked before the first byte"
+        return self._pages.end()
 
     def _hash_all_but_the_trailer(self, piece: bytes) -> None:
         """Hash everything but the trailer. The last 32 bytes are held back, because any piece may be the last."""

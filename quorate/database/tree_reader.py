@@ -18,17 +18,17 @@ from quorate.database.bbolt import (
     HEADER_BYTES,
     LEAF_ELEMENT,
     LEAF_PAGE,
+    META_PAGES,
     ORDER_ERROR,
     OUTSIDE_ERROR,
     PAGE_HEADER,
+    RUN_BYTES_MAX,
     read_element_table,
     read_meta_page,
 )
 from quorate.database.last_revision import LEVELS_MAX, START_BYTES, ReadAt
-from quorate.database.page_check import META_PAGES
 from quorate.errors import Corrupt
 
-RUN_BYTES_MAX = 1 << 28  # of one page with its overflow; a damaged header must not make Quorate reserve memory
 GAP_ERROR = "its elements do not follow each other"
 
 Element = tuple[bytes, bytes, int]  # key, value, and the offset of the value in the file

@@ -25,10 +25,10 @@ from quorate.database.bbolt import (
     LEAF_ELEMENT,
     LEAF_PAGE,
     META_HEADER,
+    META_PAGES,
     PAGE_HEADER,
     hash_fnv64a,
 )
-from quorate.database.page_check import META_PAGES
 from quorate.database.snapshot_check import TRAILER_BYTES, join_blobs
 from quorate.errors import Corrupt
 

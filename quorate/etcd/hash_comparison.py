@@ -1,10 +1,10 @@
 """Check that members hold the same data by comparing their hashes of all keys at one revision."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from quorate.errors import NoAnswer
-from quorate.etcd.members import EtcdStatus, HashKV
+from quorate.etcd.members import EtcdStatus, HashKV, parse_vendor_version
 
 DIFFERS_TEXT = "does not hold the same data as"  # part of findings in stored backups
 SMALL_DATABASE_BYTES = 4 << 20  # a member scans so much in a few hundredths of a second, also from its disk
@@ -43,6 +43,41 @@ def compare_member_hashes(source: str, mine: HashKV, others: Mapping[str, HashKV
                 f"{name} {DIFFERS_TEXT} {source} at revision {mine.revision}: HashKV {each.hash} and {mine.hash}"
             )
     return MemberAgreement(tuple(findings), tuple(notes))
+
+
+def build_uncompared(why: str) -> MemberAgreement:
+    return MemberAgreement(notes=(f"the members were not compared: {why}",))
+
+
+def get_scan_limit_bytes(compare_mib: int | None) -> int:
+    """Return the size up to which members hash their data, only to be compared."""
+    return SMALL_DATABASE_BYTES if compare_mib is None else compare_mib << 20
+
+
+def remembers_hashes(version: str) -> bool:
+    """Whether this etcd keeps the hashes of its last ten compactions, until it restarts."""
+    return parse_vendor_version(version) >= (3, 5, 5)
+
+
+def choose_earlier_compaction(last: int, noted_by_kubernetes: bytes, known: Iterable[int]) -> int:
+    """Return the newest compaction before the last one; 0 if none is known.
+
+    An API server writes the revision of each compaction into a key. At the revision of the last compaction, that key
+    still names the one before.
+    """
+    is_number = noted_by_kubernetes.isdigit() and len(noted_by_kubernetes) <= len(str(last))
+    noted = int(noted_by_kubernetes) if is_number else 0
+    return max((each for each in (noted, *known) if 0 < each < last), default=0)
+
+
+def compare_with_first(hashes: Mapping[str, HashKV | NoAnswer]) -> MemberAgreement:
+    """Compare all members with the first one whose hash is known."""
+    known = [(name, each) for name, each in hashes.items() if isinstance(each, HashKV)]
+    if len(known) <= 1:
+        unknown = (f"{name}: {each}" for name, each in hashes.items() if isinstance(each, NoAnswer))
+        return build_uncompared("; ".join(unknown))
+    first, hashed = known[0]
+    return compare_member_hashes(first, hashed, {name: each for name, each in hashes.items() if name != first})
 
 
 def find_differing_members(hashes: Mapping[str, HashKV | NoAnswer]) -> tuple[str, ...]:

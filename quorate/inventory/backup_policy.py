@@ -211,9 +211,10 @@ class Backup(StrictModel):
     when_sick: Literal["refuse", "degraded"] = "refuse"
     """It says what happens if the cluster has no quorum, or if all members are behind or CORRUPT. `refuse` takes no
     backup, and `degraded` takes one with that outcome."""
-    compare_mib: int = Field(default=1024, ge=0)
-    """A backup compares the members' hashes only if the database has at most this many MiB. With 0, it never compares
-    them. Hashing blocks the writes of a member for about one second for each GiB."""
+    compare_mib: int | None = Field(default=None, ge=0, exclude_if=is_unset)
+    """Without it, a backup [compares the members](runbooks/backup.md#comparing-the-members) in a way that makes no
+    client wait. With it, the members hash their data if the database has at most this many MiB, and are not compared
+    otherwise. A member serves no client while it hashes: about 0.3 s for each GiB, or 6 s if it reads its disk."""
     rate_mib_s: int | None = Field(default=None, ge=1)
     """A member sends its snapshot with at most this many MiB a second."""
     recipients: tuple[Recipient, ...] = ()

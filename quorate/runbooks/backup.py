@@ -42,7 +42,7 @@ from quorate.text.released_strings import format_acceptance
 
 BACKUP_WORKFLOW = "backup"
 BACKUP_CLOCK_SKEW_S_MAX = 60.0
-KUBERNETES_PREFIX = "/registry/"
+UNEXAMINED_FINDING = "Quorate was upgraded during this backup, so its pages and its keys were not examined"
 MISSING_FLAGS_NOTE = (
     "you can restore the backup without these flags, but the restore cannot warn you if they have changed; "
     "act only if this note repeats: run `quorate doctor`"
@@ -122,20 +122,20 @@ class StreamedSnapshot:
     stored_sha256: str
     level: int
     started: float
-    keys: dict[str, int]  # this, the hash and `live` are set if members were measured in this step
+    keys: dict[str, int]
     hash_kv: HashKV | None = None
     findings: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
-    uses: str = ""  # encoded page usage; "" = the page check has to read the pages once more
     live: dict[str, LiveKeys] = field(default_factory=dict)  # by prefix
     nodes: NodeInformation | None = None  # None: no node was asked
     before: BackupBaseline | None = None  # the backup that it is compared with
     unchecked: tuple[str, ...] = ()  # as in the manifest's `verification`
+    walked: PageCheckResult | None = None  # None: streamed by a release that checked pages in the read-back
 
 
 @dataclass(frozen=True, slots=True)
 class SnapshotMeasurements:
-    """What the members report for the snapshot's revision."""
+    """The keys and the hash at the snapshot's revision, and what the comparison of the members has shown."""
 
     keys: dict[str, int] = field(default_factory=dict)
     hash_kv: HashKV | None = None
@@ -152,8 +152,8 @@ class ReadBackResult:
     sha256: str
     stored_sha256: str
     decrypted: bool = True
-    walked: PageCheckResult | None = None  # None: not decrypted, or read by a version that checked no pages
-    measured: SnapshotMeasurements | None = None  # None: measured by the previous step, or by no member at all
+    walked: PageCheckResult | None = None  # only if an earlier release has run this step
+    measured: SnapshotMeasurements | None = None  # the comparison; an earlier release has also counted the keys here
 
 
 @dataclass(frozen=True, slots=True)
@@ -242,23 +242,22 @@ def find_backup_clock_skew(nodes: Mapping[str, NodeState | NoAnswer], before: fl
 
 
 def get_snapshot_measurements(task: BackupStepInput) -> SnapshotMeasurements:
-    """Return what the members reported: from the read-back step if it measured, else from the stream step."""
+    """Join what the stream and the read-back have measured."""
     assert task.streamed is not None, "published before it was streamed"
-    late = task.read_back.measured if task.read_back else None
-    put = add_measurements(task.streamed, late) if late else task.streamed
-    return SnapshotMeasurements(put.keys, put.hash_kv, put.live, put.findings, put.notes)
+    put, late = task.streamed, (task.read_back and task.read_back.measured) or SnapshotMeasurements()
+    return SnapshotMeasurements(
+        put.keys or late.keys,
+        put.hash_kv or late.hash_kv,
+        put.live or late.live,
+        (*put.findings, *late.findings),
+        (*put.notes, *late.notes),
+    )
 
 
 def get_node_information(task: BackupStepInput) -> NodeInformation:
     """Return what the nodes reported while the snapshot was streamed."""
     found = task.streamed.nodes if task.streamed else None
     return found or NodeInformation()
-
-
-def add_measurements(put: StreamedSnapshot, said: SnapshotMeasurements) -> StreamedSnapshot:
-    """Add the members' measurements to the snapshot."""
-    found, notes = (*put.findings, *said.findings), (*put.notes, *said.notes)
-    return replace(put, keys=said.keys, hash_kv=said.hash_kv, live=said.live, findings=found, notes=notes)
 
 
 def build_manifest(task: BackupStepInput) -> Manifest:
@@ -278,18 +277,19 @@ def build_manifest(task: BackupStepInput) -> Manifest:
             streamed.before, streamed.revision, members.keys.get(""), request.shrink_percent, heartbeats
         )
     )
+    walked = streamed.walked or task.read_back.walked
     found = (
         *choice.findings,
         *nodes.findings,
         *members.findings,
         *bundled.findings,
         *(() if task.read_back.decrypted else (NOT_DECRYPTED_NOTE,)),
+        *(() if walked or members.keys else (UNEXAMINED_FINDING,)),
         *why,
     )
     if why and request.accepted:
         found = (*found, format_acceptance(name=request.actor, reason=request.accepted))
     hashed = ManifestHash.model_validate(asdict(members.hash_kv)) if members.hash_kv else None
-    walked = task.read_back.walked
     return Manifest(
         id=build_snapshot_id(streamed.directory, streamed.revision),
         key=streamed.key,

@@ -5,13 +5,15 @@ from dataclasses import replace
 
 import pytest
 
-from activities.backup.snapshot_upload import get_streamed
+from quorate.backup.request import build_backup_request
 from quorate.errors import Corrupt, NoAnswer
-from quorate.etcd.hash_comparison import compare_member_hashes, order_hash_requests
+from quorate.etcd.hash_comparison import choose_earlier_compaction, compare_member_hashes, order_hash_requests
 from quorate.etcd.members import HashKV
+from quorate.inventory.backup_policy import Backup
 from tests.fakes.etcd import FakeCluster, member_status
 from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import BackupRun, filled_cluster
+from tests.support.demo_cluster import inventory
 
 MINE = HashKV(7, 100, 50)
 
@@ -51,7 +53,7 @@ def test_backup_says_nothing_about_members_with_equal_data(backup_run: BackupRun
     result = backup_run.carry_out()
     assert (result.outcome, result.findings, result.notes) == ("verified", (), ())
     asked = [act.split(":")[0].split()[-1] for act in backup_run.notes.acts if "hashkv" in act]
-    assert asked == ["b", "c", "a"]
+    assert asked == ["c", "a"]
 
 
 def test_member_with_different_data_degrades_backup_and_is_named(backup_run: BackupRun, cluster: FakeCluster) -> None:
@@ -65,33 +67,14 @@ def test_silent_member_is_noted_when_hashes_are_compared(backup_run: BackupRun, 
     task = replace(backup_run.streamed(), turn=3, step="read-back")
     cluster.silent.add("c")
     put = backup_run.environment.run(backup_run.snapshots.read_back, task).measured
-    assert put.hash_kv
     assert put.findings == ()
     assert ["c was not compared with b" in each for each in put.notes] == [True]
 
 
-def test_backup_is_kept_when_source_dies_after_sending(backup_run: BackupRun, cluster: FakeCluster) -> None:
+def test_backup_is_complete_when_source_dies_after_sending(backup_run: BackupRun, cluster: FakeCluster) -> None:
     cluster.sends = dying(cluster)
-    result = backup_run.carry_out()
-    assert result.outcome == "degraded"
-    assert ["some measurements at revision" in each for each in result.findings] == [True]
-
-
-def test_source_is_measured_again_after_short_absence(backup_run: BackupRun, cluster: FakeCluster) -> None:
-    cluster.sends = dying(cluster)
-    task = replace(backup_run.streamed(), turn=3, step="read-back")
-    assert get_streamed(task).keys == {}
-    cluster.silent.clear()
-    found = backup_run.environment.run(backup_run.snapshots.read_back, task)
-    assert found.measured
-    assert backup_run.publish(replace(task, read_back=found)).outcome == "verified"
-    assert backup_run.manifest().hash_kv is not None
-
-
-def test_measurements_that_an_earlier_release_made_with_the_stream_are_not_repeated(backup_run: BackupRun) -> None:
-    task = backup_run.streamed()
-    task = replace(task, turn=3, step="read-back", streamed=replace(task.streamed, keys={"": 41}))
-    assert backup_run.environment.run(backup_run.snapshots.read_back, task).measured is None
+    assert backup_run.carry_out().outcome == "verified"
+    assert backup_run.manifest().keys == {"": 41, "/registry/": 40}
 
 
 def dying(cluster: FakeCluster) -> Callable[[Iterator[bytes]], Iterator[bytes]]:
@@ -111,8 +94,64 @@ def test_damaged_upload_is_refused_while_members_are_measured(backup_run: Backup
         backup_run.environment.run(backup_run.snapshots.read_back, task)
 
 
-def test_large_database_is_not_compared_and_backup_notes_it(backup_run: BackupRun) -> None:
+def test_database_above_a_written_limit_is_not_compared_and_backup_notes_it(backup_run: BackupRun) -> None:
     result = replace(backup_run, compare_bytes=1).carry_out()
     assert (result.outcome, result.findings) == ("verified", ())
     assert "backup.compare_mib" in result.notes[0]
-    assert len([act for act in backup_run.notes.acts if "hashkv" in act]) == 1
+    assert not [act for act in backup_run.notes.acts if "hashkv" in act]
+
+
+@pytest.mark.parametrize(
+    ("written", "limit_bytes", "remembered"),
+    [({}, 4 << 20, True), ({"compare_mib": 0}, 0, False), ({"compare_mib": 1024}, 1 << 30, False)],
+)
+def test_written_limit_keeps_its_meaning(tmp_path, written, limit_bytes, remembered) -> None:
+    parsed = inventory(tmp_path)
+    ((name, settings),) = parsed.clusters.items()
+    policy = Backup.model_validate({"store": settings.backup.store} | written)
+    changed = parsed.model_copy(update={"clusters": {name: settings.model_copy(update={"backup": policy})}})
+    request = build_backup_request(changed, name, "backup-1", "ada")
+    assert (request.compare_bytes, request.compares_remembered) == (limit_bytes, remembered)
+
+
+class TestRememberedHashes:
+    @pytest.fixture
+    def large(self, backup_run: BackupRun, cluster: FakeCluster) -> BackupRun:
+        """A backup of a cluster that was compacted to 100, and then to 200."""
+        run = replace(backup_run, compare_bytes=1, compares_remembered=True)
+        cluster.compacted = 100
+        assert "no compaction before the last one is known" in run.carry_out().notes[0]
+        cluster.compacted, cluster.remembered = 200, {name: {100: 7, 200: 9} for name in "abc"}
+        run.clock.sleep(3600)
+        return run
+
+    def test_members_are_compared_at_the_compaction_of_an_earlier_backup(self, large, cluster) -> None:
+        assert large.carry_out().notes == ()
+        cluster.remembered["c"][100] = 8
+        large.clock.sleep(3600)
+        assert large.carry_out().findings == ("c does not hold the same data as b at revision 100: HashKV 8 and 7",)
+        assert not [act for act in large.notes.acts if "hashkv" in act]
+
+    def test_members_are_compared_at_the_compaction_that_kubernetes_has_noted(self, large, cluster) -> None:
+        cluster.compacted = cluster.add("compact_rev_key", b"200")
+        cluster.add("compact_rev_key", b"%d" % cluster.compacted)
+        cluster.remembered["a"][200] = 8
+        assert large.carry_out().findings == ("a does not hold the same data as b at revision 200: HashKV 8 and 9",)
+
+    def test_restarted_source_is_named_and_the_others_are_compared(self, large, cluster) -> None:
+        cluster.remembered |= {"b": {}, "a": {100: 8}}
+        result = large.carry_out()
+        assert result.findings == ("a does not hold the same data as c at revision 100: HashKV 8 and 7",)
+        assert result.notes == ("b was not compared with c: it remembers no hash of revision 100",)
+
+    def test_difference_is_reported_until_all_members_were_compared_again(self, large, cluster) -> None:
+        found = []
+        for remembered in ({100: 8}, {}, {}, {100: 7}, {}):
+            cluster.remembered["c"] = remembered
+            large.clock.sleep(3600)
+            found.append(len(large.carry_out().findings))
+        assert found == [1, 1, 1, 0, 0]
+
+    @pytest.mark.parametrize(("noted", "chosen"), [(b"150", 150), (b"200", 100), (b"x", 100), (b"9" * 5000, 100)])
+    def test_compaction_that_kubernetes_has_noted_is_used_if_it_is_not_the_last(self, noted, chosen) -> None:
+        assert choose_earlier_compaction(200, noted, (-1, 100, 200)) == chosen

@@ -20,11 +20,11 @@ from activities.adapters.etcd import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd.client import GrpcEtcd, GrpcEtcds
 from activities.adapters.etcd.connection import ERROR_KINDS, map_grpc_error, map_grpc_errors
 from activities.adapters.local.local_secrets import LocalSecrets
+from activities.streams.snapshot_reader import check_pages
 from activities.undelete.record_write import write_absent_records
 from deploy.lab.pki import create_authority
 from deploy.lab.process import poll_until
 from quorate.database.last_revision import find_last_revision
-from quorate.database.page_check import PageCheck
 from quorate.database.snapshot_check import SnapshotCheck, SnapshotProperties, join_blobs
 from quorate.database.wal import build_log_ends_command, read_log_ends, read_log_position
 from quorate.errors import (
@@ -291,10 +291,8 @@ def test_snapshot_taken_under_load_restores_to_its_revision(minor: str, tmp_path
     revision = examination.facts().revision
     assert before <= revision < after
     (tmp_path / "snapshot.db").write_bytes(whole)
-    walk = PageCheck(examination.uses)
-    for piece in join_blobs([whole]):
-        walk.feed(piece)
-    assert walk.end().content.digest == read_at_once(tmp_path / "snapshot.db")
+    walk = check_pages(join_blobs([whole]))
+    assert walk.end(examination.usage).content.digest == read_at_once(tmp_path / "snapshot.db")
     assert read_restored_revision(minor, tmp_path / "snapshot.db", tmp_path) == revision
 
 

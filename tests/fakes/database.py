@@ -8,6 +8,7 @@ from random import randbytes
 
 from quorate.database.bbolt import BBOLT_MAGIC, hash_fnv64a
 from quorate.database.bbolt import read_meta_page as meta_of
+from quorate.database.records import encode_key_value
 
 PAGE = 4096
 BRANCH, LEAF, META, FREELIST = 1, 2, 4, 0x10
@@ -18,18 +19,9 @@ def key(revision: int, sub: int = 0, tombstone: bool = False) -> bytes:
     return revision.to_bytes(8, "big") + b"_" + sub.to_bytes(8, "big") + (b"t" if tombstone else b"")
 
 
-def key_value(key: bytes, value: bytes | None) -> bytes:
-    """A `mvccpb.KeyValue` as far as tests need one; on a tombstone there is the key alone."""
-    return b"\x0a" + length(key) + key + (b"" if value is None else b"\x2a" + length(value) + value)
-
-
-def length(text: bytes) -> bytes:
-    """As protobuf writes it: seven bits a byte, the lowest first."""
-    left, digits = len(text), bytearray()
-    while left > 127:
-        digits.append(left & 127 | 128)
-        left >>= 7
-    return bytes((*digits, left))
+def key_value(key: bytes, value: bytes | None, revision: int = 1, version: int = 1, lease: int = 0) -> bytes:
+    """A `mvccpb.KeyValue`; on a tombstone there is the key alone."""
+    return encode_key_value(key, revision, revision, 0 if value is None else version, lease, value or b"")
 
 
 def page(number: int, flags: int, count: int, body: bytes, page_bytes: int = PAGE) -> bytes:

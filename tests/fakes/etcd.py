@@ -1,14 +1,16 @@
 """An etcd cluster in memory: revisions, history and snapshots as the real one has them."""
 
-import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+
+import google_crc32c
 
 from quorate.converge import Heartbeat
 from quorate.errors import BadInput, Failed, Missing, Unreachable
 from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, KeyValue, ListedMember
+from quorate.etcd.transactions import StoredRecord
 from quorate.ports import EtcdClient
 from tests.fakes import database
 
@@ -34,6 +36,7 @@ class FakeCluster:
     hashing: Callable[[HashKV], HashKV] = lambda hashed: hashed
     leased: set[str] = field(default_factory=set)
     hashes: dict[str, int] = field(default_factory=dict)  # of members that do not hold what the others hold
+    remembered: dict[str, dict[int, int]] = field(default_factory=dict)  # by member: the hash of each compaction
     joined: list[ListedMember] = field(default_factory=list)  # added beside those of `names`
     left: set[str] = field(default_factory=set)  # ids that were removed
     lag: int = 0  # how often a promotion is refused, for the learner has yet to catch up
@@ -59,6 +62,21 @@ class FakeCluster:
         self.revision += 1
         self.history.append((self.revision, key, value))
         return self.revision
+
+    def find_last_writes(self, revision: int) -> set[int]:
+        """Return the revisions of the keys that are alive at this one."""
+        last = {key: at * (value is not None) for at, key, value in self.history if at <= revision}
+        return set(last.values()) - {0}
+
+    def list_records(self, revision: int) -> list[database.Element]:
+        """List what the bucket `key` has at this revision."""
+        kept, versions, rows = self.find_last_writes(self.compacted), {}, []
+        for at, key, value in self.history:
+            versions[key] = 0 if value is None else versions.get(key, 0) + 1
+            if at <= revision and (at > self.compacted or at in kept):
+                record = database.key_value(key.encode(), value, at, versions[key], int(key in self.leased))
+                rows.append((database.key(at, 0, value is None), record))
+        return rows
 
     def keys(self, revision: int = 0) -> dict[str, bytes]:
         if revision and revision < self.compacted:
@@ -105,10 +123,7 @@ class FakeEtcd:
 
     def snapshot(self) -> Iterator[bytes]:
         self._answers()
-        keep = [row for row in self.cluster.history if row[0] <= self._revision()]
-        rows = [
-            (database.key(at, 0, value is None), database.key_value(key.encode(), value)) for at, key, value in keep
-        ]
+        rows = self.cluster.list_records(self._revision())
         leaves = [rows[at : at + 20] for at in range(0, len(rows), 20)] or [[]]
         whole = database.snapshot(database.database(leaves, self.cluster.compacted))
         return self.cluster.sends(database.blobs(whole))
@@ -116,10 +131,25 @@ class FakeEtcd:
     def hash_kv(self, revision: int) -> HashKV:
         self._answers()
         at = revision or self.cluster.revision
-        number = self.cluster.hashes.get(self.name) or zlib.crc32(
-            repr(sorted(self.cluster.keys(at).items())).encode()
+        self.cluster.keys(at)  # refuses a compacted revision
+        alive = self.cluster.find_last_writes(at)
+        hashed = (
+            name + record
+            for name, record in self.cluster.list_records(at)
+            if (written := int.from_bytes(name[:8], "big")) > self.cluster.compacted or written in alive
         )
+        number = self.cluster.hashes.get(self.name) or google_crc32c.value(b"key" + b"".join(hashed))
         return self.cluster.hashing(HashKV(number, at, self.cluster.compacted or -1))
+
+    def recall_hash(self, revision: int) -> HashKV | None:
+        self._answers()
+        number = self.cluster.remembered.get(self.name, {}).get(revision)
+        return HashKV(number, revision, -1) if number and revision < self.cluster.compacted else None
+
+    def read_records(self, keys: Iterable[bytes], revision: int = 0) -> dict[bytes, StoredRecord]:
+        self._answers()
+        there = self.cluster.keys(revision)
+        return {key: StoredRecord(there[key.decode()], 0, 0, 0) for key in keys if key.decode() in there}
 
     def count(self, prefix: str, revision: int = 0) -> int:
         self._answers()

@@ -10,8 +10,8 @@ from random import Random
 
 import pytest
 
+from activities.backup.snapshot_examination import SnapshotExamination
 from activities.streams.checksums import drain_stream
-from activities.streams.page_walk import PageWalk, read_page_uses
 from quorate.continuous.fold import Fold
 from quorate.database.bbolt import PAGE_HEADER
 from quorate.database.last_revision import find_last_revision
@@ -86,9 +86,9 @@ def test_damaged_database_is_corrupt_for_every_reader_or_folds_into_a_valid_snap
             with suppress(Corrupt):
                 find_last_revision(open_bytes(damaged))
             with suppress(Corrupt):
-                walk = PageWalk(read_page_uses([database.snapshot(damaged)], 0))
-                drain_stream(walk.of([damaged]))
-                walk.walked()
+                found = SnapshotExamination(0)
+                drain_stream(found.check_pages(found.check_bytes([database.snapshot(damaged)])))
+                found.count_keys()
             try:
                 snapshot = fold_database(damaged)
             except (Corrupt, BadInput):  # a damaged revision may be later than the one that is asked for

@@ -1,4 +1,4 @@
-"""What a database holds and which of its pages are sound, told while it passes a second time."""
+"""What a database holds and which of its pages are sound, told while it passes."""
 
 import hashlib
 import struct
@@ -9,9 +9,9 @@ import pytest
 
 from quorate.database.bbolt import read_meta_page
 from quorate.database.branch_index import BranchIndex
-from quorate.database.content_digest import COUNTED_MAX, OTHER_PREFIXES, PREFIXES_MAX, get_key_prefix, read_key_prefix
+from quorate.database.content_digest import COUNTED_MAX, OTHER_PREFIXES, PREFIXES_MAX, get_key_prefix
 from quorate.database.page_check import PageCheck, PageCheckResult
-from quorate.database.page_reader import PageReader, decode_page_usage, encode_page_usage
+from quorate.database.page_reader import Compaction, PageReader, PageUsage
 from quorate.database.snapshot_check import PIECE_BYTES, join_blobs
 from quorate.errors import Corrupt
 from tests.fakes.database import BRANCH, LEAF, PAGE, Element, database, inline, key, key_value, page
@@ -35,13 +35,11 @@ def pieces(db: bytes, size: int) -> Iterator[bytes]:
 
 
 def walked(db: bytes, piece: int = PIECE_BYTES) -> PageCheckResult:
-    first = PageReader(read_meta_page(db))
+    reader, walk = PageReader(read_meta_page(db)), PageCheck()
     for each in pieces(db, piece):
-        first.feed(each)
-    walk = PageCheck(decode_page_usage(encode_page_usage(first.end().uses)))
-    for each in pieces(db, piece):
+        reader.feed(each)
         walk.feed(each)
-    return walk.end()
+    return walk.end(reader.end())
 
 
 @pytest.mark.parametrize("per_leaf", [1, 7, 300])
@@ -103,6 +101,12 @@ class TestPages:
         found = walked(changed(db, at + 16 + 16 * 4 + 12, struct.pack("<I", 1 << 20)))
         assert (found.content.digest, found.free, found.torn) == (by_hand(ROWS), 1, 1)
 
+    def test_free_page_that_claims_used_pages_hides_none_of_them(self) -> None:
+        db = database(leaves(ROWS, 20), free=[ROWS[:5]])
+        at = next(at for at in range(3 * PAGE, len(db), PAGE) if free(db, at))
+        for overflow in (2, 1000, 2**32 - 1):
+            assert walked(changed(db, at + 12, struct.pack("<I", overflow)), PAGE) == walked(db)
+
     def test_used_pages_are_counted_without_free_pages(self) -> None:
         db = database(leaves(ROWS, 20), root_split=True, meta_apart=True, compacted=5)
         assert (walked(db).used, walked(db).free) == (len(db) // PAGE, 0)
@@ -110,7 +114,7 @@ class TestPages:
     @pytest.mark.parametrize(
         ("offset", "bytes_", "why"),
         [
-            (0, struct.pack("<Q", 77), "its header has the page number 77"),
+            (0, struct.pack("<Q", 77), "its header has another page number"),
             (8, struct.pack("<H", 0x20), "its flags are 0x20"),
             (8, struct.pack("<H", BRANCH), "keys are out of order|points outside|its flags are 0x1"),
             (10, struct.pack("<H", 5000), "its elements do not fit into the page"),
@@ -139,10 +143,10 @@ class TestPages:
             walked(changed(db, at + 16 + 16 + 8, struct.pack("<Q", 3)))
 
     def test_truncated_database_is_corrupt(self) -> None:
-        walk = PageCheck(bytes(100))
+        walk = PageCheck()
         walk.feed(database(leaves(ROWS, 20))[: 5 * PAGE])
         with pytest.raises(Corrupt, match="ends inside its page 5"):
-            walk.end()
+            walk.end(PageUsage(0, bytes(100), Compaction()))
 
 
 def free(db: bytes, at: int) -> bool:
@@ -172,11 +176,7 @@ class TestPrefixes:
     def test_key_prefix_is_first_two_path_segments(self, name: str, prefix: str) -> None:
         record = key_value(name.encode(), b"/v/v/v")
         assert get_key_prefix(name) == prefix
-        assert read_key_prefix(record, 0, len(record)).decode() == prefix
-
-    @pytest.mark.parametrize("record", [b"", b"\x0a", b"junk/and/more", b"\x0a\x7fa/b", b"\x0a\xff"])
-    def test_key_prefix_is_not_read_beyond_record(self, record: bytes) -> None:
-        assert read_key_prefix(record + b"/x/y/z/" * 90, 0, len(record)) in {b"", b"a"}
+        assert walked(database([[(key(2), record)]])).content.prefixes == {prefix: 1}
 
     def test_records_are_counted_by_key_prefix(self) -> None:
         rows = [(key(2), key_value(b"/registry/pods/a", b"")), (key(3, 0, tombstone=True), key_value(b"flat", None))]
@@ -201,10 +201,3 @@ class TestBranches:
             branches.add(number, children)
         found = [(each.number, each.last, list(each.children)) for each in branches]
         assert found == [(number, children[-1], sorted(children)) for number, children in wanted]
-
-
-@pytest.mark.slow
-def test_fragmented_page_usage_is_omitted_from_payload() -> None:
-    assert encode_page_usage(bytes(Random(1).choices((0, 1), k=2_000_000))) == ""
-    assert decode_page_usage("") == b""
-    assert decode_page_usage(encode_page_usage(bytes(1000))) == bytes(1000)

@@ -11,6 +11,8 @@ from tests.support.released import RELEASED, VERSIONS, sample
 from worker.scenarios import read_scenario
 
 SCENARIOS = sorted(RELEASED.glob("*/scenarios/*.yaml"))
+# Each has an upgrade step in the changelog.
+ANNOUNCED_CHANGES = {"inventory": [".clusters.*.backup.compare_mib: its default was 1024, is None"]}
 
 
 @pytest.fixture(scope="module", params=VERSIONS)
@@ -24,7 +26,7 @@ def test_every_command_flag_and_default_of_a_release_still_works(version: str) -
 
 @pytest.mark.parametrize("kind", ["inventory", "scenario"])
 def test_every_setting_of_a_release_is_still_accepted(version: str, kind: str) -> None:
-    assert refused_settings(sample(version, "schemas")[kind], schemas()[kind]) == []
+    assert refused_settings(sample(version, "schemas")[kind], schemas()[kind]) == ANNOUNCED_CHANGES.get(kind, [])
 
 
 def test_metrics_of_a_release_keep_their_names_kinds_and_labels(version: str) -> None:

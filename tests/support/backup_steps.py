@@ -78,6 +78,7 @@ class BackupRun:
     identities: tuple[str, ...] = ()
     accepted: str = ""
     compare_bytes: int = 1 << 30
+    compares_remembered: bool = False
     rate_bytes_s: int = 0
     lock: Lock | None = None
     when_sick: str = "refuse"
@@ -114,6 +115,7 @@ class BackupRun:
             identities=self.identities,
             shrink_percent=50,
             compare_bytes=self.compare_bytes,
+            compares_remembered=self.compares_remembered,
             rate_bytes_s=self.rate_bytes_s,
             accepted=self.accepted,
             lock=self.lock,

@@ -2,8 +2,7 @@
 
 from collections.abc import Iterable
 
-from activities.streams.checksums import drain_stream
-from activities.streams.page_walk import PageWalk
+from activities.streams.snapshot_reader import check_pages, feed_examination
 from quorate.continuous.changes import Change, Transaction
 from quorate.continuous.fold import Fold
 from quorate.database.last_revision import ReadAt
@@ -58,10 +57,7 @@ def fold_in_memory(backup: bytes, log: Iterable[Transaction], revision: int) -> 
 def check_snapshot(snapshot: bytes) -> int:
     """Check the sha256 and every page as for a backup, and return the revision."""
     check = SnapshotCheck()
-    for piece in join_blobs([snapshot]):
-        check.feed(piece)
+    pages = check_pages(feed_examination(join_blobs([snapshot]), check))
     revision = check.facts().revision
-    walk = PageWalk(check.uses)
-    drain_stream(walk.of([snapshot]))
-    assert walk.walked().free == 0
+    assert pages.end(check.usage).free == 0
     return revision

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import replace
+from operator import attrgetter
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -28,6 +29,7 @@ from temporalio.worker import Worker
 from activities.adapters.stores.directory_store import DirectoryStore
 from activities.attempt import Attempt
 from activities.backup.node_facts import ANSWER_S_MAX, NODES_S
+from activities.backup.snapshot_examination import SnapshotExamination
 from activities.backup.snapshot_upload import get_streamed
 from activities.engine.attempt_limit import run_attempt
 from activities.engine.error_mapping import ErrorInterceptor
@@ -35,21 +37,20 @@ from activities.engine.heartbeats import HeartbeatInterceptor
 from activities.engine.registration import collect_activities
 from activities.streams.checksums import drain_stream
 from activities.streams.compression import compress_zstd, decompress_zstd
-from activities.streams.page_walk import PageWalk, read_page_uses
 from activities.streams.pipeline import prefetch_chunks
 from quorate.backup.catalogue import LiveKeyCounts, PageCounts, load_backup_index, load_manifests
 from quorate.backup.member_choice import choose_backup_member, list_member_problems
 from quorate.backup.request import build_backup_request
 from quorate.database.content_digest import DatabaseContent
-from quorate.database.page_reader import ENCODED_USAGE_MAX
-from quorate.database.snapshot_check import PIECE_BYTES
+from quorate.database.snapshot_check import PIECE_BYTES, join_blobs
 from quorate.errors import BadInput, Corrupt, Denied, Failed, NoAnswer, QuorateError, Refusal, Unreachable
 from quorate.etcd.key_differences import LiveKeys
-from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, ListedMember
+from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.remote.command import Node
 from quorate.runbooks.backup import (
     MISSING_FLAGS_NOTE,
+    UNEXAMINED_FINDING,
     BackupProgress,
     BackupResult,
     BackupStepInput,
@@ -285,7 +286,7 @@ class TestSteps:
         asked, rest = (
             [act for act in backup_run.notes.acts if ("hashkv" in act) is wanted] for wanted in (True, False)
         )
-        assert asked == [f"read-back {name}: etcd hashkv 502 -> ActRun" for name in "bca"]
+        assert asked == [f"read-back {name}: etcd hashkv 502 -> ActRun" for name in "ca"]
         assert rest == [
             "stream b: etcd snapshot -> ActRun",
             f"stream file:///unused: store put {where}/snapshot.db.zst -> ActRun",
@@ -366,19 +367,6 @@ class TestSteps:
         result = backup_run.carry_out()
         assert (result.outcome, result.member) == ("degraded", "c")
         assert result.findings == ("b did not answer: b: failed to connect",)
-
-    def test_missing_member_hash_degrades_backup(self) -> None:
-        cluster = filled_cluster()
-
-        def compacted(_: HashKV) -> HashKV:
-            raise Failed("required revision has been compacted")
-
-        cluster.hashing = compacted
-        backup_run = BackupRun(cluster)
-        result = backup_run.carry_out()
-        assert result.outcome == "degraded"
-        assert "compacted" in result.findings[0]
-        assert backup_run.manifest().hash_kv is None
 
 
 def cut(blobs: Iterator[bytes]) -> Iterator[bytes]:
@@ -557,16 +545,13 @@ class TestContent:
             backup_run.carry_out()
         assert load_manifests(backup_run.store, "prod") == ()
 
-    def test_missing_page_usage_is_determined_by_second_read(self) -> None:
-        told, learnt = BackupRun(), BackupRun()
-        told.carry_out()
-        task = learnt.streamed()
-        task = replace(task, streamed=replace(get_streamed(task), uses=""), turn=3, step="read-back")
-        found = learnt.environment.run(learnt.snapshots.read_back, task)
-        learnt.publish(replace(task, read_back=found))
-        assert learnt.manifest().content == told.manifest().content
-        assert learnt.manifest().pages == told.manifest().pages
-        assert [sum("store get" in act for act in each.notes.acts) for each in (told, learnt)] == [1, 2]
+    def test_backup_that_an_earlier_release_has_streamed_says_what_was_not_examined(self) -> None:
+        run = BackupRun()
+        task = run.streamed()
+        streamed = replace(get_streamed(task), keys={}, hash_kv=None, live={}, walked=None)
+        task = replace(task, streamed=streamed, turn=3, step="read-back")
+        result = run.publish(replace(task, read_back=run.environment.run(run.snapshots.read_back, task)))
+        assert (result.outcome, result.findings) == ("degraded", (UNEXAMINED_FINDING,))
 
     def test_largest_backup_step_payload_is_below_128_kib(self) -> None:
         names = tuple("abcdefg")
@@ -578,16 +563,16 @@ class TestContent:
         ).read_back()
         nodes = NodeInformation(dict.fromkeys(names, flags | {f"flag-{n}": "x" * 40 for n in range(40)}))
         live = {f"/registry/{'n' * 60}{number}": LiveKeys(1 << 40, 1 << 40) for number in range(41)}
-        put = replace(get_streamed(task), uses="x" * ENCODED_USAGE_MAX, nodes=nodes)
-        members = replace(task.read_back.measured, live=live)
-        full = replace(task, streamed=put, read_back=replace(task.read_back, measured=members))
+        full = replace(task, streamed=replace(get_streamed(task), nodes=nodes, live=live))
         assert len(TypeAdapter(BackupStepInput).dump_json(full)) < 128 << 10
 
-    def test_backup_without_identity_has_no_content_digest(self) -> None:
+    def test_backup_without_identity_has_all_figures(self) -> None:
         backup_run = BackupRun(recipients=(str(x25519.Identity.generate().to_public()),))
         backup_run.carry_out()
-        assert (backup_run.manifest().content, backup_run.manifest().pages) == (None, None)
-        assert backup_run.manifest().live
+        (plain := BackupRun()).carry_out()
+        figures = attrgetter("content", "pages", "keys", "live", "hash_kv")
+        assert all(figures(plain.manifest()))
+        assert figures(backup_run.manifest()) == figures(plain.manifest())
 
     def test_backup_counts_leased_keys_separately(self) -> None:
         cluster = filled_cluster()
@@ -732,14 +717,14 @@ def test_real_backup_restores_to_revision_of_its_manifest(minor: str, tmp_path: 
 
 
 def content_of(blobs: tuple[bytes, ...]) -> DatabaseContent:
-    walking = PageWalk(read_page_uses(blobs, 0))
-    drain_stream(walking.of(blobs))
-    return walking.walked().content
+    found = SnapshotExamination(0)
+    drain_stream(found.check_pages(found.check_bytes(join_blobs(blobs))))
+    return found.walked.content
 
 
 @pytest.mark.long
 @pytest.mark.server
-def test_backup_memory_does_not_grow_with_database() -> None:
+def test_backup_holds_no_data_of_the_database_in_memory() -> None:
     """Measured in processes of their own: the most that was ever resident, above what it was before."""
     small, large = (grown_mib(size_mib) for size_mib in (64, 512))
     assert large < 64

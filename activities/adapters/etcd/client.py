@@ -213,6 +213,15 @@ class GrpcEtcd:
                 return newest
             raise
 
+    def recall_hash(self, revision: int) -> HashKV | None:
+        """A member hashes anew for any revision that it can still read, so it has to refuse a read first."""
+        with suppress_compacted():
+            self._call("KV/Range", rpc.RangeRequest(key=b"\0", revision=revision), rpc.RangeResponse, self.call_s)
+            return None
+        with suppress_compacted():
+            return self._hash_kv(revision)
+        return None
+
     def _hash_kv(self, revision: int) -> HashKV:
         answer = self._call("Maintenance/HashKV", rpc.HashKVRequest(revision=revision), rpc.HashKVResponse, SCAN_S)
         return HashKV(answer.hash, revision or answer.header.revision, answer.compact_revision)
@@ -427,11 +436,8 @@ class GrpcEtcd:
     def compact(self, revision: int) -> None:
         """Compact, and wait until it is on disk. An earlier compaction counts as done."""
         request = rpc.CompactionRequest(revision=revision, physical=True)
-        try:
+        with suppress_compacted():
             self._call("KV/Compact", request, rpc.CompactionResponse, SCAN_S)
-        except Failed as error:
-            if not error.compacted:
-                raise
 
     def defragment(self) -> None:
         self._call("Maintenance/Defragment", rpc.DefragmentRequest(), rpc.DefragmentResponse, DEFRAGMENT_S)
@@ -491,6 +497,15 @@ class GrpcEtcd:
             request_serializer=rpc.SnapshotRequest.SerializeToString,
             response_deserializer=rpc.SnapshotResponse.FromString,
         )(rpc.SnapshotRequest(), metadata=self.metadata, compression=compression)
+
+
+@contextmanager
+def suppress_compacted() -> Iterator[None]:
+    try:
+        yield
+    except Failed as error:
+        if not error.compacted:
+            raise
 
 
 def build_status(status: rpc.StatusResponse, members: tuple[ListedMember, ...]) -> EtcdStatus:

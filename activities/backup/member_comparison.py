@@ -1,0 +1,122 @@
+"""Compare the members' data while a snapshot is read back, without making their clients wait.
+
+A member that hashes its data serves nobody meanwhile, so only a small database is hashed. Otherwise the members are
+asked for the hash that they noted during an earlier compaction.
+"""
+
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from activities.cluster.queries import ask_all, try_asking
+from activities.engine.services import Services
+from quorate.backup.catalogue import Manifest
+from quorate.converge import Heartbeat
+from quorate.errors import Failed, NoAnswer, QuorateError
+from quorate.etcd.hash_comparison import (
+    DIFFERS_TEXT,
+    MemberAgreement,
+    build_uncompared,
+    choose_earlier_compaction,
+    compare_with_first,
+    remembers_hashes,
+)
+from quorate.etcd.heartbeats import KUBERNETES_KEY
+from quorate.etcd.members import EtcdTarget, HashKV
+from quorate.link import SURVEY_ROUND_TRIPS
+from quorate.remote.command import Ticket
+from quorate.runbooks.backup import BackupSource, BackupStepInput, StreamedSnapshot
+
+COMPARE_S = 10.0  # for all members, so that a hash does not delay a backup
+
+
+@dataclass(frozen=True)
+class MemberComparison:
+    services: Services
+    task: BackupStepInput
+    source: BackupSource
+    snapshot: StreamedSnapshot
+    ticket: Ticket
+    tick: Heartbeat
+
+    def compare_members(self) -> MemberAgreement:
+        """Compare the members that the choice names. A failure is a note, and prevents no backup."""
+        request, size_bytes = self.task.request, self.snapshot.size_bytes
+        if not self.source.others:
+            return MemberAgreement()
+        if size_bytes <= request.compare_bytes:
+            found = self._compare_by_scan()
+        elif request.compares_remembered:
+            found = self._compare_remembered()
+        else:
+            allowed = f"at most {request.compare_bytes >> 20} MiB are compared (backup.compare_mib)"
+            return build_uncompared(f"{size_bytes >> 20} MiB, {allowed}")
+        return replace(found, findings=self._recall_differences()) if found.notes and not found.findings else found
+
+    def _compare_by_scan(self) -> MemberAgreement:
+        """Compare the other members with the snapshot, one at a time."""
+        if (mine := self.snapshot.hash_kv) is None:
+            return build_uncompared("the hash of the snapshot is unknown")
+        source = self.source.target.name
+        hashes: dict[str, HashKV | NoAnswer] = {source: mine}
+        # For the revision of its last compaction, a member answers the hash from before that compaction.
+        names = (source,) * (mine.revision == mine.compact_revision) + self.source.others
+        limit_s = self.services.links.extend_wait(COMPARE_S, SURVEY_ROUND_TRIPS)
+        limit = self.services.clock.monotonic() + limit_s
+        for name in names:
+            self.tick(f"comparing {name}")
+            hashes[name] = (
+                NoAnswer(f"the time limit of {limit_s:.0f} s was reached")
+                if self.services.clock.monotonic() > limit
+                else try_asking(self._scan, name, mine.revision)
+            )
+        return compare_with_first(hashes)
+
+    def _compare_remembered(self) -> MemberAgreement:
+        if not remembers_hashes(self.source.version):
+            return build_uncompared(f"etcd {self.source.version} remembers no hash, and a new one would block writes")
+        if not (revision := self._find_earlier_compaction()):
+            return build_uncompared("no compaction before the last one is known, and a new hash would block writes")
+
+        def recall(name: str) -> HashKV | NoAnswer:
+            with self.services.etcds.at(self._get_target(name), self.ticket) as etcd:
+                return etcd.recall_hash(revision) or NoAnswer(f"it remembers no hash of revision {revision}")
+
+        return compare_with_first(ask_all((self.source.target.name, *self.source.others), recall))
+
+    def _find_earlier_compaction(self) -> int:
+        """Return the revision of a compaction before the last one; 0 if none is known."""
+        if (last := self.snapshot.hash_kv.compact_revision if self.snapshot.hash_kv else 0) <= 0:
+            return 0
+        key, noted = KUBERNETES_KEY.encode(), b""
+        try:
+            with self.services.etcds.at(self.source.target, self.ticket) as etcd:
+                noted = record.value if (record := etcd.read_records((key,), last).get(key)) else b""
+        except QuorateError as error:
+            if isinstance(error, Failed) and error.compacted:  # once more since the snapshot
+                return last
+        known = (each.hash_kv.compact_revision for each in self._earlier_backups if each.hash_kv)
+        return choose_earlier_compaction(last, noted, known)
+
+    def _recall_differences(self) -> tuple[str, ...]:
+        """Repeat the differences of the previous backup. Only a complete comparison or another member ends them."""
+        previous = self._earlier_backups[-1] if self._earlier_backups else None
+        if previous is None or {each.id for each in previous.members} != {each.id for each in self.source.members}:
+            return ()
+        return tuple(each for each in previous.findings if DIFFERS_TEXT in each)
+
+    @cached_property
+    def _earlier_backups(self) -> tuple[Manifest, ...]:
+        request = self.task.request
+        with suppress(QuorateError):
+            store = self.services.stores.stores.at(request.store)
+            index = self.services.read_backup_index(store, request.store, request.cluster)
+            return tuple(each for each in index.manifests if each.cluster_id == self.source.cluster_id)
+        return ()
+
+    def _scan(self, name: str, revision: int) -> HashKV:
+        with self.services.etcds.at(self._get_target(name), self.ticket) as etcd:
+            return etcd.hash_kv(revision)
+
+    def _get_target(self, name: str) -> EtcdTarget:
+        return next(each for each in self.task.request.targets if each.name == name)

@@ -1,0 +1,141 @@
+"""Note a few numbers for each record of a streamed database, and select those of the pages in use at the end."""
+
+import struct
+from array import array
+from collections import Counter
+from collections.abc import Iterator
+from hashlib import sha256
+from itertools import chain
+
+from google_crc32c import extend as extend_crc
+
+from quorate.database.bbolt import (
+    BUCKET_FLAG,
+    BUCKET_HEADER,
+    ELEMENT_BYTES,
+    HEADER_BYTES,
+    LEAF_ELEMENT,
+    ORDER_ERROR,
+    OUTSIDE_ERROR,
+    PAGE_HEADER,
+    read_element_table,
+)
+from quorate.database.content_digest import (
+    DIGEST_MODULUS,
+    KEY_DIRECTORIES,
+    UNLISTED_PREFIXES,
+    DatabaseContent,
+    build_database_content,
+)
+from quorate.database.live_keys import (
+    CRC_MASK,
+    CREATED,
+    LEASED,
+    NO_KEY,
+    NOT_UNDERSTOOD,
+    TOMBSTONE,
+    KeyCounts,
+    RecordRow,
+    count_live_keys,
+    is_kubernetes_prefix,
+)
+from quorate.database.page_reader import PAGE_OTHER, PAGE_RECORDS, PageUsage
+from quorate.database.records import RECORD_NAME, decode_key_value
+from quorate.errors import Corrupt
+
+ROW = struct.Struct("<qQIIHB")  # a RecordRow
+ROWS_MAX = 10_000_000  # with those of free pages; they take 270 MB
+PREFIXES_NUMBERED_MAX = 1 << 16
+# A leaf: its page, the use that selects it, its records, its first row, its last name, and the sum of its digests.
+LEAF = struct.Struct("<IBHQ17s32s")
+OVERLAP_ERROR = "its elements overlap"
+
+
+class RecordTable:
+    """The records of all leaves. A leaf of another bucket looks the same, and is dropped like a free one."""
+
+    def __init__(self) -> None:
+        self._leaves, self._rows = bytearray(), bytearray()
+        self._record_prefixes = array("H")
+        self._prefixes = {prefix.encode(): number for number, prefix in enumerate(UNLISTED_PREFIXES)}
+
+    def add_leaf(self, number: int, data: bytes, page: int, count: int, end: int, use: int = PAGE_RECORDS) -> None:
+        """Add the leaf at this offset. Raise Corrupt if a record is outside of it, or the keys are out of order.
+
+        The loop runs for every record of a database, so it calls few functions.
+        """
+        at = stop = page + HEADER_BYTES
+        total, before, rows, prefixes = 0, b"", bytearray(), []
+        for flags, position, name_bytes, value_bytes in LEAF_ELEMENT.iter_unpack(
+            read_element_table(data, page, count, end)
+        ):
+            start, last_stop = at + position, stop
+            value, stop = start + name_bytes, start + name_bytes + value_bytes
+            if stop > end:
+                raise Corrupt(OUTSIDE_ERROR)
+            if start < last_stop:
+                raise Corrupt(OVERLAP_ERROR)
+            at += ELEMENT_BYTES
+            name, record = data[start:value], data[value:stop]
+            if name <= before:
+                raise Corrupt(ORDER_ERROR)
+            before = name
+            if flags & BUCKET_FLAG and name == b"key" and value_bytes > BUCKET_HEADER.size and use == PAGE_RECORDS:
+                self._add_inline_bucket(number, record)
+            digest = sha256(name_bytes.to_bytes(8, "big") + name)
+            digest.update(record)
+            total += int.from_bytes(digest.digest(), "big")
+            try:
+                key, _, _, version, lease, _, _ = decode_key_value(record)
+                kind = (name_bytes > RECORD_NAME.size and TOMBSTONE) | (version == 1 and CREATED) | (lease and LEASED)
+            except Corrupt:
+                key, kind = b"", NOT_UNDERSTOOD if record else NO_KEY
+            directory = found[0] if (found := KEY_DIRECTORIES.match(key)) else b""
+            prefix = self._prefixes.get(directory) or self._number_prefix(directory)
+            prefixes.append(prefix)
+            crc = extend_crc(extend_crc(CRC_MASK, name), record)
+            rows += ROW.pack(hash(key), int.from_bytes(name[:8], "big"), stop - start, crc, prefix, kind)
+        first_row = len(self._record_prefixes)
+        self._leaves += LEAF.pack(number, use, count, first_row, before, (total % DIGEST_MODULUS).to_bytes(32, "big"))
+        self._record_prefixes.extend(prefixes)
+        if first_row + count <= ROWS_MAX:
+            self._rows += rows
+
+    def sum_content(self, uses: bytes) -> DatabaseContent:
+        """Add up the records of the pages in use."""
+        total, prefixes = 0, array("H")
+        for number, use, count, first_row, _, digest in LEAF.iter_unpack(self._leaves):
+            if uses[number] == use:
+                total += int.from_bytes(digest, "big")
+                prefixes += self._record_prefixes[first_row : first_row + count]
+        names = list(self._prefixes)
+        return build_database_content(total, {names[number]: count for number, count in Counter(prefixes).items()})
+
+    def count_keys(self, usage: PageUsage) -> KeyCounts | str:
+        """Count and hash the keys at the last revision, or say why that is not possible."""
+        if (records := len(self._record_prefixes)) > ROWS_MAX:
+            return f"the file has {records} records with those on free pages, and the limit is {ROWS_MAX}"
+        # A number sorts like the name, and takes less memory than a tuple.
+        leaves = sorted(
+            (int.from_bytes(name, "big") << 32 | first_row) << 16 | count
+            for number, use, count, first_row, name, _ in LEAF.iter_unpack(self._leaves)
+            if usage.uses[number] == use
+        )
+
+        def read_rows() -> Iterator[RecordRow]:
+            spans = ((ROW.size * (each >> 16 & 0xFFFFFFFF), ROW.size * (each & 0xFFFF)) for each in leaves)
+            return chain.from_iterable(ROW.iter_unpack(self._rows[at : at + size]) for at, size in spans)
+
+        return count_live_keys(read_rows, usage.compaction, list(self._prefixes))
+
+    def _add_inline_bucket(self, number: int, bucket: bytes) -> None:
+        """Add the records of a bucket `key` that is small enough to be stored inside the page of all buckets."""
+        if len(bucket) < BUCKET_HEADER.size + HEADER_BYTES:
+            raise Corrupt(OUTSIDE_ERROR)
+        count = PAGE_HEADER.unpack_from(bucket, BUCKET_HEADER.size)[2]
+        self.add_leaf(number, bucket, BUCKET_HEADER.size, count, len(bucket), PAGE_OTHER)
+
+    def _number_prefix(self, directory: bytes) -> int:
+        if len(self._prefixes) < PREFIXES_NUMBERED_MAX:
+            return self._prefixes.setdefault(directory, len(self._prefixes))
+        return int(is_kubernetes_prefix(directory))
