@@ -1,6 +1,6 @@
 """The observed state of a cluster, with all its nodes and members at one moment."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from quorate.backup.catalogue import Manifest, prefer_own_backups
@@ -13,7 +13,7 @@ from quorate.continuous.moment_survey import MomentSurvey
 from quorate.database.wal import LogPosition
 from quorate.distributions.start_checks import StartFindings
 from quorate.errors import NoAnswer
-from quorate.etcd.latencies import ClusterVitals, DatabaseFigures
+from quorate.etcd.latencies import NODE_RECORDS, ClusterVitals, DatabaseFigures
 from quorate.etcd.members import EtcdStatus, ListedMember, compute_quorum
 from quorate.etcd.membership import get_member_list
 from quorate.etcd.revision_clock import RevisionSample
@@ -184,7 +184,13 @@ class ClusterState:
 
     @property
     def known_vitals(self) -> ClusterVitals:
-        return self.vitals or ClusterVitals()
+        """The details. If no member has counted the Nodes, their number is that of the newest backup."""
+        if self.vitals is None or self.vitals.nodes is not None:
+            return self.vitals or ClusterVitals()
+        own = [each for each in self.manifests if each.counts and each.cluster_id in self.related()]
+        newest = max(own, key=lambda each: each.created_at, default=None)
+        counted = newest.live.get(NODE_RECORDS) if newest else None
+        return replace(self.vitals, nodes=counted.keys) if counted else self.vitals
 
     @property
     def answering(self) -> dict[str, EtcdStatus]:
