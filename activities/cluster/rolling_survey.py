@@ -279,7 +279,7 @@ def read_hashes(etcds: EtcdClients, request: OperationRequest, seen: ClusterStat
     """Request hashes at a common revision, one after another, because each blocks its member's writes."""
     members = {each.name: each for each in request.settings.members if each.name in seen.answering}
     if not (request.may_scan or is_scan_unnoticed(seen.answering.values())):
-        return dict.fromkeys(members, NoAnswer(f"{UNCOMPARED}, which a dry run or a remedy does not start"))
+        return dict.fromkeys(members, NoAnswer(f"{UNCOMPARED}, which only a command without --dry-run starts"))
     revision = min((each.revision for each in seen.answering.values()), default=0)
 
     def read(member: Member) -> HashKV:

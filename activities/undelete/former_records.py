@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cache, cached_property
 from typing import TypeVar, cast
 
 from activities.continuous.change_log import ChangeLog
@@ -170,11 +170,13 @@ class RecordSources:
                 except (Unreachable, Failed) as error:
                     reasons.append(str(error))
                     continue
-                if not (ticket or request.may_scan or is_scan_unnoticed([etcd.look()])):
-                    etcd = cast("EtcdClient", SnapshotListingClient(etcd, stack, self.services.fold_directory, tick))
                 folds = folds or stack.enter_context(
                     closing(StateFolds(self.open_log(request), self.services.fold_directory))
                 )
+                if not (ticket or request.may_scan or is_scan_unnoticed([etcd.look()])):
+                    read_backups = cache(folds.log.read_backups)
+                    spared = SnapshotListingClient(etcd, stack, self.services.fold_directory, tick, read_backups)
+                    etcd = cast("EtcdClient", spared)
                 yield FormerRecords(etcd, folds, tick)
                 return
         message = f"no member of {request.cluster} answers with a quorum: {'; '.join(reasons)}"

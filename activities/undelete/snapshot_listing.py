@@ -1,6 +1,6 @@
 """List the keys of a live member from its snapshot, for a plan that may not make the member scan."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import cached_property
@@ -8,21 +8,24 @@ from pathlib import Path
 from typing import Any
 
 from activities.continuous.fold_file import EncryptedFile, open_backup_copy
+from quorate.backup.catalogue import Manifest
 from quorate.continuous.fold_index import KEY_BUCKET, TICK_STEPS
 from quorate.converge import Heartbeat
 from quorate.database.records import decode_key_value, decode_record_name
 from quorate.database.tree_reader import TreeReader
+from quorate.engine.member_scans import is_listing_unnoticed
 from quorate.ports import EtcdClient
 
 
 @dataclass(frozen=True)
 class SnapshotListingClient:
-    """An `EtcdClient` whose listings come from one snapshot. All other calls go to the member."""
+    """An `EtcdClient` whose long listings come from one snapshot. All other calls go to the member."""
 
     etcd: EtcdClient
     files: ExitStack  # it closes the encrypted copy of the snapshot
     directory: Path
     tick: Heartbeat
+    read_backups: Callable[[], Iterable[Manifest]] = tuple  # they show which prefixes are too small for a snapshot
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.etcd, name)
@@ -33,6 +36,8 @@ class SnapshotListingClient:
         return self.files.enter_context(open_backup_copy(self.etcd.snapshot(), self.directory, self.tick))
 
     def list_keys(self, prefix: bytes, revision: int = 0) -> Iterator[bytes]:
+        if is_listing_unnoticed(prefix, self.read_backups()):
+            return self.etcd.list_keys(prefix, revision)
         self._require_revision(revision)  # so that no snapshot is fetched in vain
         reader, keys = TreeReader(self.snapshot_copy.read), set[bytes]()
         self._require_revision(revision)  # a compaction may have begun before the snapshot

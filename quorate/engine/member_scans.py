@@ -2,6 +2,8 @@
 
 from collections.abc import Iterable
 
+from quorate.backup.catalogue import Manifest
+from quorate.database.content_digest import OTHER_PREFIXES
 from quorate.engine.approved_plan import Step
 from quorate.etcd.hash_comparison import SMALL_DATABASE_BYTES
 from quorate.etcd.members import EtcdStatus
@@ -22,12 +24,26 @@ SCAN_PURPOSES = {
     "prefix.write": LIST_KEYS,
     "revert.write": LIST_KEYS,
 }
+FEW_KEYS = 1000
 UNCOMPARED = "not compared, because that needs a scan of a large database"
 
 
 def is_scan_unnoticed(members: Iterable[EtcdStatus]) -> bool:
     """Tell whether the databases are so small that no client notices a scan."""
     return all(each.db_in_use_bytes <= SMALL_DATABASE_BYTES for each in members)
+
+
+def is_listing_unnoticed(prefix: bytes, backups: Iterable[Manifest]) -> bool:
+    """Tell whether the newest backup shows that few keys can be under the prefix."""
+    newest, text = max(backups, key=lambda each: each.created_at, default=None), prefix.decode(errors="replace")
+    if not (newest and newest.live):
+        return False
+    overlapping = (
+        counts.keys
+        for name, counts in newest.live.items()
+        if name == OTHER_PREFIXES or name.startswith(text) or text.startswith(name)
+    )
+    return sum(overlapping) <= FEW_KEYS
 
 
 def describe_scans(steps: Iterable[Step]) -> tuple[str, ...]:

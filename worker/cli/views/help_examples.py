@@ -227,7 +227,7 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
         ("Replace the member etcd-2.", "quorate replace-member prod etcd-2"),
         (
             "Show the plan for the member whose data differs from the others.",
-            "quorate replace-member prod --odd-one-out --dry-run",
+            "quorate replace-member prod --odd-one-out",
         ),
     ),
     "undelete": (

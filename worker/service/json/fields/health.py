@@ -78,7 +78,11 @@ INSPECT = JsonObject(
                 Field("kubernetes", "object", "The version of each API server, by its URL."),
             ),
         ),
-        Field("kubernetes_nodes", "integer?", "The number of Kubernetes nodes. It is null if that is unknown."),
+        Field(
+            "kubernetes_nodes",
+            "integer?",
+            "The number of Kubernetes nodes; above 4 MiB of data, as of the newest backup. It is null if it is unknown.",
+        ),
         Field(
             "members",
             "list",
