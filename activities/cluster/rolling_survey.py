@@ -278,7 +278,9 @@ def add_api_machines(hosts: RemoteNodes, request: OperationRequest, seen: Cluste
 def read_hashes(etcds: EtcdClients, request: OperationRequest, seen: ClusterState) -> dict[str, HashKV | NoAnswer]:
     """Request hashes at a common revision, one after another, because each blocks its member's writes."""
     members = {each.name: each for each in request.settings.members if each.name in seen.answering}
-    if not (request.may_scan or is_scan_unnoticed(seen.answering.values())):
+    # Under the alarm CORRUPT etcd serves no client, so nobody waits for a scan.
+    is_corrupt = any(kind == "CORRUPT" for each in seen.answering.values() for _, kind in each.alarms)
+    if not (request.may_scan or is_corrupt or is_scan_unnoticed(seen.answering.values())):
         return dict.fromkeys(members, NoAnswer(f"{UNCOMPARED}, which only a command without --dry-run starts"))
     revision = min((each.revision for each in seen.answering.values()), default=0)
 

@@ -81,7 +81,7 @@ INSPECT = JsonObject(
         Field(
             "kubernetes_nodes",
             "integer?",
-            "The number of Kubernetes nodes; above 4 MiB of data, as of the newest backup. It is null if it is unknown.",
+            "The number of Kubernetes nodes, above 4 MiB as of the newest backup. It is null if that is unknown.",
         ),
         Field(
             "members",
