@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from deploy.demo import world
 from deploy.demo.workstation import FINDINGS, Workstation, get_workstation
-from deploy.lab.lab import LabSpec, digest, load, up, wreck
+from deploy.lab.lab import LabSpec, digest, load_records, up, wreck
 
 if TYPE_CHECKING:
     from deploy.demo.narration import Teller
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 NAME = os.environ.get("QUORATE_DEMO_LAB", "demo-story")  # a test must not remove a demo that somebody has kept
 SPEC = LabSpec(NAME, members=3, control_plane="systemd")
-MIB = 100
+RECORDS = 40_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,10 +48,10 @@ def start_cluster(teller: Teller) -> Lab:
 
 
 def fill_cluster(teller: Teller, lab: Lab) -> Contents:
-    load(lab, MIB)
+    load_records(lab, RECORDS)
     world.create_deployment(lab, "shop")
     contents = read_contents(lab)
-    teller.show_fact(f"The cluster holds {MIB} MiB: {contents.keys.keys} keys, ConfigMaps and a Deployment.")
+    teller.show_fact(f"The cluster holds {contents.keys.keys:,} records, ConfigMaps and a Deployment.")
     return contents
 
 

@@ -11,14 +11,14 @@ from deploy.lab.checks import etcd_healthy
 from deploy.lab.clients import connect_etcd
 from deploy.lab.errors import LabError
 from deploy.lab.https import NoAnswerError
-from deploy.lab.load import PREFIX, count_objects, encode_base64
+from deploy.lab.load import PREFIX, count_objects, encode_base64, get_records_prefix
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from deploy.lab.spec import Lab
 
-PAGE = 64  # values of 128 KiB: 8 MiB an answer
+FIRST_PAGE, PAGE_MAX, PAGE_BYTES = 64, 4000, 8 << 20  # the first page suits values of 128 KiB
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,9 +31,11 @@ class Digest:
 
 
 def digest(lab: Lab) -> Digest:
-    """Every key under the load's prefix, and how many ConfigMaps the API server lists."""
+    """Every key under the load's prefixes, and how many ConfigMaps the API server lists."""
     try:
-        keys, total = sum_hashes(read_pairs(lab))
+        keys, total = sum_hashes(
+            pair for prefix in {PREFIX, get_records_prefix(lab)} for pair in read_pairs(lab, prefix)
+        )
         return Digest(keys, total, count_objects(lab))
     except NoAnswerError as error:
         raise LabError(f"cannot read {lab.name}: {error}; `python -m deploy.lab ls` shows what is down") from error
@@ -48,13 +50,14 @@ def sum_hashes(found: Iterator[tuple[bytes, bytes]]) -> tuple[int, str]:
     return count, f"{total:064x}"
 
 
-def read_pairs(lab: Lab) -> Iterator[tuple[bytes, bytes]]:
+def read_pairs(lab: Lab, prefix: str = PREFIX) -> Iterator[tuple[bytes, bytes]]:
     """Read keys and values in pages from the first member that answers, all at one revision."""
     url = next((url for url in lab.etcd.endpoints if etcd_healthy(lab, url)), lab.etcd.endpoints[0])
     caller = connect_etcd(lab, url)
-    start, end, revision = PREFIX.encode(), PREFIX[:-1].encode() + b"0", "0"  # "0" comes right after "/"
+    start, end, revision = prefix.encode(), prefix[:-1].encode() + b"0", "0"  # "0" comes right after "/"
+    limit = FIRST_PAGE
     while True:
-        asked = {"key": encode_base64(start), "range_end": encode_base64(end), "limit": PAGE, "revision": revision}
+        asked = {"key": encode_base64(start), "range_end": encode_base64(end), "limit": limit, "revision": revision}
         answer = caller.call("POST", "/v3/kv/range", asked)
         revision = answer["header"]["revision"] if revision == "0" else revision
         for pair in answer.get("kvs", ()):
@@ -62,3 +65,6 @@ def read_pairs(lab: Lab) -> Iterator[tuple[bytes, bytes]]:
             yield b64decode(pair["key"]), b64decode(pair.get("value", ""))
         if not answer.get("more"):
             return
+        limit = (
+            min(PAGE_MAX, PAGE_BYTES * limit // sum(len(each.get("value", "")) + 1 for each in answer["kvs"])) or 1
+        )

@@ -2,14 +2,14 @@
 
 The result has exactly the wanted number of keys. Its Events have leases. Deleted applications and former versions
 have left free pages, etcd has compacted twice, and there are changes and deletions after the last compaction.
-Only the last changes have a revision each. All others share one with up to 127 records, which is many times faster.
+Only renewals of Leases and the last changes have a revision each. Other records are written 128 at a time.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor
-from itertools import chain, islice
+from itertools import chain, cycle, islice
 from typing import TYPE_CHECKING, Any
 
 from deploy.lab.etcd_grpc import GrpcCaller
@@ -28,6 +28,8 @@ EVENTS_A_LEASE = 1000  # as an API server attaches them
 EVENT_TTL_S = 24 * 3600  # longer than any measurement, so that the number of keys stays
 TIMEOUT_S = 600  # a compaction reads the whole database
 DELETED_EVERY, CHANGED_EVERY, RECENT_EVERY = 40, 20, 200  # applications
+# Renewals of Leases push the large transactions out of raft's log, which etcd keeps in memory and reads at its start.
+RECORDS_A_RENEWAL, RENEWALS_MAX = 25, 16_000
 FIRST_DELETED = 500_000  # the numbers of applications that are deleted again
 
 
@@ -58,6 +60,10 @@ def write_cluster(
         writer.write(list_first_versions(applications[:1]))
         writer.compact()
         writer.write(list_first_versions(applications[1:]))
+        leases = [
+            each for number in applications[:10] for each in list_records(number) if each.key.startswith("leases/")
+        ]
+        writer.write(islice(cycle(leases), min(records // RECORDS_A_RENEWAL, RENEWALS_MAX)), 1)
         writer.write(list_changes(CHANGED_EVERY, 1))
         writer.write(deleted)
         writer.compact()

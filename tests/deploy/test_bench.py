@@ -7,15 +7,30 @@ from types import SimpleNamespace
 
 import pytest
 
-from docs.tools.tables.figures import Figure, build_performance_tables, build_readme_tables, find_row, format_sources
+from docs.tools.tables.figures import (
+    COMMANDS_BY_SIZE,
+    COMPARISONS,
+    LARGE_CLUSTER,
+    MEMORY,
+    VALUES,
+    Choice,
+    Figure,
+    build_command_table,
+    build_performance_tables,
+    build_readme_tables,
+    find_row,
+    format_sources,
+)
 from quorate.schedule.due_runs import compute_schedule_offset_s
-from tests.tools.bench.__main__ import build_parser, list_part_options, list_shape_options, list_shapes
-from tests.tools.bench.backup_and_restore import Figures, Restored
+from tests.tools.bench.__main__ import build_parser, list_part_options, list_runs, list_shape_options, list_shapes
+from tests.tools.bench.backup_and_restore import Figures, Mended, Restored
+from tests.tools.bench.backup_impact import CACHED, UNCACHED, Timing, list_backup_rows
 from tests.tools.bench.command import Quorate
+from tests.tools.bench.commands import list_command_rows
 from tests.tools.bench.distance import list_link_rows
 from tests.tools.bench.missed_backups import match_backups
 from tests.tools.bench.open_pages import WatchedRestore, compare_outages
-from tests.tools.bench.recording import RESULTS, read_records, record_outcome, write_records
+from tests.tools.bench.recording import RESULTS, name_result, read_records, record_outcome, write_records
 from tests.tools.bench.rows import Row, list_rows
 from tests.tools.bench.simulation.fleet import FleetSize, simulate_fleet
 from tests.tools.bench.write_latency import Waits
@@ -108,6 +123,20 @@ def test_selected_row_that_a_record_lacks_is_an_error(tmp_path):
         find_row(Figure("", "bench-mib-1", "restore"), tmp_path)
 
 
+def list_recorded_names(*commands):
+    runs = [run for words in commands for run in list_runs(build_parser().parse_args(words.split()))]
+    parts = [list_part_options(run.only, run) for run in runs if run.only]
+    shapes = [list_shape_options(shape, run) for run in runs if not run.only for shape in list_shapes(run)]
+    return {name_result("bench", options) for options in parts + shapes}
+
+
+def test_whole_benchmark_records_the_first_choice_of_every_figure():
+    listed = (each for figures in (*COMPARISONS.values(), *VALUES.values()) for each in figures)
+    wanted = {each.figures[0].result for each in listed if isinstance(each, Choice)}
+    wanted |= {each.result for each in LARGE_CLUSTER} | set(COMMANDS_BY_SIZE.values())
+    assert wanted - list_recorded_names("", "--link region", "--link far") == set()
+
+
 def test_new_records_of_labs_and_links_have_the_rows_that_the_pages_select(tmp_path):
     shutil.copytree(RESULTS, tmp_path, dirs_exist_ok=True)
     asked, restored = build_parser().parse_args([]), Restored(777, 777, 777, 777, "")
@@ -115,13 +144,25 @@ def test_new_records_of_labs_and_links_have_the_rows_that_the_pages_select(tmp_p
     for shape in list_shapes(asked):
         figures = Figures(shape, 777, 1, 1, waits=waits, restore=restored, usual_restore=restored)
         figures.lost_s = figures.usual_lost_s = 777
+        figures.survivor = figures.forced_survivor = Mended(777, 777)
         record_rows(tmp_path, list_rows(figures), list_shape_options(shape, asked))
     distant = SimpleNamespace(get_median=lambda _: 777, lab=SimpleNamespace(nodes="abc"), figures={"memory": [1]})
-    for link in ("region", "far"):
-        options = list_part_options("link", build_parser().parse_args(["--link", link]))
-        record_rows(tmp_path, list_link_rows(distant, link), options)
+    rounds = dict.fromkeys((CACHED, UNCACHED), ((Timing(777, 777),) * 2,))
+    backup_rows = [*list_backup_rows(rounds, None), Row(MEMORY, None, " MiB", 1)]
+    for words in ("", "--link region", "--link far"):
+        for run in list_runs(build_parser().parse_args(words.split())):
+            if run.only in ("backup", "link"):
+                rows = list_link_rows(distant, run.link) if run.only == "link" else backup_rows
+                record_rows(tmp_path, rows, list_part_options(run.only, run))
     tables = (build_readme_tables(tmp_path)["figures"], build_performance_tables(tmp_path)["links"])
     assert [line for table in tables for line in table.splitlines()[2:7] if "| 777 s |" not in line] == []
+
+
+def test_table_of_commands_has_a_column_for_each_recorded_size(tmp_path):
+    for records, names in ((40_000, "ab"), (400_000, "a")):
+        rows = list_command_rows({name: [(Timing(2, 0.5), 200.0)] for name in names}, [], records)
+        record_rows(tmp_path, rows, ("--only commands", f"--records {records}"))
+    assert "| b | 2 s (daemon 200 MiB, longest write 0.50 s) | failed |" in build_command_table(tmp_path)
 
 
 @pytest.mark.long

@@ -2,8 +2,10 @@
 
 import pytest
 
-from tests.tools.bench.__main__ import ALL, build_parser, count_rounds, list_shapes
+from tests.tools.bench.__main__ import ALL, build_parser, count_rounds, find_usage_error, list_shapes
 from tests.tools.bench.backup_and_restore import Figures, Restored, Shape
+from tests.tools.bench.backup_impact import IDLE, UNCACHED, Timing, list_backup_rows, list_look_rows
+from tests.tools.bench.commands import HUGE_RECORDS, list_command_rows
 from tests.tools.bench.prober import Probes
 from tests.tools.bench.rows import HEAD, Row, compare_times, format_table, list_rows
 from tests.tools.bench.step_times import act_spans, describe_moments
@@ -72,23 +74,39 @@ def test_bench_marks_missed_target():
     assert Row("ssh", 5, " ms", 5.0).cells[-1] == "yes"
 
 
-@pytest.mark.parametrize(("mib", "reached"), [(700, "NO"), (100, "NO"), (2048, "-")])
-def test_bench_compares_backup_time_with_script(mib, reached):
-    figures = Figures(Shape(mib), backup_s=9.1, usual_backup_s=10.0, written_mib=0.5)
-    backup, *_, written = list_rows(figures)
-    assert (backup.cells[-2:], written.cells[-1]) == (("0.91 x", reached), "yes")
+@pytest.mark.parametrize(("took_s", "write_s", "reached"), [(9, 0.09, ["yes", "yes"]), (9.1, 0.1, ["NO", "NO"])])
+def test_bench_judges_median_backup_and_its_longest_write_by_the_script(took_s, write_s, reached):
+    own = (Timing(1, 0), Timing(took_s, write_s), Timing(60, 7))
+    rows = list_backup_rows({UNCACHED: [(each, Timing(10, 0.04)) for each in own]}, 0.9)
+    assert [row.cells[-1] for row in rows] == reached
+
+
+def test_bench_judges_each_look_by_the_idle_cluster():
+    rows = list_look_rows({IDLE: [Timing(5, 0.02)], "`quorate`": [Timing(1, 0.07)], "`doctor`": [Timing(1, 0.08)]})
+    assert [row.cells[-1] for row in rows] == ["yes", "NO"]
+
+
+def test_bench_names_the_command_with_most_memory_and_those_that_failed():
+    rounds = {"`backup`": [(Timing(60, 0.1), 600.0)], "`doctor`": [(Timing(2, 0), 200.0)]}
+    *_, memory, failed = list_command_rows(rounds, ["`changes`"], HUGE_RECORDS)
+    assert (memory.quorate, memory.cells[-1], failed.quorate, failed.cells[-1]) == (
+        "`backup`",
+        "NO",
+        "`changes`",
+        "NO",
+    )
 
 
 @pytest.mark.parametrize(("lost_s", "reached"), [(6.0, "yes"), (6.1, "NO")])
 def test_bench_compares_lost_quorum_with_script(lost_s, reached):
-    (row,) = list_rows(Figures(Shape(700), lost_s=lost_s, usual_lost_s=10.0))
+    (row,) = list_rows(Figures(Shape(400_000), lost_s=lost_s, usual_lost_s=10.0))
     assert row.cells[-1] == reached
 
 
 @pytest.mark.parametrize(("control_plane", "api_limit"), [("static-pods", 0.25), ("systemd", None)])
 def test_bench_judges_outage_of_api_under_static_pods(control_plane, api_limit):
     ours, script = Restored(6.0, 6.0, 16.0, 50.0, ""), Restored(27.0, 27.0, 60.0, 90.0, "")
-    rows = list_rows(Figures(Shape(700, control_plane), restore=ours, usual_restore=script))
+    rows = list_rows(Figures(Shape(400_000, control_plane), restore=ours, usual_restore=script))
     limits = {row.what: row.limit for row in rows}
     assert (limits["outage of etcd from the first stop"], limits["outage of the API"]) == (0.25, api_limit)
 
@@ -97,14 +115,14 @@ def test_bench_judges_outage_of_api_under_static_pods(control_plane, api_limit):
 def test_bench_subtracts_own_starts_only_without_kubelet(control_plane, remainders_s):
     ours, script = Restored(8.0, 7.0, 21.0, 76.0, ""), Restored(28.0, 28.0, 70.0, 120.0, "")
     figures = Figures(
-        Shape(700, control_plane), restore=ours, usual_restore=script, etcd_start_s=2.0, api_start_s=1.0
+        Shape(400_000, control_plane), restore=ours, usual_restore=script, etcd_start_s=2.0, api_start_s=1.0
     )
     assert [row.seen for row in list_rows(figures) if "without" in row.what] == remainders_s
 
 
-def test_bench_takes_five_rounds_of_shapes_with_median_targets():
-    assert [count_rounds(shape, "") for shape in ALL] == [5, 5, 1, 1, 5]
-    assert count_rounds(Shape(100), "ssh") == 1
+def test_bench_takes_three_rounds_of_each_usual_shape():
+    assert [count_rounds(shape, "") for shape in ALL] == [3, 3, 3, 3]
+    assert count_rounds(Shape(40_000), "ssh") == 1
 
 
 def test_bench_table_is_aligned_markdown():
@@ -117,11 +135,12 @@ def test_bench_table_is_aligned_markdown():
     ("words", "wanted"),
     [
         ([], ALL),
-        (["--mib", "100", "700"], (Shape(100), Shape(700))),
-        (["--control-plane"], (Shape(700, "systemd"),)),
-        (["--mib", "20", "--control-plane", "static-pods"], (Shape(20, "static-pods"),)),
-        (["--only", "ssh"], (Shape(100),)),
-        (["--only", "memory", "--mib", "9"], (Shape(9, members=1),)),
+        (["--records", "40000", "400000"], (Shape(40_000), Shape(400_000))),
+        (["--control-plane"], (Shape(400_000, "systemd"),)),
+        (["--records", "20", "--control-plane", "static-pods"], (Shape(20, "static-pods"),)),
+        (["--mib", "700"], (Shape(0, mib=700),)),
+        (["--only", "ssh"], (Shape(40_000),)),
+        (["--only", "memory", "--records", "9"], (Shape(9, members=1),)),
     ],
 )
 def test_bench_arguments_select_shapes(words, wanted):
@@ -130,3 +149,10 @@ def test_bench_arguments_select_shapes(words, wanted):
 
 def test_bench_labs_of_different_shapes_have_different_names():
     assert len({shape.spec.name for shape in ALL}) == len(ALL)
+
+
+@pytest.mark.parametrize(
+    "words", ["--only looks --link far", "--only log-delay", "--only looks --mib 9", "--only backup --installation /"]
+)
+def test_bench_refuses_options_that_do_not_go_together(words):
+    assert find_usage_error(build_parser().parse_args(words.split()))

@@ -1,4 +1,4 @@
-"""The lab's Kubernetes cluster, in a local etcd."""
+"""The lab's Kubernetes cluster, in a local etcd and under a real API server."""
 
 import os
 from base64 import b64decode
@@ -6,8 +6,9 @@ from collections import Counter
 
 import pytest
 
+from deploy.lab.clients import api_identity, etcd_identity
 from deploy.lab.etcd_grpc import GrpcCaller
-from deploy.lab.https import NoAnswerError
+from deploy.lab.https import Caller, NoAnswerError
 from deploy.lab.kubernetes_records import RECORDS_AN_APPLICATION, Application
 from deploy.lab.large_cluster import write_cluster
 from deploy.lab.load import encode_base64
@@ -73,3 +74,22 @@ def test_database_leaves_the_page_cache_while_etcd_has_it_mapped(member):
     evict_database(member.process.pid)
     assert measure_cached_bytes(database) <= 1 << 20
     assert poll_until(member.serves, 10)
+
+
+@pytest.mark.lab
+@pytest.mark.long
+def test_real_api_server_serves_every_kind(lab):
+    write_cluster(lab.etcd.endpoints[0], RECORDS_AN_APPLICATION, identity=etcd_identity(lab))
+    api = Caller(lab.api_nodes[0].api_url, api_identity(lab))
+    groups = {"Deployment": "apps", "ReplicaSet": "apps", "EndpointSlice": "discovery.k8s.io"}
+    groups["Lease"] = "coordination.k8s.io"
+    served = {}
+    for key, value in Application(1, 0).list_records():
+        kind, (resource, *namespace, name) = decode_stored_object(value)["kind"], key.split("/")
+        root = f"/apis/{groups[kind]}/v1" if kind in groups else "/api/v1"
+        path = "/".join((root, *(f"namespaces/{each}" for each in namespace), resource, name))
+        served[kind] = served.get(kind) or api.call("GET", path)
+    assert len(served) == 9
+    assert served["Pod"]["spec"]["containers"][0]["resources"]["limits"]["memory"] == "512Mi"
+    assert [each["manager"] for each in served["Pod"]["metadata"]["managedFields"]][1] == "kubelet"
+    assert served["Event"]["involvedObject"]["uid"] == served["Pod"]["metadata"]["uid"]

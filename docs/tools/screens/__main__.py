@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from deploy.demo import world
 from deploy.demo.workstation import FINDINGS, Workstation
-from deploy.lab.lab import LabSpec, down, load, up, wreck
+from deploy.lab.lab import LabSpec, down, load_records, up, wreck
 from deploy.lab.process import poll_until
 from deploy.lab.wreck import run_checked
 from docs.tools.screens.pages import excerpt_screen, insert_screens, list_pages
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 SPEC = LabSpec("prod", members=3, control_plane="systemd")
-MIB = 100
+RECORDS = 40_000
 HELD = 10
 FIRST_STEP = "\ndone     Prepare"
 # The pages show the usual place of the inventory. The real one is as long, so that tables stay aligned.
@@ -54,7 +54,7 @@ def main() -> int:
 
 
 def record_screens(workstation: Workstation) -> dict[str, str]:
-    load(workstation.lab, MIB)
+    load_records(workstation.lab, RECORDS)
     world.create_deployment(workstation.lab, "shop")
     workstation.create_home()
     try:

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from docs.tools.tables.markdown import REFERENCE, ROOT, format_table
@@ -21,11 +21,54 @@ class Figure:
     what: str  # the name of the row, as the benchmark yields it
 
 
-SMALL, LARGE, HUGE = "bench-mib-100", "bench-mib-700", "bench-mib-2048"
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """Figures of which a table shows the first that has been recorded, or none. The best source comes first."""
+
+    figures: tuple[Figure, ...]
+
+
+RELEASE = "0.5.0"  # the last release is measured with the present benchmark too
+OF_RELEASE = f"-installation-quorate-{RELEASE.replace('.', '-')}"
+
+
+def choose(label: str, what: str, *results: str, former: Figure | None = None) -> Choice:
+    """Prefer the present code to the last release, and both to the figure of a former method."""
+    names = (f"{each}{ending}" for ending in ("", OF_RELEASE) for each in results)
+    return Choice((*(Figure(label, name, what) for name in names), *((former,) if former else ())))
+
+
+def choose_backup(label: str, result: str, former: Figure) -> Choice:
+    return choose(label, CACHED_BACKUP, result, former=former)
+
+
+def choose_lost(label: str, what: str, result: str, former: Figure | None = None) -> Choice:
+    return choose(label, what, result, f"{result}-only-lost", former=former)
+
+
+SMALL, LARGE = "bench-records-40000", "bench-records-400000"
 KUBEADM, SYSTEMD = f"{LARGE}-control-plane-static-pods", f"{LARGE}-control-plane-systemd"
+SMALL_BACKUPS, LARGE_BACKUPS = "bench-only-backup-records-40000", "bench-only-backup-records-400000"
+LOOKS, TEN_BACKUPS = "bench-only-looks-records-400000", "bench-only-kubeadm-backups-records-400000"
 REGION, FAR, EDGE = "bench-link-region", "bench-link-far", "bench-link-edge"
+REGION_BACKUPS, FAR_BACKUPS = (f"{each}-only-backup-records-100000" for each in (REGION, FAR))
+REGION_LOST, FAR_LOST = (f"{each}-only-link-records-100000" for each in (REGION, FAR))
+COMMANDS_BY_SIZE = {
+    "40,000 records": "bench-only-commands-records-40000",
+    "400,000 records": "bench-only-commands-records-400000",
+    "2,500,000 records, one member": "bench-members-1-only-commands-records-2500000",
+}
+MIB_100, MIB_700 = "bench-mib-100", "bench-mib-700"  # of large values, as the benchmark of 0.5.0 has recorded them
+KUBEADM_700, SYSTEMD_700 = f"{MIB_700}-control-plane-static-pods", f"{MIB_700}-control-plane-systemd"
 DAEMON, VIEWS = "bench-only-thousand-daemon", "bench-only-thousand-views"
 BACKUP, LINK_BACKUP = "backup, encrypted and read back", "backup with its read-back"
+CACHED_BACKUP, UNCACHED_BACKUP = (f"{LINK_BACKUP}, database {each} the page cache" for each in ("in", "not in"))
+CACHED_WRITE, UNCACHED_WRITE = (
+    f"longest write during a backup, database {each} the page cache" for each in ("in", "not in")
+)
+LOOK_WRITE = "longest write during {}, against an idle cluster"
+SURVIVOR = "quorum lost: from a survivor to {}, against --force-new-cluster"
+MEMORY = "the daemon's memory, at most"
 LOST = "quorum lost: from the command to verified etcd"
 LINK_LOST = "lost quorum, from a backup, to the first write"
 LINK_SURVIVOR = "lost quorum, from a survivor, to the first write"
@@ -34,30 +77,116 @@ K3S_OUTAGE = "from the first stop until all API servers take writes, against --c
 LOG_DELAY = "from an acknowledged write to its stored segment, 99 %"
 UNDELETE = "`undelete` of {} objects, after a compaction: until the API has them"
 
-COMPARISONS: dict[str, Sequence[Figure]] = {
+SITE = "kubeadm, all machines lost: from the command to a served API on new ones"
+MOMENT = "restore of a moment after 700 MiB of log, against the backup alone"
+BEFORE, DURING = "a client's write before a backup, p99", "a client's write during one, p99"
+SANDBOX_WRITE = "a write to etcd during a proof on a member, 99 %, against the time before"
+
+SMALL_BACKUP = choose_backup("backup, 40,000 records", SMALL_BACKUPS, Figure("backup, 100 MiB", MIB_100, BACKUP))
+LARGE_BACKUP = choose("backup, 400,000 records", CACHED_BACKUP, LARGE_BACKUPS)
+FAR_BACKUP = choose_backup(
+    "backup, 100,000 records, 300 ms away", FAR_BACKUPS, Figure("backup, 100 MiB, 300 ms away", FAR, LINK_BACKUP)
+)
+SMALL_LOST = choose_lost("lost quorum, 40,000 records", LOST, SMALL, Figure("lost quorum, 100 MiB", MIB_100, LOST))
+FAR_LOST_QUORUM = choose(
+    "lost quorum, 100,000 records, 300 ms away",
+    LINK_LOST,
+    FAR_LOST,
+    former=Figure("lost quorum, 100 MiB, 300 ms away", FAR, LINK_LOST),
+)
+KUBEADM_OUTAGE = choose(
+    "outage of the API, 400,000 records, kubeadm",
+    API_OUTAGE,
+    KUBEADM,
+    former=Figure("outage of the API, 700 MiB, kubeadm", KUBEADM_700, API_OUTAGE),
+)
+
+COMPARISONS: dict[str, Sequence[Figure | Choice]] = {
     "backup and restore": (
-        Figure("backup, 100 MiB", SMALL, BACKUP),
-        Figure("backup, 700 MiB", LARGE, BACKUP),
-        Figure("backup, 700 MiB, kubeadm", KUBEADM, BACKUP),
-        Figure("first backup, 2 GiB", HUGE, BACKUP),
-        Figure("lost quorum, 100 MiB", SMALL, LOST),
-        Figure("lost quorum, 700 MiB", LARGE, LOST),
-        Figure("lost quorum, 2 GiB", HUGE, LOST),
-        Figure("outage of etcd, 700 MiB", LARGE, ETCD_OUTAGE),
-        Figure("outage of the API, 700 MiB, kubeadm", KUBEADM, API_OUTAGE),
-        Figure("outage of the API, 100 MiB, K3s", "bench-only-k3s", K3S_OUTAGE),
-        Figure("whole restore, 700 MiB, kubeadm", KUBEADM, "whole restore"),
-        Figure("whole restore, 700 MiB, systemd", SYSTEMD, "whole restore"),
+        SMALL_BACKUP,
+        LARGE_BACKUP,
+        choose("backup, 400,000 records, not in the page cache", UNCACHED_BACKUP, LARGE_BACKUPS),
+        choose(
+            "backup, 400,000 records, kubeadm",
+            BACKUP,
+            KUBEADM,
+            former=Figure("backup, 700 MiB, kubeadm", KUBEADM_700, BACKUP),
+        ),
+        choose_backup(
+            "backup, 700 MiB of large values",
+            "bench-only-backup-mib-700",
+            Figure("backup, 700 MiB", MIB_700, BACKUP),
+        ),
+        SMALL_LOST,
+        choose_lost("lost quorum, 400,000 records", LOST, LARGE, Figure("lost quorum, 700 MiB", MIB_700, LOST)),
+        *(
+            choose_lost(f"from a survivor to {end}, {size} records", SURVIVOR.format(end), result)
+            for size, result in (("40,000", SMALL), ("400,000", LARGE))
+            for end in ("the first write", "all members")
+        ),
+        choose(
+            "outage of etcd, 400,000 records",
+            ETCD_OUTAGE,
+            LARGE,
+            former=Figure("outage of etcd, 700 MiB", MIB_700, ETCD_OUTAGE),
+        ),
+        KUBEADM_OUTAGE,
+        choose(
+            "outage of the API, 40,000 records, K3s",
+            K3S_OUTAGE,
+            "bench-only-k3s-records-40000",
+            former=Figure("outage of the API, 100 MiB, K3s", "bench-only-k3s", K3S_OUTAGE),
+        ),
+        *(
+            choose(
+                f"whole restore, 400,000 records, {kind}",
+                "whole restore",
+                result,
+                former=Figure(f"whole restore, 700 MiB, {kind}", former, "whole restore"),
+            )
+            for kind, result, former in (("kubeadm", KUBEADM, KUBEADM_700), ("systemd", SYSTEMD, SYSTEMD_700))
+        ),
     ),
     "links": (
-        Figure("backup, 80 ms away", REGION, LINK_BACKUP),
-        Figure("backup, 300 ms away", FAR, LINK_BACKUP),
-        Figure("lost quorum, from a backup, 80 ms away", REGION, LINK_LOST),
-        Figure("lost quorum, from a backup, 300 ms away", FAR, LINK_LOST),
-        Figure("lost quorum, from a survivor, 300 ms away", FAR, LINK_SURVIVOR),
+        choose_backup(
+            "backup, 100,000 records, 80 ms away",
+            REGION_BACKUPS,
+            Figure("backup, 100 MiB, 80 ms away", REGION, LINK_BACKUP),
+        ),
+        FAR_BACKUP,
+        choose(
+            "lost quorum, 100,000 records, 80 ms away",
+            LINK_LOST,
+            REGION_LOST,
+            former=Figure("lost quorum, 100 MiB, 80 ms away", REGION, LINK_LOST),
+        ),
+        FAR_LOST_QUORUM,
+        choose(
+            "from a survivor, 100,000 records, 300 ms away",
+            LINK_SURVIVOR,
+            FAR_LOST,
+            former=Figure("from a survivor, 100 MiB, 300 ms away", FAR, LINK_SURVIVOR),
+        ),
     ),
 }
-VALUES: dict[str, Sequence[Figure]] = {
+# The page shows these for the last release and for the present code, side by side.
+LARGE_CLUSTER = (
+    Figure("longest write during a backup", LARGE_BACKUPS, CACHED_WRITE),
+    Figure("longest write during a backup, database not in the page cache", LARGE_BACKUPS, UNCACHED_WRITE),
+    *(
+        Figure(f"longest write during {each}", LOOKS, LOOK_WRITE.format(each))
+        for each in ("`quorate`", "`doctor`", "an open console")
+    ),
+    Figure("backup, 400,000 records", LARGE_BACKUPS, CACHED_BACKUP),
+    Figure("backup, 400,000 records, not in the page cache", LARGE_BACKUPS, UNCACHED_BACKUP),
+    Figure("backup, 40,000 records", SMALL_BACKUPS, CACHED_BACKUP),
+    Figure("backup, 40,000 records, not in the page cache", SMALL_BACKUPS, UNCACHED_BACKUP),
+    Figure("backup, 100,000 records, 300 ms away", FAR_BACKUPS, CACHED_BACKUP),
+    Figure("the daemon's memory during backups", LARGE_BACKUPS, MEMORY),
+    Figure("the daemon's memory in any operation, 2,500,000 records", [*COMMANDS_BY_SIZE.values()][-1], MEMORY),
+    Figure("leases that controllers lose in ten backups, kubeadm", TEN_BACKUPS, "leases that a controller has lost"),
+)
+VALUES: dict[str, Sequence[Figure | Choice]] = {
     "change log": (
         Figure("no delay, 500 writes a second", "bench-only-follower", LOG_DELAY),
         Figure("80 ms, 500 writes a second", f"{REGION}-only-log-delay", LOG_DELAY),
@@ -66,27 +195,56 @@ VALUES: dict[str, Sequence[Figure]] = {
         Figure("600 ms, 50 writes a second", f"{EDGE}-rate-50-only-log-delay", LOG_DELAY),
     ),
     "operations": (
-        Figure("undelete 100 objects from 100 MiB", "bench-only-undelete", UNDELETE.format(100)),
-        Figure("undelete 10,000 objects from 700 MiB", "bench-only-undelete-many", UNDELETE.format(10_000)),
-        Figure(
-            "restore 100 MiB onto new machines, kubeadm",
-            "bench-only-lost-site",
-            "kubeadm, all machines lost: from the command to a served API on new ones",
+        *(
+            choose(
+                f"undelete {objects:,} objects from {records:,} records",
+                UNDELETE.format(objects),
+                f"{result}-records-{records}",
+                former=Figure(f"undelete {objects:,} objects from {mib} MiB", result, UNDELETE.format(objects)),
+            )
+            for objects, records, mib, result in (
+                (100, 40_000, 100, "bench-only-undelete"),
+                (10_000, 400_000, 700, "bench-only-undelete-many"),
+            )
         ),
-        Figure(
-            "restore a moment after 700 MiB of log, against its backup alone",
-            "bench-only-moment",
-            "restore of a moment after 700 MiB of log, against the backup alone",
+        choose(
+            "restore 40,000 records onto new machines, kubeadm",
+            SITE,
+            "bench-only-lost-site-records-40000",
+            former=Figure("restore 100 MiB onto new machines, kubeadm", "bench-only-lost-site", SITE),
+        ),
+        choose(
+            "restore a moment after 700 MiB of log, against its backup of 400,000 records",
+            MOMENT,
+            "bench-only-moment-records-400000",
+            former=Figure(
+                "restore a moment after 700 MiB of log, against its backup alone", "bench-only-moment", MOMENT
+            ),
         ),
         Figure("end NOSPACE with 700 MiB", "bench-only-nospace", "NOSPACE: from the command to the first write"),
     ),
     "clients": (
-        Figure("time of a write before a backup, 99th percentile", LARGE, "a client's write before a backup, p99"),
-        Figure("the same, during a backup", LARGE, "a client's write during one, p99"),
-        Figure(
-            "the same, while a member runs a sandbox, compared with before",
-            "bench-only-on-member",
-            "a write to etcd during a proof on a member, 99 %, against the time before",
+        choose(
+            "time of a write before a backup of 400,000 records, 99th percentile",
+            BEFORE,
+            LARGE,
+            former=Figure("time of a write before a backup of 700 MiB, 99th percentile", MIB_700, BEFORE),
+        ),
+        choose(
+            "the same, during the backup",
+            DURING,
+            LARGE,
+            former=Figure("the same, during the backup", MIB_700, DURING),
+        ),
+        choose(
+            "the same, while a member runs a sandbox of 400,000 records, compared with before",
+            SANDBOX_WRITE,
+            "bench-only-on-member-records-400000",
+            former=Figure(
+                "the same, while a member runs a sandbox of 700 MiB, compared with before",
+                "bench-only-on-member",
+                SANDBOX_WRITE,
+            ),
         ),
         Figure(
             "median time of a write with continuous backup, compared with none",
@@ -106,7 +264,7 @@ VALUES: dict[str, Sequence[Figure]] = {
         ),
     ),
     "daemon": (
-        Figure("memory during a backup of 700 MiB", LARGE, "worker memory, at most"),
+        choose("memory during backups of 400,000 records", MEMORY, LARGE_BACKUPS),
         Figure(
             "share of a core to follow 500 writes a second", "bench-only-follower", "the follower's share of a core"
         ),
@@ -146,34 +304,63 @@ RUNS_WITH_FAULTS = (
     "year-link-far",
     "soak",
 )
-README_FIGURES = (
-    Figure("lost quorum, 100 MiB", SMALL, LOST),
-    Figure("the same, 300 ms away", FAR, LINK_LOST),
-    Figure("API outage in a restore, kubeadm, 700 MiB", KUBEADM, API_OUTAGE),
-    Figure("backup, 100 MiB", SMALL, BACKUP),
-    Figure("the same, 300 ms away", FAR, LINK_BACKUP),
-)
+README_FIGURES = (SMALL_LOST, FAR_LOST_QUORUM, KUBEADM_OUTAGE, LARGE_BACKUP, FAR_BACKUP)
+NOT_MEASURED = "not measured"
 
 
 def build_performance_tables(folder: Path = RESULTS) -> dict[str, str]:
     tables = {}
-    for name, figures in COMPARISONS.items():
+    for name, listed in COMPARISONS.items():
+        figures = select_figures(listed, folder)
         found = ((each.label, find_row(each, folder)) for each in figures)
         rows = ((label, *list_times(row), f"{row.seen:.2f}") for label, row in found)
         table = format_table(("what", "Quorate", "script", "ratio"), rows)
         tables[name] = f"{table}\n\n{format_sources((each.result for each in figures), folder)}"
-    for name, figures in VALUES.items():
+    for name, listed in VALUES.items():
+        figures = select_figures(listed, folder)
         values = ((each.label, format_value(find_row(each, folder))) for each in figures)
         table = format_table(("what", "measured"), values)
         tables[name] = f"{table}\n\n{format_sources((each.result for each in figures), folder)}"
+    tables["large cluster"] = build_large_cluster_table(folder)
+    tables["commands"] = build_command_table(folder)
     tables["edge"] = format_sources((f"{EDGE}-mib-10", f"{EDGE}-only-log-delay"), folder)
     tables["faults"] = format_sources(RUNS_WITH_FAULTS, folder)
     return tables
 
 
+def build_large_cluster_table(folder: Path) -> str:
+    lines, results = [], []
+    for figure in LARGE_CLUSTER:
+        both = (replace(figure, result=figure.result + OF_RELEASE), figure)
+        rows = [find_row(each, folder) if has_figures(each.result, folder) else None for each in both]
+        lines.append((figure.label, *(format_with_comparison(row) if row else NOT_MEASURED for row in rows)))
+        results += [each.result for each in both if (folder / f"{each.result}.json").exists()]
+    return f"{format_table(('what', RELEASE, 'present code'), lines)}\n\n{format_sources(results, folder)}"
+
+
+def build_command_table(folder: Path) -> str:
+    """Show each command in a line, with a column for each size that has been recorded."""
+    results = {size: result for size, result in COMMANDS_BY_SIZE.items() if has_figures(result, folder)}
+    if not results:
+        return "These times are not measured."
+    columns = [
+        {
+            row.what: f"{format_value(row)} ({row.quorate})".removesuffix(" ()")
+            for row in find_record(each, folder).rows
+        }
+        for each in results.values()
+    ]
+    names = dict.fromkeys(name for column in columns for name in column)
+    table = format_table(
+        ("what", *results), ((name, *(each.get(name, "failed") for each in columns)) for name in names)
+    )
+    return f"{table}\n\n{format_sources(results.values(), folder)}"
+
+
 def build_readme_tables(folder: Path = RESULTS) -> dict[str, str]:
-    rows = ((each.label, *list_times(find_row(each, folder))) for each in README_FIGURES)
-    records = [find_record(each.result, folder) for each in README_FIGURES]
+    figures = select_figures(README_FIGURES, folder)
+    rows = ((each.label, *list_times(find_row(each, folder))) for each in figures)
+    records = [find_record(each.result, folder) for each in figures]
     machines = dict.fromkeys(f"{each.version} on {format_hardware(each.hardware)}" for each in records)
     table = format_table(("", "Quorate", "a shell script"), rows)
     return {"figures": f"{table}\n\nThese are medians of {', and of '.join(machines)}."}
@@ -181,13 +368,29 @@ def build_readme_tables(folder: Path = RESULTS) -> dict[str, str]:
 
 def build_limit_tables(folder: Path = RESULTS) -> dict[str, str]:
     """List the figures of the performance page that miss their targets. The change log has a section of its own."""
-    tables = {**COMPARISONS, **VALUES}
+    large = [choose(each.label, each.what, each.result) for each in LARGE_CLUSTER]
+    tables = {"large cluster": large, **COMPARISONS, **VALUES}
+    listed = (each for name, figures in tables.items() if name != "change log" for each in figures)
     missed = []
-    for figure in (each for name, figures in tables.items() if name != "change log" for each in figures):
+    for figure in dict.fromkeys(select_figures(listed, folder)):
         row = find_row(figure, folder)
         if row.limit is not None and row.seen > row.limit:
             missed.append((figure.label, format_value(row), format_target(row)))
     return {"missed targets": format_table(("what", "measured", "target"), missed)}
+
+
+def select_figures(listed: Iterable[Figure | Choice], folder: Path) -> list[Figure]:
+    selected = []
+    for each in listed:
+        if isinstance(each, Figure):
+            selected.append(each)
+        else:
+            selected += [figure for figure in each.figures if has_figures(figure.result, folder)][:1]
+    return selected
+
+
+def has_figures(result: str, folder: Path) -> bool:
+    return (folder / f"{result}.json").exists() and bool(find_record(result, folder).rows)
 
 
 def load_records(result: str, folder: Path) -> list[Record]:
@@ -254,6 +457,10 @@ def list_times(row: Row) -> tuple[str, str]:
 
 def format_value(row: Row) -> str:
     return round_numbers(f"{row.seen:.2f}") + format_unit(row)
+
+
+def format_with_comparison(row: Row) -> str:
+    return "{} against {}".format(*list_times(row)) if row.script else format_value(row)
 
 
 def format_target(row: Row) -> str:

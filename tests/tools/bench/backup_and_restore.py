@@ -10,6 +10,8 @@ other.
   `api_outage_s` of a result is larger, because it includes the start of the controllers.
 - After a lost quorum, Quorate's time ends when etcd is verified. The script's time includes the stop and the start of
   a control plane, so their ratio means something only for etcd alone.
+- From a survivor, Quorate is compared with `--force-new-cluster` and learners, on etcd alone. Both times run from the
+  command: until the first write of a client, and until all members serve.
 - Memory is the resident memory of the daemon's process, read 20 times a second during the first backup on each lab.
 """
 
@@ -20,16 +22,16 @@ import shutil
 import statistics
 import tempfile
 import time
-from dataclasses import dataclass, field
+from dataclasses import astuple, dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from deploy.lab.binaries import AGE, make_recipe
 from deploy.lab.errors import LabError
-from deploy.lab.lab import LabSpec, down, load, up, wreck
-from deploy.lab.load import PREFIX, VALUE_BYTES, encode_base64
+from deploy.lab.lab import LabSpec, down, load, load_records, up, wreck
+from deploy.lab.load import PREFIX, VALUE_BYTES, encode_base64, get_records_prefix
 from deploy.lab.ready import connect_etcd
-from tests.tools.bench.command import Quorate
+from tests.tools.bench.command import INSTALLATION, Quorate
 from tests.tools.bench.disk_writes import written_mib
 from tests.tools.bench.floor import api_start_s, etcd_start_s
 from tests.tools.bench.memory import idle_mib, sample_memory
@@ -46,6 +48,7 @@ if TYPE_CHECKING:
     from deploy.lab.process import Say
 
 MIB = 1024 * 1024
+QUOTA_MIB, QUOTA_A_RECORD_BYTES = 8192, 4500  # a record takes about 3,400 bytes of the file
 WHY = ("--override-gate", "quorum-healthy", "--reason", "bench")
 MEDIANS = ("backup_s", "usual_backup_s", "written_mib", "etcd_start_s", "api_start_s", "lost_s", "usual_lost_s")
 KINDS = {  # in words, and in a lab's name
@@ -59,17 +62,36 @@ KINDS = {  # in words, and in a lab's name
 class Shape:
     """What is measured: so much data, with or without a control plane."""
 
-    mib: int
+    records: int
     control_plane: str = "none"  # one of KINDS
     members: int = 3
+    mib: int = 0  # of large values, in place of the records
 
     def __str__(self) -> str:
-        alone = ", one member" if self.members == 1 else ""
-        return f"{self.mib} MiB, {KINDS[self.control_plane][0]}{alone}"
+        size = f"{self.mib} MiB of large values" if self.mib else f"{self.records:,} records"
+        alone = {1: ", one member", 5: ", five members"}.get(self.members, "")
+        return f"{size}, {KINDS[self.control_plane][0]}{alone}"
+
+    @property
+    def has_forced_peer(self) -> bool:
+        return self.control_plane == "none" and self.members > 1
 
     @property
     def spec(self) -> LabSpec:
-        return LabSpec(f"bench-{self.mib}{KINDS[self.control_plane][1]}", self.members, "3.6", self.control_plane)
+        name = f"bench-{self.mib or self.records}{KINDS[self.control_plane][1]}"
+        quota_mib = max(QUOTA_MIB, self.records * QUOTA_A_RECORD_BYTES // MIB)
+        return LabSpec(name, self.members, "3.6", self.control_plane, quota_mib=quota_mib)
+
+
+@dataclass(frozen=True, slots=True)
+class Mended:
+    """A lost quorum that was mended with the data of the survivor, in seconds from the command."""
+
+    first_write_s: float
+    all_members_s: float
+
+    def __str__(self) -> str:
+        return f"first write after {self.first_write_s:.1f} s, all members after {self.all_members_s:.1f} s"
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +129,8 @@ class Figures:
     ssh_ms: tuple[float, float] | None = None
     lost_s: float | None = None  # quorum was lost: from the command to verified etcd
     usual_lost_s: float | None = None
+    survivor: Mended | None = None
+    forced_survivor: Mended | None = None
     notes: list[str] = field(default_factory=list)
 
 
@@ -119,29 +143,37 @@ def measure_shape(shape: Shape, only: str, times: int, say: Say) -> Figures:
     lab = up(shape.spec, say)
     quorate = Quorate(lab)
     try:
-        if only in ("", "ssh"):
+        if only in ("", "ssh") and INSTALLATION not in os.environ:  # this process would use its own code
             rounds[0].ssh_ms = round_trips_ms(lab)
         if only != "ssh":
             fill_lab(lab, shape, say)
             quorate.read("up", "--detach")
-            for number, figures in enumerate(rounds):
-                measure_backups(lab, quorate, figures, say)
-                if only != "memory":
-                    usual_backups(lab, figures, work, say)
-                if only in ("", "latency"):
-                    figures.waits = measure_waits(lab, quorate, work)
-                    say(f"bench: writes: {'; '.join(f'{when}: {each}' for when, each in figures.waits.items())}")
-                if only in ("", "lost"):
-                    measure_quorum_loss(lab, quorate, figures, say)
-                if only in ("", "restore"):
-                    measure_restores(lab, quorate, figures, work / str(number), say)
-                if only in ("", "lost"):
-                    usually_lost(lab, figures, work, say)
+            for figures in rounds:
+                measure_round(lab, quorate, figures, only, work, say)
     finally:
         quorate.down()
         down(name, say)
         shutil.rmtree(work, ignore_errors=True)
     return merge_rounds(rounds)
+
+
+def measure_round(lab: Lab, quorate: Quorate, figures: Figures, only: str, work: Path, say: Say) -> None:
+    measure_backups(lab, quorate, figures, say)
+    if only != "memory":
+        usual_backups(lab, figures, work, say)
+    if only in ("", "latency"):
+        figures.waits = measure_waits(lab, quorate, work)
+        say(f"bench: writes: {'; '.join(f'{when}: {each}' for when, each in figures.waits.items())}")
+    if only in ("", "lost"):
+        measure_quorum_loss(lab, quorate, figures, say)
+    if only in ("", "lost") and figures.shape.has_forced_peer:
+        figures.survivor = mend_with_quorate(lab, quorate, figures.shape, work, say)
+    if only in ("", "restore"):
+        measure_restores(lab, quorate, figures, work / f"round-{time.monotonic_ns()}", say)
+    if only in ("", "lost"):
+        usually_lost(lab, figures, work, say)
+    if only in ("", "lost") and figures.shape.has_forced_peer:
+        figures.forced_survivor = mend_with_force(lab, figures.shape, work, say)
 
 
 def merge_rounds(rounds: list[Figures]) -> Figures:
@@ -152,6 +184,9 @@ def merge_rounds(rounds: list[Figures]) -> Figures:
     whole.waits = typical_waits([each.waits for each in rounds])
     for name in ("restore", "usual_restore"):
         setattr(whole, name, typical_restore([getattr(each, name) for each in rounds]))
+    for name in ("survivor", "forced_survivor"):
+        if mended := [astuple(getattr(each, name)) for each in rounds if getattr(each, name)]:
+            setattr(whole, name, Mended(*map(statistics.median, zip(*mended, strict=True))))
     return whole
 
 
@@ -175,8 +210,11 @@ def find_median(values: list[float | None]) -> float | None:
 
 def fill_lab(lab: Lab, shape: Shape, say: Say) -> None:
     began = time.monotonic()
-    load(lab, shape.mib)
-    say(f"bench: {shape.mib} MiB written in {time.monotonic() - began:.0f} s")
+    if shape.mib:
+        load(lab, shape.mib)
+    else:
+        load_records(lab, shape.records)
+    say(f"bench: the data was written in {time.monotonic() - began:.0f} s")
 
 
 def measure_backups(lab: Lab, quorate: Quorate, figures: Figures, say: Say) -> None:
@@ -218,8 +256,7 @@ def measure_quorum_loss(lab: Lab, quorate: Quorate, figures: Figures, say: Say) 
     wreck(lab, "quorum-loss")
     began = time.time()
     result = quorate.read("restore", lab.name, "--confirm", lab.name)
-    verified = next(step for step in result["steps"] if step["id"] == "verify")
-    figures.lost_s = verified["started"] + verified["duration_s"] - began
+    figures.lost_s = find_verified_moment(result) - began
     require_all_keys(lab, figures.shape)
     say(f"bench: quorum lost: verified etcd {figures.lost_s:.1f} s after the command; {describe_steps(result)}")
 
@@ -229,6 +266,34 @@ def usually_lost(lab: Lab, figures: Figures, work: Path, say: Say) -> None:
     figures.usual_lost_s, said = run_script(lab, "restore", work)
     require_all_keys(lab, figures.shape)
     say(f"bench: quorum lost: the script took {figures.usual_lost_s:.1f} s ({describe_stages(said)})")
+
+
+def mend_with_quorate(lab: Lab, quorate: Quorate, shape: Shape, work: Path, say: Say) -> Mended:
+    with run_prober(lab, work / "survivor") as probes:
+        wreck(lab, "quorum-loss")
+        began = time.time()
+        result = quorate.read("restore", lab.name, "--from-member", lab.nodes[-1].name, "--confirm", lab.name)
+        first_write_s = probes.first_after(began)
+        mended = Mended(first_write_s, max(first_write_s, find_verified_moment(result) - began))
+    require_all_keys(lab, shape)
+    say(f"bench: from a survivor: {mended}; {describe_steps(result)}")
+    return mended
+
+
+def mend_with_force(lab: Lab, shape: Shape, work: Path, say: Say) -> Mended:
+    with run_prober(lab, work / "survivor") as probes:
+        wreck(lab, "quorum-loss")
+        began = time.time()
+        took_s, output = run_script(lab, "force_new_cluster", work)
+        mended = Mended(probes.first_after(began), took_s)
+    require_all_keys(lab, shape)
+    say(f"bench: --force-new-cluster: {mended} ({describe_stages(output)})")
+    return mended
+
+
+def find_verified_moment(result: dict[str, Any]) -> float:
+    verified = next(step for step in result["steps"] if step["id"] == "verify")
+    return float(verified["started"] + verified["duration_s"])
 
 
 def describe_steps(result: dict[str, Any]) -> str:
@@ -266,8 +331,9 @@ def api_outage(lab: Lab, outage_s: Callable[[str], float]) -> float | None:
 
 def require_all_keys(lab: Lab, shape: Shape) -> None:
     """A fast restore of half the keys is worth nothing."""
-    start, end = PREFIX.encode(), PREFIX[:-1].encode() + b"0"
+    prefix = PREFIX if shape.mib else get_records_prefix(lab)
+    start, end = prefix.encode(), prefix[:-1].encode() + b"0"
     asked = {"key": encode_base64(start), "range_end": encode_base64(end), "count_only": True}
     answer = connect_etcd(lab, lab.etcd.endpoints[0]).call("POST", "/v3/kv/range", asked)
-    if int(answer["count"]) != (wanted := shape.mib * MIB // VALUE_BYTES):
+    if int(answer["count"]) != (wanted := shape.mib * MIB // VALUE_BYTES or shape.records):
         raise LabError(f"{lab.name} came back with {answer['count']} keys instead of {wanted}")

@@ -14,6 +14,15 @@ from deploy.demo.narration import StoryError
 
 PROGRAM = Path(sys.executable).with_name("quorate")
 TREE = Path(__file__).parents[3]  # a copy of the tree measures its own code
+INSTALLATION = "BENCH_INSTALLATION"  # a variable with another clone, in which `make setup` has run
+
+
+def get_measured_tree() -> Path:
+    return Path(os.environ.get(INSTALLATION, TREE))
+
+
+def get_measured_program() -> Path:
+    return get_measured_tree() / ".venv/bin/quorate" if INSTALLATION in os.environ else PROGRAM
 
 
 class HasInventory(Protocol):
@@ -30,20 +39,19 @@ class Quorate:
 
     def read(self, *words: str, fine: tuple[int, ...] = (0,)) -> dict[str, Any]:
         """The object that it prints for scripts."""
-        ran = subprocess.run(
-            [PROGRAM, *words, "--output", "json"], env=self.environment, check=False, capture_output=True, text=True
-        )
+        argv = [str(get_measured_program()), *words, "--output", "json"]
+        ran = subprocess.run(argv, env=self.environment, check=False, capture_output=True, text=True)
         self._fine(ran.returncode, words, fine, ran.stderr + ran.stdout)
         found = json.loads(ran.stdout)
         assert isinstance(found, dict)
         return found
 
     def down(self) -> None:
-        subprocess.run([PROGRAM, "down"], env=self.environment, check=False, capture_output=True)
+        subprocess.run([get_measured_program(), "down"], env=self.environment, check=False, capture_output=True)
 
     @property
     def environment(self) -> dict[str, str]:
-        return {**os.environ, "QUORATE_CONFIG": self.site.config, "PYTHONPATH": str(TREE)}
+        return {**os.environ, "QUORATE_CONFIG": self.site.config, "PYTHONPATH": str(get_measured_tree())}
 
     def _fine(self, code: int, words: tuple[str, ...], fine: tuple[int, ...], said: str = "") -> None:
         if code not in fine:

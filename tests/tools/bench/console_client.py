@@ -11,8 +11,11 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
+from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import quote, urlsplit
+
+import yaml
 
 from deploy.lab.errors import LabError
 from deploy.lab.https import NoAnswerError
@@ -20,6 +23,7 @@ from deploy.lab.https import NoAnswerError
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from deploy.lab.lab import Lab
     from tests.tools.bench.command import Quorate
 
 FETCH_S, SILENCE_S, RETRY_S = 15, 45, 3  # as in console.js
@@ -53,6 +57,11 @@ class ConsoleClient:
             raise NoAnswerError(f"GET {path}: status {answer.status}")
         body = gzip.decompress(sent) if answer.getheader("Content-Encoding") == "gzip" else sent
         return FetchedPage(body.decode(), float(answer.headers["Server-Timing"].partition("dur=")[2]), len(sent))
+
+
+def enable_console(lab: Lab) -> None:
+    config = Path(lab.config)
+    config.write_text(yaml.safe_dump(yaml.safe_load(config.read_text()) | {"console": {"listen": "127.0.0.1:0"}}))
 
 
 def log_in(quorate: Quorate) -> ConsoleClient:

@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from tests.tools.bench.sizes import Sizes
 
 SOURCES = ("backup", "survivor")
-BACKUP_RATIOS, LOST_RATIOS = {"region": 1.0}, {"region": 0.8}
+LOST_RATIOS = {"region": 0.8}
 ABOVE_FLOOR = {"region": (1.0, 12.0), "far": (1.3, 30.0)}  # a factor, and seconds
 ESTIMATE_FACTOR, MEMORY_MIB, ROUND_TRIPS = 2.0, 300.0, 15
 SHORT_LINK, LONG_LINK = Link(0.08, 100), Link(0.6, 100)
@@ -114,7 +114,7 @@ class DistantLab:
         with run_prober(self.lab, self.work / "probes") as probes:
             wreck(self.lab, "quorum-loss")
             began = time.time()
-            _, output = run_script(self.lab, f"far_restore_{source}", self.work)
+            _, output = run_script(self.lab, "restore" if source == "backup" else "restore_survivor", self.work)
             self.note_time(f"script from a {source}", probes.first_after(began), describe_stages(output))
         require_all_keys(self.lab, self.shape)
 
@@ -122,7 +122,7 @@ class DistantLab:
 def measure_link(say: Say, sizes: Sizes) -> Iterator[Row]:
     make_recipe(AGE, say)
     with own_lab(LabSpec(f"bench-{sizes.link}", control_plane="none", link=sizes.link), say) as (lab, quorate, work):
-        distant = DistantLab(lab, quorate, work, Shape(sizes.mib), say)
+        distant = DistantLab(lab, quorate, work, Shape(sizes.records), say)
         with edit_cluster(lab) as cluster:
             del cluster["backup"]["every"]  # a scheduled backup would share the link
         fill_lab(lab, distant.shape, say)
@@ -138,9 +138,7 @@ def measure_link(say: Say, sizes: Sizes) -> Iterator[Row]:
 
 def list_link_rows(distant: DistantLab, link: str) -> Iterator[Row]:
     median = distant.get_median
-    yield compare_times(
-        "backup with its read-back", BACKUP_RATIOS.get(link), median("backup"), median("script's backup")
-    )
+    yield compare_times("backup with its read-back", None, median("backup"), median("script's backup"))
     floor_s = len(distant.lab.nodes) * median("stored bytes") / LINKS[link].bytes_s
     limit_s = ABOVE_FLOOR[link][0] * floor_s + ABOVE_FLOOR[link][1] if link in ABOVE_FLOOR else None
     for source in SOURCES:

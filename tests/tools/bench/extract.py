@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller
-from deploy.lab.lab import LabSpec, load
+from deploy.lab.lab import LabSpec, load_records
 from deploy.lab.ready import api_identity
 from tests.tools.bench.own_lab import own_lab
 from tests.tools.bench.rows import Row
@@ -41,11 +41,11 @@ KINDS: dict[str, tuple[str, dict[str, Any]]] = {  # each with its path in the AP
 }
 
 
-def measure_extract(say: Say, mib: int) -> Iterator[Row]:
+def measure_extract(say: Say, records: int) -> Iterator[Row]:
     """Measure with an API server in the sandbox, on a database of that size."""
     spec = LabSpec("bench-extract", members=1, control_plane="systemd", sandbox=True)
     with own_lab(spec, say) as (lab, quorate, folder):
-        load(lab, mib)
+        load_records(lab, records)
         create_namespace(lab)
         quorate.read("up", "--detach")
         quorate.read("backup", lab.name)
@@ -58,7 +58,7 @@ def measure_extract(say: Say, mib: int) -> Iterator[Row]:
             raise LabError(f"{found} of {OBJECTS} objects were extracted")
         say(f"bench: {result['objects']} extracted; {describe_step_times(lab, result['operation'])}")
     what = f"a namespace of {OBJECTS} objects: from the command to its manifests"
-    yield Row(what, EXTRACTED_S, " s", took_s, f"{mib} MiB of database")
+    yield Row(what, EXTRACTED_S, " s", took_s, f"{records:,} records")
 
 
 def create_namespace(lab: Lab) -> None:

@@ -37,7 +37,7 @@ SCRIPT = Path(__file__).with_name("k3s_reset.sh")
 
 def measure_k3s(say: Say, sizes: Sizes) -> Iterator[Row]:
     """Restore the serving cluster both ways in turn, and compare the medians."""
-    shape, own_s, reset_s = Shape(sizes.mib), [], []
+    shape, own_s, reset_s = Shape(sizes.records), [], []
     with own_lab(LabSpec("bench-k3s", control_plane="distribution", shape="k3s"), say) as (lab, quorate, work):
         fill_lab(lab, shape, say)
         quorate.read("up", "--detach")

@@ -39,9 +39,9 @@ MEMBERS = 3
 
 def measure_lost_site(say: Say, sizes: Sizes) -> Iterator[Row]:
     """Each round has a lab of its own, because a restore uses up the blank machines."""
-    rounds = [time_site_restore(Shape(sizes.mib, "static-pods"), say) for _round in range(sizes.times)]
+    rounds = [time_site_restore(Shape(sizes.records, "static-pods"), say) for _round in range(sizes.times)]
     what = "kubeadm, all machines lost: from the command to a served API on new ones"
-    yield Row(what, SERVED_S, " s", statistics.median(rounds), f"{sizes.mib} MiB, {MEMBERS} machines")
+    yield Row(what, SERVED_S, " s", statistics.median(rounds), f"{sizes.records:,} records, {MEMBERS} machines")
 
 
 def time_site_restore(shape: Shape, say: Say) -> float:

@@ -76,7 +76,7 @@ def measure_defragmentation(say: Say, mib: int) -> Iterator[Row]:
         leave_old_revisions(lab, mib, 3)
         script = defragmented_by_etcdctl(lab, folder / "etcdctl", say)
         say(f"bench: etcdctl defrag --cluster: {script}")
-        require_all_keys(lab, Shape(mib))
+        require_all_keys(lab, Shape(0, mib=mib))
     for kind in ours.waits:
         limit = WAIT_RATIO if kind == STEADY and mib == JUDGED_MIB else None
         yield compared_waits(kind, limit, ours.waits[kind], script.waits[kind])
@@ -113,7 +113,7 @@ def measure_first_write(say: Say, mib: int) -> Iterator[Row]:
             result = quorate.read("maintain", lab.name, "--confirm", lab.name)
             ours_s = probes.first_after(began)
         say(f"bench: quorate maintain: first write after {ours_s:.1f} s; {describe_steps(result)}")
-        require_all_keys(lab, Shape(mib))
+        require_all_keys(lab, Shape(0, mib=mib))
         with run_prober(lab, folder / "etcdctl") as probes:
             fill_quota(lab, mib, 3)
             time.sleep(2 * REFUSED_S)
@@ -122,7 +122,7 @@ def measure_first_write(say: Say, mib: int) -> Iterator[Row]:
             say(f"bench: {defragment_cluster(lab)}")
             run_etcdctl(lab, "alarm", "disarm")
             script_s = probes.first_after(began)
-        require_all_keys(lab, Shape(mib))
+        require_all_keys(lab, Shape(0, mib=mib))
     yield Row(
         "NOSPACE: from the command to the first write",
         FIRST_WRITE_S if mib == JUDGED_MIB else None,

@@ -10,7 +10,7 @@ import time
 from typing import TYPE_CHECKING
 
 from deploy.lab.cgroups import enable_cgroups
-from deploy.lab.lab import LabSpec, load
+from deploy.lab.lab import LabSpec, load_records
 from tests.tools.bench.own_lab import own_lab
 from tests.tools.bench.prober import run_prober
 from tests.tools.bench.rows import Row
@@ -27,7 +27,7 @@ def measure_member_sandbox(say: Say, sizes: Sizes) -> Iterator[Row]:
     """Compare writes to etcd and through the API servers before a proof with those during it."""
     with own_lab(LabSpec("bench-member", control_plane="systemd"), say) as (lab, quorate, folder):
         enable_cgroups(lab)
-        load(lab, sizes.mib)
+        load_records(lab, sizes.records)
         quorate.read("up", "--detach")
         quorate.read("backup", lab.name)
         verify = ("snapshots", "verify", lab.name, "--restore", "--on-member")
@@ -46,4 +46,4 @@ def measure_member_sandbox(say: Say, sizes: Sizes) -> Iterator[Row]:
             what = f"a write {title} during a proof on a member, 99 %, against the time before"
             yield Row(what, None, " x", during.p99 / before.p99, f"{during}; before: {before}")
     proof_s = statistics.median(ended - began for began, ended in (each["during"] for each in rounds))
-    yield Row("a proof on a member", None, " s", proof_s, f"{sizes.mib} MiB of database")
+    yield Row("a proof on a member", None, " s", proof_s, f"{sizes.records:,} records")

@@ -52,7 +52,7 @@ def sample_memory(lab: Lab) -> AbstractContextManager[Sampled]:
 
 @contextmanager
 def sample_process_memory(process: int) -> Iterator[Sampled]:
-    sampled, over = Sampled(), threading.Event()
+    sampled, over = Sampled([resident_mib(process)]), threading.Event()
 
     def sample() -> None:
         while not over.wait(EVERY_S):

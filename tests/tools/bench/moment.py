@@ -2,7 +2,7 @@
 
 The log is written into the store directly: values of 1,000 bytes over 10,000 keys, 350 to a segment, encrypted and
 signed. The backup and the last moment are restored in turn, and the whole command is timed. The lab has three
-members, and one above 2,048 MiB.
+members, and one above 700,000 records.
 """
 
 from __future__ import annotations
@@ -37,13 +37,13 @@ if TYPE_CHECKING:
 MOMENT_RATIO, MEMORY_MIB = 1.5, 400.0
 KEYS, VALUE_BYTES = 10_000, 1000  # the log writes these keys in turn
 SEGMENT_WRITES = 350  # as the follower closes them at 500 writes a second
-THREE_MEMBERS_MIB_MAX = 2048
+THREE_MEMBERS_RECORDS_MAX = 700_000
 NEARLY_FULL = ("--override-gate", "quota")  # 7 GiB are most of the largest quota that etcd advises
 
 
 def measure_moment(say: Say, sizes: Sizes) -> Iterator[Row]:
     """Restore the backup and the last moment of its log in turn, over the serving cluster."""
-    shape = Shape(sizes.mib, members=3 if sizes.mib <= THREE_MEMBERS_MIB_MAX else 1)
+    shape = Shape(sizes.records, members=3 if sizes.records <= THREE_MEMBERS_RECORDS_MAX else 1)
     writes = sizes.log_mib * MIB // VALUE_BYTES
     backups, moments = [], []
     with own_lab(LabSpec("bench-moment", shape.members, control_plane="none"), say) as (lab, quorate, _):

@@ -13,17 +13,14 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
-from pathlib import Path
 from typing import TYPE_CHECKING
-
-import yaml
 
 from deploy.lab.errors import LabError
 from deploy.lab.lab import LabSpec
 from deploy.lab.process import poll_until
 from tests.tools.bench.backup_and_restore import WHY, Shape, describe_steps, fill_lab, require_all_keys
 from tests.tools.bench.command import Quorate
-from tests.tools.bench.console_client import log_in, open_page
+from tests.tools.bench.console_client import enable_console, log_in, open_page
 from tests.tools.bench.own_lab import own_lab
 from tests.tools.bench.rows import Row
 
@@ -53,11 +50,10 @@ class WatchedRestore:
 
 
 def measure_open_pages(say: Say, sizes: Sizes) -> Iterator[Row]:
-    shape = Shape(sizes.mib)
+    shape = Shape(sizes.records)
     rounds: dict[int, list[WatchedRestore]] = {0: [], PAGES: []}
     with own_lab(LabSpec("bench-pages", control_plane="none"), say) as (lab, quorate, _):
-        config = Path(lab.config)
-        config.write_text(yaml.safe_dump(yaml.safe_load(config.read_text()) | {"console": {"listen": "127.0.0.1:0"}}))
+        enable_console(lab)
         fill_lab(lab, shape, say)
         quorate.read("up", "--detach")
         client = log_in(quorate)

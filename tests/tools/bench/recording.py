@@ -18,10 +18,10 @@ from pathlib import Path
 
 from pydantic import TypeAdapter
 
+from tests.tools.bench.command import get_measured_tree
 from tests.tools.bench.rows import Row
 
 RESULTS = Path(__file__).with_name("results")
-PROJECT = Path(__file__).parents[3] / "pyproject.toml"
 NAME_MAX = 100  # the sequence of a year is longer than a file name may be
 
 
@@ -112,7 +112,7 @@ def write_records(path: Path, records: Sequence[Record]) -> None:
 
 
 def read_version() -> str:
-    return str(tomllib.loads(PROJECT.read_text())["project"]["version"])
+    return str(tomllib.loads((get_measured_tree() / "pyproject.toml").read_text())["project"]["version"])
 
 
 def read_hardware() -> Hardware:

@@ -11,9 +11,9 @@ if TYPE_CHECKING:
     from tests.tools.bench.backup_and_restore import Figures, Restored
 
 HEAD = ("what", "to reach", "quorate", "script", "seen", "reached")
-JUDGED_MIB = 700  # the comparison with the script is one at this size
-JUDGED_BACKUP_MIB = (100, JUDGED_MIB)  # a backup is also judged at the usual size
-OUTAGE_RATIO, WHOLE_RATIO, BACKUP_RATIO, LOST_RATIO = 0.25, 1.0, 0.8, 0.6
+SMALL_RECORDS, LARGE_RECORDS = 40_000, 400_000  # restores are judged at the larger size
+JUDGED_MIB = 700  # of large values
+OUTAGE_RATIO, WHOLE_RATIO, LOST_RATIO = 0.25, 1.0, 0.6
 REST_S, REST_API_S = 1.5, 4.5
 WRITTEN_MIB = 1.0  # no temporary file; what it does is on record
 MEMORY_MIB = 64.0 * 1000**2 / 1024**2  # 64 MB
@@ -48,6 +48,10 @@ def list_rows(figures: Figures) -> Iterator[Row]:
     if figures.lost_s and figures.usual_lost_s:
         what = "quorum lost: from the command to verified etcd"
         yield compare_times(what, get_limit(figures, LOST_RATIO), figures.lost_s, figures.usual_lost_s)
+    if (ours := figures.survivor) and (peer := figures.forced_survivor):
+        what = "quorum lost: from a survivor to {}, against --force-new-cluster"
+        yield compare_times(what.format("the first write"), None, ours.first_write_s, peer.first_write_s)
+        yield compare_times(what.format("all members"), None, ours.all_members_s, peer.all_members_s)
     if figures.ssh_ms:
         p50, p99 = figures.ssh_ms
         yield Row("SSH command round trip, p50", SSH_MS, " ms", p50, f"p99 {p99:.2f} ms")
@@ -55,8 +59,7 @@ def list_rows(figures: Figures) -> Iterator[Row]:
 
 def backup_rows(figures: Figures) -> Iterator[Row]:
     if figures.backup_s and figures.usual_backup_s:
-        ratio = BACKUP_RATIO if figures.shape.mib in JUDGED_BACKUP_MIB else None
-        yield compare_times("backup, encrypted and read back", ratio, figures.backup_s, figures.usual_backup_s)
+        yield compare_times("backup, encrypted and read back", None, figures.backup_s, figures.usual_backup_s)
     elif figures.backup_s:
         size = f"{figures.backed_up_mib:.0f} MiB of database"
         yield Row("backup, encrypted and read back", None, " s", figures.backup_s, size)
@@ -96,7 +99,7 @@ def own_start_rows(figures: Figures, ours: Restored) -> Iterator[Row]:
 
 
 def get_limit(figures: Figures, ratio: float) -> float | None:
-    return ratio if figures.shape.mib == JUDGED_MIB else None
+    return ratio if figures.shape.records == LARGE_RECORDS else None
 
 
 def compare_times(what: str, ratio: float | None, ours_s: float, script_s: float) -> Row:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 class Sizes:
     """The options of the same names."""
 
-    mib: int
+    records: int
     log_mib: int
     times: int
     seconds: float

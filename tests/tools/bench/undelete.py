@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from deploy.demo.world import connect_api
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller
-from deploy.lab.lab import LabSpec, load
+from deploy.lab.lab import LabSpec, load_records
 from deploy.lab.load import encode_base64
 from deploy.lab.process import poll_until
 from deploy.lab.quorate_yaml import edit_cluster
@@ -58,7 +58,7 @@ def measure_undelete(say: Say, sizes: Sizes, objects: int = OBJECTS) -> Iterator
     """Measure while etcd still has the revision, and after a compaction, when Quorate has to fold it."""
     spec, is_many = LabSpec("bench-undelete", control_plane="static-pods", encrypts_secrets=True), objects > OBJECTS
     with own_lab(spec, say) as (lab, quorate, _):
-        load(lab, sizes.mib)
+        load_records(lab, sizes.records)
         with edit_cluster(lab) as cluster:
             cluster["backup"]["continuous"] = True
         quorate.read("up", "--detach")

@@ -1,7 +1,9 @@
 """The shell script, run with what it needs to know.
 
-usual.sh is what an operator would write. It keeps its SSH connections open, and copies before it stops anything. For
-a backup it saves, packs with `zstd`, encrypts with `age` for the same recipients, and uploads. It reads nothing back.
+usual.sh is what an operator would write. It keeps its SSH connections open, works on all nodes at once, sends only
+compressed data, and copies before it stops anything. For a backup it saves, packs with `zstd`, encrypts with `age`
+for the same recipients, and uploads. It reads nothing back.
+
 With static pods it moves the manifests away and back, and waits for each pod's grace period, as a person does; that
 of an API server is 30 s. Quorate stops the containers itself.
 """

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Backup and restore the way operators do it by hand, without mistakes and without dawdling.
 #   usual.sh backup    snapshot of one member, packed, encrypted, into S3
-#   usual.sh restore   fetch, open, copy to every node, stop, move aside, restore node by node, start, wait for health
-#   usual.sh far_backup, far_restore_backup, far_restore_survivor
-#                      the same over a link: the nodes pack and unpack, so that only compressed data crosses it
+#   usual.sh far_backup   the same over a link: the node packs, so that only compressed data crosses it
+#   usual.sh restore   fetch, decrypt, unpack on all nodes, stop, move aside, restore, start, wait for health
+#   usual.sh restore_survivor   the same with a new snapshot of the last node
+#   usual.sh force_new_cluster  the last node becomes a cluster of one, and the others join it as learners (units only)
 # Given by the environment: NODES ("name=address ..."), ENDPOINTS, CA CERT KEY, SSH_KEY KNOWN_HOSTS, WORK,
 # NODE_TLS (the options of etcdctl on a node), ANSWER (the wait for a member),
 # ETCDCTL, AGE, RECIPIENTS and IDENTITY (a file), OBJECT, UPLOAD and DOWNLOAD (commands: FILE OBJECT, OBJECT FILE),
@@ -20,7 +21,14 @@ etcdutl=etcdutl
 [[ -z $ETCDUTL ]] || etcdutl=/var/tmp/etcdutl # /tmp may forbid programs
 
 on() { local address=$1; shift; ssh "${ssh_options[@]}" "quorate@$address" "$@"; }
-everywhere() { local node; for node in $NODES; do on "${node#*=}" "$@"; done; }
+# Call a function with the name and the address of each node, for all nodes at once. Fail if one call fails.
+for_all() {
+  local node pid pids=()
+  for node in $NODES; do "$1" "${node%%=*}" "${node#*=}" "${@:2}" & pids+=($!); done
+  for pid in "${pids[@]}"; do wait "$pid"; done
+}
+run_on_node() { on "$2" "$3"; }
+everywhere() { for_all run_on_node "$1"; }
 say() { echo "$(date +%s.%N) $*"; }
 manifest() { echo "$MANIFESTS/$1.yaml"; }
 aside() { printf "$ASIDE" "$1"; }
@@ -33,8 +41,13 @@ trap hang_up EXIT
 # A pod's end is waited for as its grace lets it: the manifests of all nodes are out before the first is waited for. A
 # kubelet whose API server has no etcd hangs for minutes and sees none of it, so in the end the containers are stopped.
 stop() {
-  local name limit=$(($(date +%s) + PATIENCE_S))
-  if [[ -z $MANIFESTS ]]; then everywhere "sudo systemctl stop $*"; return; fi
+  local name kill="" limit=$(($(date +%s) + PATIENCE_S))
+  if [[ -z $MANIFESTS ]]; then
+    # A leader that is stopped together with its followers would try for 7 s to hand over. Its data is replaced anyway.
+    [[ $1 != etcd ]] || kill="sudo systemctl kill --signal=KILL etcd 2>/dev/null;"
+    everywhere "$kill sudo systemctl stop $*"
+    return
+  fi
   for name in "$@"; do
     everywhere "! sudo test -e $(manifest "$name") || sudo mv $(manifest "$name") $(aside "$name")"
   done
@@ -100,45 +113,38 @@ store() {
 }
 
 restore() {
-  local node
-  say fetch
-  $DOWNLOAD "$OBJECT" "$WORK/fetched.db.zst.age"
-  "$AGE" -d -i "$IDENTITY" "$WORK/fetched.db.zst.age" | zstd -q -f -d -o "$WORK/fetched.db"
-
-  say copy
-  for node in $NODES; do
-    scp "${ssh_options[@]}" "$WORK/fetched.db" "quorate@${node#*=}:/tmp/usual.db"
-    [[ -z $ETCDUTL ]] || scp "${ssh_options[@]}" "$ETCDUTL" "quorate@${node#*=}:$etcdutl"
-  done
-  replace_data
-}
-
-far_restore_backup() {
   say fetch
   $DOWNLOAD "$OBJECT" "$WORK/fetched.db.zst.age"
   "$AGE" -d -i "$IDENTITY" "$WORK/fetched.db.zst.age" >"$WORK/fetched.db.zst"
-  unpack_on_nodes
   replace_data
 }
 
-far_restore_survivor() {
+restore_survivor() {
   pack_on_node "${NODES##*=}" "$WORK/fetched.db.zst"
-  unpack_on_nodes
   replace_data
 }
 
-unpack_on_nodes() {
-  local node
-  say copy
-  for node in $NODES; do on "${node#*=}" "zstd -q -f -d -o /tmp/usual.db" <"$WORK/fetched.db.zst"; done
+unpack_on_node() {
+  on "$2" "zstd -q -f -d -o /tmp/usual.db" <"$WORK/fetched.db.zst"
+  [[ -z $ETCDUTL ]] || scp "${ssh_options[@]}" "$ETCDUTL" "quorate@$2:$etcdutl"
+}
+
+restore_on_node() {
+  on "$2" "sudo $etcdutl snapshot restore /tmp/usual.db --name $1 --data-dir $DATA_DIR \
+    --initial-cluster $3 --initial-cluster-token $4 --initial-advertise-peer-urls https://$2:2380 >/dev/null 2>&1 \
+    && sudo chown -R $OWNER $DATA_DIR && rm /tmp/usual.db"
+}
+
+wait_for_health() {
+  until "${etcdctl[@]}" endpoint health --command-timeout="$ANSWER" --dial-timeout="$ANSWER" >/dev/null 2>&1; do sleep 0.2; done
 }
 
 replace_data() {
-  local cluster="" token="restored-$(date +%s)" node name address
-  for node in $NODES; do
-    name=${node%%=*} address=${node#*=}
-    cluster+="${cluster:+,}$name=https://$address:2380"
-  done
+  local cluster="" token="restored-$(date +%s)" node
+  for node in $NODES; do cluster+="${cluster:+,}${node%%=*}=https://${node#*=}:2380"; done
+
+  say copy
+  for_all unpack_on_node
 
   if [[ -n $CONTROL_PLANE ]]; then
     say stop the control plane
@@ -151,25 +157,55 @@ replace_data() {
   everywhere "! sudo test -e $DATA_DIR || sudo mv $DATA_DIR $DATA_DIR.before-$token"
 
   say restore
-  for node in $NODES; do
-    name=${node%%=*} address=${node#*=}
-    on "$address" "sudo $etcdutl snapshot restore /tmp/usual.db --name $name --data-dir $DATA_DIR \
-      --initial-cluster $cluster --initial-cluster-token $token \
-      --initial-advertise-peer-urls https://$address:2380 >/dev/null 2>&1 \
-      && sudo chown -R $OWNER $DATA_DIR && rm /tmp/usual.db"
-  done
+  for_all restore_on_node "$cluster" "$token"
 
   say start
   start etcd
 
   say wait
-  until "${etcdctl[@]}" endpoint health --command-timeout="$ANSWER" --dial-timeout="$ANSWER" >/dev/null 2>&1; do sleep 0.2; done
+  wait_for_health
 
   if [[ -n $CONTROL_PLANE ]]; then
     say start the control plane
     start $CONTROL_PLANE
     wait_for $CONTROL_PLANE
   fi
+  say done
+}
+
+# Start etcd with further flags. Of a flag that is given twice, the last one counts.
+DROP_IN=/run/systemd/system/etcd.service.d/once.conf
+start_with_flags() {
+  on "$1" "sudo mkdir -p ${DROP_IN%/*} \
+    && line=\$(systemctl show -P ExecStart etcd | sed 's/.*argv\[\]=//; s/ ; .*//') \
+    && printf '[Service]\nExecStart=\nExecStart=%s\n' \"\$line $2\" | sudo tee $DROP_IN >/dev/null \
+    && sudo systemctl daemon-reload && sudo systemctl restart etcd"
+}
+
+# etcd refuses a change of its members until the last one has settled.
+retry() {
+  local limit=$((SECONDS + 600))
+  until "$@" 2>/dev/null; do ((SECONDS < limit)) || return 1; sleep 0.2; done
+}
+
+# etcd takes one learner at a time.
+force_new_cluster() {
+  local survivor=${NODES##* } node id
+  local cluster="${survivor%%=*}=https://${survivor#*=}:2380"
+  local member=("$ETCDCTL" --endpoints "https://${survivor#*=}:2379" --cacert "$CA" --cert "$CERT" --key "$KEY" member)
+  say force
+  start_with_flags "${survivor#*=}" --force-new-cluster
+  for node in ${NODES% *}; do
+    say "join ${node%%=*}"
+    cluster+=",${node%%=*}=https://${node#*=}:2380"
+    id=$(retry "${member[@]}" add "${node%%=*}" --learner --peer-urls "https://${node#*=}:2380" | awk '/^Member/ { print $2 }')
+    on "${node#*=}" "sudo systemctl stop etcd && sudo rm -rf $DATA_DIR"
+    start_with_flags "${node#*=}" "--initial-cluster=$cluster --initial-cluster-state=existing"
+    retry "${member[@]}" promote "$id" >/dev/null
+  done
+  say wait
+  wait_for_health
+  everywhere "sudo rm $DROP_IN && sudo systemctl daemon-reload"
   say done
 }
 

@@ -11,7 +11,7 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from deploy.lab.binaries import ETCD, make_recipe
-from deploy.lab.lab import Lab, LabSpec, load
+from deploy.lab.lab import Lab, LabSpec, load_records
 from deploy.lab.quorate_yaml import build_member_entry, edit_cluster
 from deploy.lab.wreck import run_checked
 from tests.tools.bench.own_lab import own_lab
@@ -43,7 +43,7 @@ def measure_pod_gaps(say: Say) -> Iterator[Row]:
 def measure_flag_gaps(say: Say) -> Iterator[Row]:
     """Measure at etcd itself, in three runs: for all members together, and for a client that knows them all."""
     with own_lab(LabSpec("bench-gaps", control_plane="none"), say) as (lab, quorate, folder):
-        load(lab, 4)
+        load_records(lab, 1000)
         quorate.read("up", "--detach")
         for run in (1, 2, 3):
             with run_prober(lab, folder / f"flags-{run}", ANY) as probes:
@@ -55,7 +55,7 @@ def measure_flag_gaps(say: Say) -> Iterator[Row]:
 
 def measure_commands(spec: LabSpec, commands: Callable[[Lab], Iterable[tuple[str, ...]]], say: Say) -> Iterator[Row]:
     with own_lab(spec, say) as (lab, quorate, folder):
-        load(lab, 4)
+        load_records(lab, 1000)
         quorate.read("up", "--detach")
         for runbook, *words in commands(lab):
             with run_prober(lab, folder / runbook, API_ONLY) as probes:
