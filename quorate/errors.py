@@ -4,6 +4,7 @@
   + BadInput                  2   an invalid file, flag or name; nothing was started
   + Refusal                   4   a safety gate refused; nothing was changed
     - NoSpace                 4   a node's disk has no room for the data; nothing was written
+    - NearQuota               4   a snapshot was ended, because its member would have reached its quota
     - OtherVersion            4   an open operation can only be finished by the version that began it
     - OtherInventory          4   the request was made from another inventory than the daemon's
   + NotApproved               5   denied, expired, or the plan has changed since
@@ -64,6 +65,10 @@ class Refusal(QuorateError):
 
 class NoSpace(Refusal):
     kind = "no-space"
+
+
+class NearQuota(Refusal):
+    kind = "near-quota"
 
 
 class OtherVersion(Refusal):

@@ -88,7 +88,9 @@ class RollingOperation(PlannedOperation):
             **timeouts.build_step_options(SITUATION_S),
         )
         request = replace(
-            narrow_backup(self.request.backup, step_input), operation=make_operation_id(BACKUP_WORKFLOW)
+            narrow_backup(self.request.backup, step_input),
+            operation=make_operation_id(BACKUP_WORKFLOW),
+            is_required=True,
         )
         version = str(workflow.memo_value("version", ""))
         return await (

@@ -40,6 +40,7 @@ class BackupThrottle:
     usual: float | None = None
     connection: ExitStack = field(default_factory=ExitStack)  # the caller closes it
     read_stats: Callable[[], DiskStats] | None = None
+    is_lifted: bool = False  # the stream has to run at full speed, whatever that costs the disk
 
     def begin(self, attempt: int = 1) -> None:
         """Measure the normal latency: the mean since the member's start.
@@ -63,6 +64,10 @@ class BackupThrottle:
         """
         return guards.guard_stream(chunks, WINDOW_S, self.look, partial(self.judge, pace)) if self.last else chunks
 
+    def lift(self, pace: RateLimit) -> None:
+        """Let the rest of the stream pass at full speed."""
+        self.is_lifted, pace.bytes_s = True, 0
+
     def judge(self, pace: RateLimit, now: DiskStats | None) -> None:
         before, name = self.last, self.target.name
         if before is None or now is None:
@@ -71,7 +76,7 @@ class BackupThrottle:
             raise Unreachable(
                 f"{name} is being defragmented, and its clients would wait for the end of the stream: stopped"
             )
-        if now.fsyncs >= before.fsyncs and not has_enough_fsyncs(before, now):
+        if self.is_lifted or (now.fsyncs >= before.fsyncs and not has_enough_fsyncs(before, now)):
             return
         self.last = now
         if now.fsyncs < before.fsyncs or not is_disk_slow(self.usual, mean := compute_mean_fsync_s(before, now)):

@@ -24,6 +24,7 @@ from activities.cluster.snapshot_files import SnapshotFiles
 from activities.cluster.survey import ClusterSurveyor, ignore_message
 from activities.continuous.fold_file import open_database_copy
 from activities.continuous.moment_snapshot import open_snapshot
+from activities.continuous.quota_guard import QuotaGuard
 from quorate.backup.catalogue import Manifest
 from quorate.backup.signers import TrustedSigners
 from quorate.cluster.answers import NOT_ASKED, NotAsked
@@ -42,8 +43,10 @@ from quorate.distributions.server_token import compute_bootstrap_key
 from quorate.distributions.start_checks import ExaminedServer, StartFindings, StartSituation
 from quorate.errors import Corrupt, NoAnswer, QuorateError, Refusal
 from quorate.etcd.members import build_etcd_target
+from quorate.node.facts.probe import NodeState
 from quorate.remote.command import Command, build_node
 from quorate.restore.distribution_gates import judge_start
+from quorate.restore.environment_gates import get_quota_bytes
 from quorate.runbooks.restore import RestoreContext
 from quorate.text.quantities import format_size
 
@@ -132,8 +135,13 @@ def open_planned_database(
         command = Command(("cat", "--", f"{member_dir}/snap/db"), prints_much=True)
         yield surveyor.hosts.read(build_node(request.cluster, settings, member), command)
     else:
-        with surveyor.etcds.at(build_etcd_target(settings, member)) as etcd:
-            yield track_transfer("read", etcd.snapshot())
+        seen = context.seen
+        quota_bytes = get_quota_bytes(settings, seen, member.name, seen.reachable.get(member.name, NodeState()))
+        with (
+            surveyor.etcds.at(build_etcd_target(settings, member)) as etcd,
+            QuotaGuard(etcd, member.name, etcd.look(), lambda: quota_bytes).open_snapshot() as pieces,
+        ):
+            yield track_transfer("read", pieces)
 
 
 def read_database_keys(

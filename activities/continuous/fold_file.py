@@ -146,7 +146,7 @@ class FileValueCache:
 @contextmanager
 def open_backup_copy(backup: Iterable[bytes], directory: Path, tick: Heartbeat) -> Iterator[EncryptedFile]:
     """Copy a snapshot into an encrypted file. The room is tested first, and the snapshot's sha256 at the end."""
-    with _open_encrypted_file(directory) as copy:
+    with open_encrypted_file(directory) as copy:
         with prefetch_chunks(join_blobs(backup), PREFETCHED_PIECES, tick) as pieces:
             _copy_snapshot(pieces, copy, directory)
         yield copy
@@ -155,7 +155,7 @@ def open_backup_copy(backup: Iterable[bytes], directory: Path, tick: Heartbeat) 
 @contextmanager
 def open_database_copy(database: Iterable[bytes], directory: Path, tick: Heartbeat) -> Iterator[EncryptedFile]:
     """Copy a snapshot or a member's database file into an encrypted file. It need not end in a sha256."""
-    with _open_encrypted_file(directory) as copy:
+    with open_encrypted_file(directory) as copy:
         with prefetch_chunks(join_blobs(database), PREFETCHED_PIECES, tick) as pieces:
             for number, piece in enumerate(pieces):
                 if not number:
@@ -170,7 +170,7 @@ def open_file_copy(
 ) -> Iterator[EncryptedFile]:
     """Copy any file into an encrypted one. Corrupt if it is longer than `size_bytes`, for which there is room."""
     check_fold_room(directory, size_bytes)
-    with _open_encrypted_file(directory) as copy:
+    with open_encrypted_file(directory) as copy:
         for piece in join_blobs(chunks):
             copy.append(piece)
             tick(f"{copy.size_bytes} bytes read")
@@ -182,12 +182,12 @@ def open_file_copy(
 @contextmanager
 def open_value_cache(directory: Path, limit_bytes: int = CACHE_BYTES_MAX) -> Iterator[FileValueCache]:
     """Open a cache that takes at most half of the room that the disk can spare. It may have no room at all."""
-    with _open_encrypted_file(directory) as file:
+    with open_encrypted_file(directory) as file:
         yield FileValueCache(file, min(limit_bytes, (shutil.disk_usage(directory).free - RESERVE_BYTES) // 2))
 
 
 @contextmanager
-def _open_encrypted_file(directory: Path) -> Iterator[EncryptedFile]:
+def open_encrypted_file(directory: Path) -> Iterator[EncryptedFile]:
     with _map_disk_errors(directory):
         make_private_directory(directory)
         file = tempfile.TemporaryFile(dir=directory, buffering=0)  # noqa: SIM115 - errors of the caller stay unmapped

@@ -64,6 +64,16 @@ groups:
           summary: "The last backup of {{ $labels.cluster }} failed or is not usable"
           description: "The earlier backups are not affected. `quorate operations ls --kind backup` names the last one."
           runbook: runbooks/alerts/QuorateBackupFailed.md
+      - alert: QuorateBackupNearQuota
+        expr: >-
+          quorate_snapshot_near_quota == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The last backup of {{ $labels.cluster }} was ended, because etcd is near its quota"
+          description: "Make room with `quorate maintain {{ $labels.cluster }}`, or raise the quota with `quorate set-flags`. Also free space in the daemon's state directory."
+          runbook: runbooks/alerts/QuorateBackupNearQuota.md
       - alert: QuorateCannotBackUp
         expr: >-
           quorate_backup_possible == 0

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from quorate.etcd.key_differences import KeyRecord, get_resource_kind
-from quorate.etcd.tunable_flags import format_quota_assignment
+from quorate.etcd.tunable_flags import QUOTA_FLAG, format_quota_assignment
 
 DEFAULT_QUOTA_BYTES = 2 * 1024**3  # etcd's default without the flag
 TESTED_QUOTA_BYTES = 8 * 1024**3  # the largest that etcd recommends
@@ -26,6 +26,12 @@ class KeySample:
         self.keys += 1
         if len(self.names) > SAMPLES:
             self.names, self.stride = self.names[::2], 2 * self.stride
+
+
+def parse_quota_flag(flags: Mapping[str, str]) -> int:
+    """Return the quota that etcd has with these flags; 0 if the value is no size."""
+    value = flags.get(QUOTA_FLAG, "0")
+    return (int(value) or DEFAULT_QUOTA_BYTES) if value.isdecimal() else 0
 
 
 def choose_larger_quota(used_bytes: int) -> str:

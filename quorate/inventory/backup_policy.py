@@ -216,7 +216,8 @@ class Backup(StrictModel):
     client wait. With it, the members hash their data if the database has at most this many MiB, and are not compared
     otherwise. A member serves no client while it hashes: about 0.3 s for each GiB, or 6 s if it reads its disk."""
     rate_mib_s: int | None = Field(default=None, ge=1)
-    """A member sends its snapshot with at most this many MiB a second."""
+    """A member sends its snapshot with at most this many MiB a second. Its database grows for as long as it sends,
+    so Quorate [lifts the limit](runbooks/guides/backup-settings.md#the-speed) if the quota comes near."""
     recipients: tuple[Recipient, ...] = ()
     """Quorate [encrypts](runbooks/backup.md#encryption) each backup for these age or SSH public keys. Without them,
     backups are not encrypted."""

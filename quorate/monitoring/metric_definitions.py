@@ -35,6 +35,11 @@ METRICS_BY_TOPIC = {
             "The last backup began at this time, whether it succeeded or not. The value is 0 if there was none.",
         ),
         Metric(
+            "quorate_snapshot_near_quota",
+            "The value is 1 if Quorate has ended the last backup before its member reached etcd's quota, and "
+            "otherwise 0.",
+        ),
+        Metric(
             "quorate_snapshot_size_bytes",
             "This is the size of the newest usable backup. `stage` is `db` for the bytes that etcd sent, and "
             "`stored` for the bytes in the store. It is absent without a usable backup.",

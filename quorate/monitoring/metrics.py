@@ -8,7 +8,7 @@ from itertools import product
 
 from quorate.backup.catalogue import BackupIndex, Manifest, age, find_newest_backup
 from quorate.continuous.follower_state import ChainEnd, FollowerState
-from quorate.errors import NoAnswer
+from quorate.errors import NearQuota, NoAnswer
 from quorate.etcd.data_loss import LossEstimate
 from quorate.etcd.members import EtcdStatus
 from quorate.etcd.revision_clock import RevisionSample
@@ -208,7 +208,10 @@ def sample_failed_backups(
 
     `succeeded` maps clusters to the start of their newest snapshot.
     """
-    failed_at = {run.cluster: run.began for run in last_failures}
+    failures = {run.cluster: run for run in last_failures}
     for cluster, at in succeeded.items():
-        began = max(at, failed_at.get(cluster, 0.0))
+        failure = failures.get(cluster)
+        began = max(at, failure.began if failure else 0.0)
         yield MetricSample("quorate_snapshot_last_attempt_timestamp_seconds", (cluster,), began)
+        is_near_quota = bool(failure and failure.began > at and failure.error == NearQuota.kind)
+        yield MetricSample("quorate_snapshot_near_quota", (cluster,), float(is_near_quota))

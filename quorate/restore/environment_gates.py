@@ -15,7 +15,7 @@ from quorate.cluster.control_plane import (
 from quorate.cluster.data_source import MemberHoldings, RestoreOrigin
 from quorate.cluster.outage_causes import list_control_plane_certificates, list_etcd_certificates
 from quorate.cluster.state import ClusterState
-from quorate.etcd.space_usage import DEFAULT_QUOTA_BYTES
+from quorate.etcd.space_usage import parse_quota_flag
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.facts.certificates import Certificate, normalize_address
@@ -107,8 +107,7 @@ def get_quota_bytes(cluster: Cluster, seen: ClusterState, name: str, node: NodeS
     unit = node.units.get(cluster.etcd.process)
     if unit is None or not unit.flags:
         return seen.get_database_figures(name).quota_bytes
-    said = unit.flags.get("quota-backend-bytes", "0")
-    return (int(said) or DEFAULT_QUOTA_BYTES) if said.isdigit() else 0
+    return parse_quota_flag(unit.flags)
 
 
 def check_learners(_: Cluster, seen: ClusterState) -> str:

@@ -111,6 +111,22 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="QuorateBackupFailed",alertstate="firing",cluster="bad",severity="warning"}'
             value: 1
+  - name: QuorateBackupNearQuota
+    interval: 1m
+    input_series:
+      - series: 'quorate_snapshot_near_quota{cluster="bad"}'
+        values: 1x60
+      - series: 'quorate_snapshot_near_quota{cluster="good"}'
+        values: 0x60
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="QuorateBackupNearQuota",alertstate="firing"}'
+        eval_time: 0m
+        exp_samples: []
+      - expr: 'ALERTS{alertname="QuorateBackupNearQuota",alertstate="firing"}'
+        eval_time: 2m
+        exp_samples:
+          - labels: 'ALERTS{alertname="QuorateBackupNearQuota",alertstate="firing",cluster="bad",severity="critical"}'
+            value: 1
   - name: QuorateCannotBackUp
     interval: 1m
     input_series:
