@@ -24,7 +24,7 @@ from activities.cluster.snapshot_files import SnapshotFiles
 from activities.cluster.survey import ClusterSurveyor, ignore_message
 from activities.continuous.fold_file import open_database_copy
 from activities.continuous.moment_snapshot import open_snapshot
-from activities.continuous.quota_guard import QuotaGuard
+from activities.continuous.quota_guard import read_guarded_snapshot
 from quorate.backup.catalogue import Manifest
 from quorate.backup.signers import TrustedSigners
 from quorate.cluster.answers import NOT_ASKED, NotAsked
@@ -137,11 +137,8 @@ def open_planned_database(
     else:
         seen = context.seen
         quota_bytes = get_quota_bytes(settings, seen, member.name, seen.reachable.get(member.name, NodeState()))
-        with (
-            surveyor.etcds.at(build_etcd_target(settings, member)) as etcd,
-            QuotaGuard(etcd, member.name, etcd.look(), lambda: quota_bytes).open_snapshot() as pieces,
-        ):
-            yield track_transfer("read", pieces)
+        with surveyor.etcds.at(build_etcd_target(settings, member)) as etcd:
+            yield track_transfer("read", read_guarded_snapshot(etcd, member.name, lambda: quota_bytes))
 
 
 def read_database_keys(

@@ -94,6 +94,12 @@ class QuotaGuard:
                 start_thread("drain", lambda: stream.drain(directory))
 
 
+def read_guarded_snapshot(etcd: EtcdClient, member: str, find_quota_bytes: Callable[[], int]) -> Iterator[bytes]:
+    """Read a snapshot for a consumer that copies it into a temporary file itself."""
+    with QuotaGuard(etcd, member, etcd.look(), find_quota_bytes).open_snapshot() as pieces:
+        yield from pieces
+
+
 def start_thread(name: str, work: Callable[[], None]) -> None:
     """Start a thread that nobody waits for: a question to a silent member must not delay a complete snapshot."""
     threading.Thread(target=copy_context().run, args=(work,), name=name, daemon=True).start()
