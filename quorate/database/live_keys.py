@@ -38,27 +38,28 @@ def is_kubernetes_prefix(prefix: bytes) -> bool:
 
 
 def count_live_keys(
-    read_rows: Callable[[], Iterator[RecordRow]], compaction: Compaction, prefixes: Sequence[bytes]
+    read_rows: Callable[[int], Iterator[RecordRow]], compaction: Compaction, prefixes: Sequence[bytes]
 ) -> KeyCounts | str:
-    """Count and hash the rows, which are in the order of their revisions. Return the reason if that is impossible."""
+    """Count and hash the records, or return why that is impossible.
+
+    `read_rows` yields them in the order of their revisions. It may skip those up to the revision that it is given.
+    """
     compacted, ended = compaction.begun, compaction.ended
     # A compaction that has ended has left one record of each key, so only later changes take memory.
-    last_changes = {
-        key: at
-        for at, (key, revision, _, _, _, kind) in enumerate(read_rows())
-        if revision > ended and not kind & CREATED
-    }
+    get_last_change = {
+        key: revision for key, revision, _, _, _, kind in read_rows(ended) if revision > ended and not kind & CREATED
+    }.get
     has_live_key = any(
-        not kind & TOMBSTONE and last_changes.get(key, 0) <= at
-        for at, (key, _, _, _, _, kind) in enumerate(read_rows())
+        not kind & TOMBSTONE and get_last_change(key, 0) <= revision for key, revision, _, _, _, kind in read_rows(-1)
     )
     keys, leased, crc = [0] * len(prefixes), [0] * len(prefixes), extend_crc(0, b"key")
-    for at, (key, revision, size_bytes, own_crc, prefix, kind) in enumerate(read_rows()):
+    for key, revision, size_bytes, own_crc, prefix, kind in read_rows(-1):
         if kind & NOT_UNDERSTOOD:
             return f"the record of revision {revision} is not understood"
-        if not kind & TOMBSTONE and last_changes.get(key, 0) <= at:
+        if not kind & TOMBSTONE and get_last_change(key, 0) <= revision:
             keys[prefix] += not kind & NO_KEY
-            leased[prefix] += bool(kind & LEASED)
+            if kind & LEASED:
+                leased[prefix] += 1
         elif revision <= compacted and (has_live_key or (revision == compacted and kind & TOMBSTONE)):
             continue
         crc = extend_crc(crc, bytes(size_bytes)) ^ own_crc ^ CRC_MASK

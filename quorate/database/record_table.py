@@ -2,10 +2,10 @@
 
 import struct
 from array import array
+from bisect import bisect
 from collections import Counter
 from collections.abc import Iterator
 from hashlib import sha256
-from itertools import chain
 
 from google_crc32c import extend as extend_crc
 
@@ -40,7 +40,7 @@ from quorate.database.live_keys import (
     is_kubernetes_prefix,
 )
 from quorate.database.page_reader import PAGE_OTHER, PAGE_RECORDS, PageUsage
-from quorate.database.records import RECORD_NAME, decode_key_value
+from quorate.database.records import RECORD_NAME, encode_record_name, read_key_traits
 from quorate.errors import Corrupt
 
 ROW = struct.Struct("<qQIIHB")  # a RecordRow
@@ -48,6 +48,7 @@ ROWS_MAX = 10_000_000  # with those of free pages; they take 270 MB
 PREFIXES_NUMBERED_MAX = 1 << 16
 # A leaf: its page, the use that selects it, its records, its first row, its last name, and the sum of its digests.
 LEAF = struct.Struct("<IBHQ17s32s")
+LEAVES_AT_ONCE = 1000
 OVERLAP_ERROR = "its elements overlap"
 
 
@@ -86,8 +87,8 @@ class RecordTable:
             digest.update(record)
             total += int.from_bytes(digest.digest(), "big")
             try:
-                key, _, _, version, lease, _, _ = decode_key_value(record)
-                kind = (name_bytes > RECORD_NAME.size and TOMBSTONE) | (version == 1 and CREATED) | (lease and LEASED)
+                key, is_created, is_leased = read_key_traits(record)
+                kind = TOMBSTONE if name_bytes > RECORD_NAME.size else is_created * CREATED | is_leased * LEASED
             except Corrupt:
                 key, kind = b"", NOT_UNDERSTOOD if record else NO_KEY
             directory = found[0] if (found := KEY_DIRECTORIES.match(key)) else b""
@@ -117,14 +118,19 @@ class RecordTable:
             return f"the file has {records} records with those on free pages, and the limit is {ROWS_MAX}"
         # A number sorts like the name, and takes less memory than a tuple.
         leaves = sorted(
-            (int.from_bytes(name, "big") << 32 | first_row) << 16 | count
+            int.from_bytes(name, "big") << 48 | first_row << 16 | count
             for number, use, count, first_row, name, _ in LEAF.iter_unpack(self._leaves)
             if usage.uses[number] == use
         )
 
-        def read_rows() -> Iterator[RecordRow]:
-            spans = ((ROW.size * (each >> 16 & 0xFFFFFFFF), ROW.size * (each & 0xFFFF)) for each in leaves)
-            return chain.from_iterable(ROW.iter_unpack(self._rows[at : at + size]) for at, size in spans)
+        def read_rows(after: int) -> Iterator[RecordRow]:
+            rows, first = (
+                memoryview(self._rows),
+                bisect(leaves, int.from_bytes(encode_record_name(after + 1), "big") << 48),
+            )
+            for batch in range(first, len(leaves), LEAVES_AT_ONCE):
+                spans = [(each >> 16 & 0xFFFFFFFF, each & 0xFFFF) for each in leaves[batch : batch + LEAVES_AT_ONCE]]
+                yield from ROW.iter_unpack(b"".join([rows[ROW.size * at : ROW.size * (at + n)] for at, n in spans]))
 
         return count_live_keys(read_rows, usage.compaction, list(self._prefixes))
 

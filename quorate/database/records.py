@@ -5,6 +5,7 @@ on a tombstone. Its value is a `mvccpb.KeyValue`. Sources in etcd: server/storag
 api/mvccpb/kv.proto and server/lease/leasepb/lease.proto.
 """
 
+import re
 import struct
 
 from quorate.errors import Corrupt
@@ -14,6 +15,9 @@ RECORD_NAME = struct.Struct(">QcQ")
 NAME_SEPARATOR, TOMBSTONE_MARK = b"_", b"t"
 UINT64_MASK = (1 << 64) - 1  # a lease id may be negative; protobuf and the bucket `lease` store it without a sign
 KEY_TAG, CREATE_TAG, MOD_TAG, VERSION_TAG, VALUE_TAG, LEASE_TAG = 0x0A, 0x10, 0x18, 0x20, 0x2A, 0x30
+VARINT = rb"[\x80-\xff]{0,9}+[\x00-\x7f]"
+# What follows the key: both revisions, the version, and the length of a value that is not empty.
+NUMBERS_AFTER_KEY = re.compile(rb"\x10%b\x18%b\x20(%b)(?:\x2a(%b))?" % ((VARINT,) * 4))
 
 # key, create revision, mod revision, version, lease, and where the value starts and stops in the record
 KeyValueFields = tuple[bytes, int, int, int, int, int, int]
@@ -83,6 +87,27 @@ def decode_key_value(record: bytes) -> KeyValueFields:
                 lease, end = _decode_varint(record, stop + 1)
             if has_tags and end == len(record):
                 return key, create_revision, revision, version, lease, start, stop
+    except IndexError:
+        pass
+    raise Corrupt("a record of the database is not a key with a value")
+
+
+def read_key_traits(record: bytes) -> tuple[bytes, bool, bool]:
+    """Return the key, whether this record has created it, and whether it has a lease; Corrupt for other bytes.
+
+    It skips the long numbers, which take most of the time of `decode_key_value`.
+    """
+    try:
+        key_bytes, start = _decode_varint(record, 1)
+        stop = start + key_bytes
+        if record[0] == KEY_TAG:
+            if stop == len(record):
+                return record[start:], False, False
+            if found := NUMBERS_AFTER_KEY.match(record, stop):
+                version, value_bytes = found.groups()
+                end = found.end() + (_decode_varint(value_bytes, 0)[0] if value_bytes else 0)
+                if end == len(record) or record[end] == LEASE_TAG:
+                    return record[start:stop], version == b"\x01", end < len(record)
     except IndexError:
         pass
     raise Corrupt("a record of the database is not a key with a value")
