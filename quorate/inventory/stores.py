@@ -161,6 +161,11 @@ class Store(StrictModel):
         return self._service is not None
 
     @property
+    def takes_requests(self) -> bool:
+        """Whether it is a service, which may charge for requests and downloads."""
+        return self._service is not None
+
+    @property
     def can_redirect(self) -> bool:
         return self._service is not None
 

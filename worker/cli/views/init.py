@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from pathlib import Path
 
+from quorate.backup.store_costs import describe_month_costs
 from quorate.discovery.backup_settings import RETENTION_TEXT, Protection
 from quorate.ssh_signatures import format_fingerprint
 from worker.cli.views.format import ViewStyle, format_table
@@ -107,6 +108,8 @@ def describe_protection(plan: ProtectionPlan, protection: Protection) -> Iterato
         yield "retention", RETENTION_TEXT
     else:  # the change log keeps the backups from which its moments are made
         yield "retention", f"the backups of 7 days, and {RETENTION_TEXT}"
+    if plan.store.settings.takes_requests and not protection.why_unscheduled:
+        yield from (("costs", each) for each in describe_month_costs())
 
 
 def describe_shared_protection(plan: ProtectionPlan, protection: Protection) -> Iterator[tuple[str, str]]:
