@@ -12,6 +12,7 @@ from urllib.parse import quote, urlsplit
 
 import urllib3
 
+from activities.adapters.http_answers import read_body
 from activities.adapters.local.kubeconfig_files import read_kubeconfig
 from activities.adapters.tls import build_tls_context, open_memory_file
 from activities.links import MeasuredLinks
@@ -78,6 +79,7 @@ KUBEADM_RESOURCE = {"group": "", "resource": "configmaps", "namespace": "kube-sy
 METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 MERGE_PATCH = "application/merge-patch+json"
 PROTOBUF = "application/vnd.kubernetes.protobuf"
+ANSWER_BYTES_MAX = 512 << 20  # a list of 5,000 Nodes may have 100 MiB
 INTERNAL_ERROR = 500
 REJECTION_STATUSES = frozenset({400, 403, 404, 405, 409, 413, 422, INTERNAL_ERROR})  # 500: a webhook does not answer
 REFUSAL_STATUSES = {401: Denied, 403: Forbidden}
@@ -324,11 +326,12 @@ class KubeApi:
             content_type = MERGE_PATCH if method == "PATCH" else "application/json"
         headers = {"Accept": accept, **self.credential, **({"Content-Type": content_type} if data else {})}
         try:
-            answer = self.pool.request(method, self.dialled + path, body=data, headers=headers)
+            answer = self.pool.request(method, self.dialled + path, body=data, headers=headers, preload_content=False)
+            content = read_body(answer, ANSWER_BYTES_MAX, f"the answer of {self.url} to {method} {path}")
         except (urllib3.exceptions.HTTPError, OSError) as error:
             late = isinstance(error, urllib3.exceptions.ReadTimeoutError)
             raise Unreachable(f"{self.url} does not answer: {explain_connection_error(error)}", late=late) from error
-        return answer.status, answer.data.decode(errors="replace")
+        return answer.status, content.decode(errors="replace")
 
     def _understood(self, method: str, path: str, status: int, said: str) -> dict[str, Any]:
         if status in REFUSAL_STATUSES:
@@ -336,7 +339,10 @@ class KubeApi:
         if status >= 400:
             reason = describe_failed_checks(said) or said[:300]
             raise Unreachable(f"{self.url} answers {method} {path} with {status}: {reason}")
-        found: dict[str, Any] = json.loads(said) if said.startswith("{") else {}
+        try:
+            found: dict[str, Any] = json.loads(said) if said.startswith("{") else {}
+        except (ValueError, RecursionError):
+            raise Unreachable(f"{self.url} answers {method} {path} with invalid or too deeply nested JSON") from None
         return found
 
 

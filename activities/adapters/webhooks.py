@@ -1,15 +1,19 @@
 """Send requests to secret URLs (urllib3): no error and no log line contains one."""
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from urllib.parse import unquote, urlsplit
 
 import urllib3
 
+from activities.adapters.http_answers import read_body
+from activities.adapters.proxy_errors import describe_proxy
 from activities.adapters.tls import build_tls_context
 from quorate.errors import Denied, QuorateError, Unreachable
 
 TIMEOUT = urllib3.Timeout(connect=5.0, read=10.0)
+ANSWER_BYTES_MAX = 64 << 10  # the body is read only to use the connection again
 JSON_HEADERS = {"Content-Type": "application/json"}
 RETRY_STATUSES = {408, 425, 429}  # the receiver may accept it later
 
@@ -40,17 +44,23 @@ class HttpWebhooks:
 
     def call(self, what: str, url: str, body: bytes = b"") -> None:
         """Send the request. Errors do not quote the library's message, which contains the URL."""
+        through = ""
         try:
             if urlsplit(url).scheme not in {"http", "https"}:
                 raise Denied(f"{what}: the reference contains no http(s) URL")
             method, headers = ("POST", JSON_HEADERS) if body else ("GET", {})
             proxy = self.proxy_for(url)
+            through = describe_proxy(url, proxy)
             pool = self.pools.get(proxy) or self.pools.setdefault(proxy, open_pool(proxy))
-            answer = pool.request(method, url, body=body or None, headers=headers, redirect=False)
+            answer = pool.request(
+                method, url, body=body or None, headers=headers, redirect=False, preload_content=False
+            )
         except (urllib3.exceptions.HTTPError, ValueError, OSError) as error:
-            raise Unreachable(f"{what}: {type(error).__name__}") from None
+            raise Unreachable(f"{what}: {type(error).__name__}{through}") from None
+        with suppress(Unreachable, urllib3.exceptions.HTTPError, OSError):  # only the status counts
+            read_body(answer, ANSWER_BYTES_MAX, what)
         if answer.status >= 300:
-            raise get_status_error(answer.status)(f"{what}: it answered {answer.status}")
+            raise get_status_error(answer.status)(f"{what}: it answered {answer.status}{through}")
 
 
 def get_status_error(status: int) -> type[QuorateError]:

@@ -2,7 +2,6 @@
 
 import gzip
 import io
-import lzma
 import os
 import re
 import stat
@@ -20,6 +19,7 @@ import zstandard
 
 from activities.continuous.fold_file import open_file_copy
 from activities.streams.compression import decompress_zstd
+from activities.zip_files import IndexReader, open_zip
 from quorate.advice import Advice, advise
 from quorate.backup.snapshot_file import FileLocation, SnapshotFile
 from quorate.converge import Heartbeat
@@ -36,7 +36,7 @@ from quorate.remote.command import Command, Node, build_node
 GZIP, ZIP = b"\x1f\x8b", b"PK\x03\x04"
 START_BYTES = 512
 # zipfile raises the last two for a changed header: an unknown method, a password, a name that is not UTF-8.
-DAMAGE_ERRORS = (EOFError, OSError, zipfile.BadZipFile, zlib.error, lzma.LZMAError, RuntimeError, ValueError)
+DAMAGE_ERRORS = (EOFError, OSError, zipfile.BadZipFile, zlib.error, RuntimeError, ValueError)
 OTHER_FORMS = {  # by the pattern of their first bytes
     rb"age-encryption\.org/|-----BEGIN AGE ": "is encrypted with age: decrypt it first",
     rb"-----BEGIN PGP |\x8c.\x04|\x84.\x03|\x85..\x03": "is encrypted with OpenPGP: decrypt it first",
@@ -202,7 +202,7 @@ def decompress_file(saved: OpenedFile) -> Iterator[bytes] | None:
 
 
 def read_archive(saved: OpenedFile, *, is_zip: bool) -> Iterator[bytes]:
-    file = io.BufferedReader(SeekableReader(saved), PIECE_BYTES)
+    file = IndexReader(SeekableReader(saved), PIECE_BYTES)
     try:
         with open_zipped_snapshot(file, saved.location) if is_zip else gzip.GzipFile(fileobj=file) as snapshot:
             yield from iter(partial(snapshot.read, PIECE_BYTES), b"")
@@ -211,9 +211,9 @@ def read_archive(saved: OpenedFile, *, is_zip: bool) -> Iterator[bytes]:
         raise Corrupt(f"it cannot be decompressed: {cause}") from error
 
 
-def open_zipped_snapshot(file: IO[bytes], location: FileLocation) -> IO[bytes]:
+def open_zipped_snapshot(file: IndexReader, location: FileLocation) -> IO[bytes]:
     """Open the only file in the archive. Folders do not count, nor what macOS adds."""
-    whole = zipfile.ZipFile(file)
+    whole = open_zip(file)
     names = [each for each in whole.namelist() if not (each.endswith("/") or each.startswith("__MACOSX/"))]
     if len(names) != 1:
         raise BadInput(f"{location} contains {len(names)} files, expected one snapshot", next=OTHER_FILE_ADVICE)

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import zip_longest
 from typing import TypeVar
@@ -10,7 +10,6 @@ from typing import TypeVar
 from activities.engine.store_wrappers import StoreWrapper
 from quorate.audit import AuditedAct
 from quorate.converge import ActRun, ActsDone, Clock, Heartbeat
-from quorate.errors import Failed
 from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, KeyValue
 from quorate.etcd.transactions import GuardedWrite, StoredRecord
@@ -29,7 +28,7 @@ from quorate.ports import (
     RemoteNodes,
     StoredObject,
 )
-from quorate.remote.command import Command, Node, Ticket
+from quorate.remote.command import OUTPUT_BYTES_MAX, Command, Node, Ticket
 
 T = TypeVar("T")
 OpenJournal = Callable[[str], AuditJournal]  # opens the journal of an operation
@@ -137,9 +136,9 @@ class AuditedHosts:
     def read_file(self, node: Node, path: str, ticket: Ticket) -> bytes:
         return self.read_output(node, Command(("cat", "--", path)), ticket)
 
-    def read_output(self, node: Node, command: Command, ticket: Ticket, limit_bytes: int = 64 << 20) -> bytes:
+    def read_output(self, node: Node, command: Command, ticket: Ticket, limit_bytes: int = OUTPUT_BYTES_MAX) -> bytes:
         """Return the output of a read-only command, up to `limit_bytes`. The audit trail never has its contents."""
-        return self.process_output(node, command, ticket, lambda chunks: read_limited(chunks, node, limit_bytes))
+        return self.process_output(node, replace(command, limit_bytes=limit_bytes), ticket, b"".join)
 
     def at(self, node: Node, look: Probe, ticket: Ticket) -> RemoteNode:
         return self.at_on_behalf_of(node, look, ticket, ticket)
@@ -148,16 +147,6 @@ class AuditedHosts:
         """Record actions under `ticket`, while the node accepts them as actions of `accepted_ticket`."""
         writer = AuditWriter(self.journals(ticket.operation), ticket, node.name, self.clock)
         return AuditedHost(self.hosts.at(node, look, accepted_ticket), writer)
-
-
-def read_limited(chunks: Iterator[bytes], node: Node, limit_bytes: int) -> bytes:
-    """Read the output. Failed as soon as it exceeds the limit."""
-    data = bytearray()
-    for chunk in chunks:
-        data += chunk
-        if len(data) > limit_bytes:
-            raise Failed(f"{node.name} sends more than {limit_bytes >> 20} MiB: stopped")
-    return bytes(data)
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from quorate.database.bbolt import (
 )
 from quorate.database.page_reader import COMPACTION_KEYS
 from quorate.errors import Corrupt
-from quorate.remote.command import Command
+from quorate.remote.command import OUTPUT_BYTES_MAX, Command
 
 START_BYTES = 1 << 17  # contains both meta pages for any page size, and all of a small database
 LEVELS_MAX = 32
@@ -35,7 +35,7 @@ class LastRevision:
 def build_file_part_command(path: str, offset: int, size_bytes: int) -> Command:
     """Print a part of a file."""
     argv = ("sh", "-c", 'tail -c +"$1" -- "$0" | head -c "$2"', path, str(offset + 1), str(size_bytes))
-    return Command(argv, prints_much=size_bytes >= START_BYTES)
+    return Command(argv, prints_much=size_bytes >= START_BYTES, limit_bytes=size_bytes + OUTPUT_BYTES_MAX)
 
 
 def find_last_revision(read: ReadAt) -> LastRevision:

@@ -11,11 +11,12 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from quorate.protobuf import read_protobuf_integers, read_protobuf_message
-from quorate.remote.command import Command
+from quorate.remote.command import OUTPUT_BYTES_MAX, Command
 
 METADATA_RECORD, ENTRY_RECORD, STATE_RECORD = 1, 2, 3
 FRAME_BYTES = 8
 RECORD_BYTES_MAX = 1 << 28
+LOG_FILE_BYTES_MAX = 1 << 30  # etcd begins a new file after 64 MB
 HEAD_BYTES = 512  # of a file, with the ids
 RECORD_START = re.compile(rb"\0\0\0[\0\x81-\x87]\x08[\x01-\x05]\x10")  # half of the length, and the type
 FIND_LAST_FILE = 'f=$(ls "$0" | grep "[.]wal$" | sort | tail -n 1); [ -n "$f" ] || exit 1; f="$0/$f"; '
@@ -73,12 +74,14 @@ def build_last_segment_command(directory: str) -> Command:
     Gzip is used on a node without zstd.
     """
     pack = 'if command -v zstd >/dev/null; then zstd -1 -q -c "$f"; else gzip -1 -c "$f"; fi'
-    return Command(("sh", "-c", FIND_LAST_FILE + pack, directory))
+    return Command(("sh", "-c", FIND_LAST_FILE + pack, directory), limit_bytes=LOG_FILE_BYTES_MAX)
 
 
 def build_log_ends_command(directory: str) -> Command:
     """Print only the beginning and the last records of the newest file, for a distant node."""
-    return Command(("sh", "-c", FIND_LAST_FILE + PRINT_ENDS, directory), prints_much=True)
+    return Command(
+        ("sh", "-c", FIND_LAST_FILE + PRINT_ENDS, directory), prints_much=True, limit_bytes=OUTPUT_BYTES_MAX
+    )
 
 
 def read_log_ends(output: bytes) -> LogPosition | None:

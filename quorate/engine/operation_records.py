@@ -19,8 +19,10 @@ from quorate.errors import Archived
 from quorate.inventory.stores import Store
 from quorate.operation_ids import parse_operation_time
 from quorate.ports import ObjectStore
+from quorate.size_limits import join_chunks
 
 PLANNING_S = 86400.0  # a restore chooses its snapshot after it has got its id, and clocks differ
+RECORD_BYTES_MAX = 64 << 20  # a plan or an outcome travels in a payload of Temporal, which has 2 MiB
 T = TypeVar("T")
 
 
@@ -68,9 +70,9 @@ def load_lineages(
 
 
 def read_record(store: ObjectStore, key: str) -> dict[str, Any] | None:
-    """Read a record; empty if the store has archived it, None if it is no JSON object with fields."""
+    """Read a record; empty if the store has archived it, None if it is too large, or no JSON object with fields."""
     try:
-        record = json.loads(b"".join(store.get(key)))
+        record = json.loads(join_chunks(store.get(key), RECORD_BYTES_MAX, key, ValueError))
     except Archived:
         return {}
     except (ValueError, RecursionError):

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 import yaml
 
 from quorate.protobuf import read_protobuf_message
+from quorate.text.yaml_reader import check_limits
 
 LOCAL_PROVIDERS = ("aescbc", "aesgcm", "secretbox")  # their keys are in the configuration
 KMS, IDENTITY = "kms", "identity"
@@ -65,6 +66,7 @@ def parse_encryption_config(text: bytes) -> EncryptionConfig | None:
     """Parse the file; None if it is invalid. There is no error, because its message could quote a key."""
     keys = dict[str, list[StorageKey]]()
     try:
+        check_limits(text)
         for entry in next(filter(None, yaml.safe_load_all(text)))["resources"]:
             listed = list[StorageKey]()
             for provider, settings in (pair for each in entry["providers"] for pair in each.items()):

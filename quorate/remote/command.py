@@ -12,6 +12,7 @@ from quorate.remote.known_hosts import format_known_host_name
 
 JUMP_HOST_PREFIX = "jump host "
 SYSTEM_KNOWN_HOSTS = "/etc/ssh/ssh_known_hosts"  # the default of ssh, which needs no option
+OUTPUT_BYTES_MAX, STREAM_BYTES_MAX = 64 << 20, 1 << 40
 NO_LOGIN = Ssh(user="nobody", identity="agent", known_hosts="/dev/null")  # of a node without a host
 
 
@@ -27,6 +28,12 @@ class Command:
     stdin: str = ""
     silence_s: float = 0.0  # how long one that is only read may print nothing, if longer than a connection may take
     prints_much: bool = False  # if it is read over a slow link, the node compresses its output
+    limit_bytes: int = 0  # of its output if it is read, where `output_bytes_max` would not fit
+
+    @property
+    def output_bytes_max(self) -> int:
+        """A command that prints much, such as a database, has a reader that holds only a part of it."""
+        return self.limit_bytes or (STREAM_BYTES_MAX if self.prints_much else OUTPUT_BYTES_MAX)
 
     def __str__(self) -> str:
         return shlex.join(self.argv)

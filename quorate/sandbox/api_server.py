@@ -28,6 +28,7 @@ READY_S = 120.0
 READYZ_PATH = "/readyz"
 METADATA_CONTENT_TYPE = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"  # metadata, no values
 PAGE_OBJECTS = 500
+ANSWER_BYTES_MAX = 1 << 30  # a page of the largest Secrets has 700 MiB
 COUNTED_KINDS = ("namespaces", "secrets")
 PREFIX_FLAG, DEFAULT_PREFIX = "etcd-prefix", "/registry"
 SIGNING_KEY_FLAG, PUBLIC_KEY_FLAG = "service-account-signing-key-file", "service-account-key-file"
@@ -179,7 +180,9 @@ class SandboxApiServer:
 
     def get(self, path: str, accept: str = "application/json") -> Command:
         """Build a request that is sent from within the network namespace."""
-        return Command(("sh", "-c", _GET, "get", self.trial.api_unit, self.home, path, accept))
+        return Command(
+            ("sh", "-c", _GET, "get", self.trial.api_unit, self.home, path, accept), limit_bytes=ANSWER_BYTES_MAX
+        )
 
     def page(self, kind: str, more: str = "") -> Command:
         following = f"&continue={more}" if more else ""

@@ -332,7 +332,9 @@ class TestProxy:
 
             listening = threading.Thread(target=listen)
             listening.start()
-            with pytest.raises(Unreachable, match="a webhook: "):
+            with pytest.raises(
+                Unreachable, match=r"a webhook: .*which HTTPS_PROXY names.*add alerts.invalid to NO_PROXY"
+            ):
                 HttpWebhooks(find_proxy).call("a webhook", "https://alerts.invalid/told", b"{}")
             listening.join()
         assert asked[0].startswith("CONNECT alerts.invalid:443 ")

@@ -21,10 +21,12 @@ from temporalio.service import RPCError
 from activities.engine.chain_heads import collect_heads
 from activities.private_directory import make_private_directory
 from quorate.audit import find_broken_records, is_chain_sealed
+from quorate.engine.record_files import OPERATION_BYTES_MAX, list_record_files
 from quorate.engine.record_layout import OUTCOME_KEY, get_record_directory
-from quorate.errors import AlreadyThere, QuorateError, Unreachable
+from quorate.errors import AlreadyThere, Corrupt, QuorateError, Unreachable
 from quorate.operation_ids import is_operation_id
 from quorate.ports import ObjectStore
+from quorate.size_limits import limit_chunks
 from worker.runtime.operations_client import OperationRun, OperationsClient
 from worker.runtime.wiring import Wiring
 
@@ -121,9 +123,7 @@ class RecordExchange:
             return True
         settings = self.operations.settings.get_store(run.cluster)
         store, prefix = self.wiring.stores.at(settings), f"{get_record_directory(run.cluster, run.operation)}/"
-        stored_names = set(
-            filter(RECORD_FILE.fullmatch, (each.key.removeprefix(prefix) for each in store.ls(prefix)))
-        )
+        stored_names = set(filter(RECORD_FILE.fullmatch, list_record_files(store, prefix)))
         if not any(OUTCOME_KEY.search(f"/{name}") for name in stored_names):
             return False
         for path in directory.glob("audit/*.jsonl"):
@@ -153,5 +153,9 @@ def upload_chain(store: ObjectStore, key: str, path: Path) -> None:
 def download_chain(store: ObjectStore, key: str, path: Path) -> None:
     make_private_directory(path.parent)
     temporary = path.with_suffix(".part")
-    temporary.write_bytes(b"".join(store.get(key)))
-    temporary.rename(path)
+    try:
+        with temporary.open("wb") as file:
+            file.writelines(limit_chunks(store.get(key), OPERATION_BYTES_MAX, key, Corrupt))
+        temporary.rename(path)
+    finally:
+        temporary.unlink(missing_ok=True)

@@ -16,13 +16,17 @@ from activities.links import MeasuredLinks
 from quorate.errors import AlreadyThere, Corrupt, Denied, Failed, LoginRefused, Missing, QuorateError, Unreachable
 from quorate.etcd.members import EtcdTarget
 from quorate.link import SURVEY_ROUND_TRIPS, Link
+from quorate.size_limits import describe_excess
 
 R = TypeVar("R", bound=Message)
 CALL_S = 5.0
 KEEPALIVE_ANSWER_S = 10.0
 WINDOW_BYTES_MIN = 1 << 20
+# A page of 64 values of 10 MiB fits, and so does the deletion of 2,500,000 keys in one answer of a watch.
+ANSWER_BYTES_MAX = 1 << 30
+TOO_LARGE_MESSAGE = "Received message larger than max"  # etcd writes it in lower case, about a request
 CHANNEL_OPTIONS = (
-    ("grpc.max_receive_message_length", -1),  # the default is 4 MiB
+    ("grpc.max_receive_message_length", ANSWER_BYTES_MAX),
     ("grpc.enable_http_proxy", 0),  # members are never behind the proxy of the environment
     ("grpc.enable_retries", 0),  # the caller decides about retries
     ("grpc.use_local_subchannel_pool", 1),  # closing the channel closes its connection
@@ -80,6 +84,8 @@ def map_grpc_error(error: Exception, what: str) -> QuorateError:
     """Map any exception of grpc to an error of Quorate."""
     code = getattr(error, "code", lambda: grpc.StatusCode.UNKNOWN)()
     said = getattr(error, "details", lambda: None)() or str(error) or type(error).__name__
+    if is_too_large(error):
+        return Failed(describe_excess(f"{what}: the answer", ANSWER_BYTES_MAX))
     if any(each in said for each in REFUSED_MESSAGES):
         return LoginRefused(f"{what}: {said}")
     if "too many operations in txn" in said:
@@ -142,6 +148,11 @@ class EtcdLogin:
             if "authentication is not enabled" in str(error):
                 return ""
             raise
+
+
+def is_too_large(error: BaseException | None) -> bool:
+    """Whether grpc has refused an answer by its announced size."""
+    return TOO_LARGE_MESSAGE in (getattr(error, "details", lambda: "")() or "")
 
 
 def is_tls_error(error: QuorateError) -> bool:

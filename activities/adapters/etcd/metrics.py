@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 import urllib3
 
 from activities.adapters.etcd.connection import find_member_link
+from activities.adapters.http_answers import read_body
 from activities.adapters.tls import build_tls_context, open_memory_file
 from activities.links import MeasuredLinks
 from quorate.errors import Denied, Unreachable
@@ -22,6 +23,8 @@ from quorate.etcd.membership import ClusterView
 from quorate.ports import SecretResolver
 
 ANSWER_S = 2.0
+ANSWER_BYTES_MAX = 16 << 20  # the metrics have about 200 KiB
+JSON_ERRORS = (ValueError, LookupError, TypeError, AttributeError, RecursionError)
 CLUSTER_VERSION = re.compile(r'^etcd_cluster_version{cluster_version="([^"]+)"} 1$', re.MULTILINE)
 ACTIVE_PEER = re.compile(r'^etcd_network_active_peers{.*Remote="([0-9a-f]+)"} 1$', re.MULTILINE)
 DISK_METRICS = (
@@ -62,13 +65,13 @@ class EtcdMetrics:
             status, text = request_path(pool, target, "/v2/keys/")
         if status == HTTPStatus.NOT_FOUND:
             return False
-        with suppress(ValueError, LookupError, TypeError):
+        with suppress(*JSON_ERRORS):
             return "nodes" in json.loads(text)["node"]
         raise Denied(f"the v2 keys of {target.name} ({target.url}): it answered {status}")
 
     def read_client_urls_from_peer(self, target: EtcdTarget) -> tuple[str, ...]:
         """Return the client URLs that a peer port lists; none if this is no peer port."""
-        with suppress(Unreachable, ValueError, LookupError, TypeError), self._open_pool(target) as pool:
+        with suppress(Unreachable, *JSON_ERRORS), self._open_pool(target) as pool:
             members = json.loads(request_path(pool, target, "/members")[1])
             return tuple(str(url) for each in members for url in each.get("clientURLs") or ())
         return ()
@@ -111,8 +114,10 @@ def map_metrics_errors(target: EtcdTarget) -> Iterator[None]:
 def request_path(pool: urllib3.PoolManager, target: EtcdTarget, path: str) -> tuple[int, str]:
     parts = urlsplit(target.url)
     with map_metrics_errors(target):
-        answer = pool.request("GET", f"{parts.scheme}://{target.dial or parts.netloc}{path}", redirect=False)
-    return answer.status, answer.data.decode(errors="replace")
+        url = f"{parts.scheme}://{target.dial or parts.netloc}{path}"
+        answer = pool.request("GET", url, redirect=False, preload_content=False)
+        body = read_body(answer, ANSWER_BYTES_MAX, f"{path} of {target.name} ({target.url})")
+    return answer.status, body.decode(errors="replace")
 
 
 def read_text(pool: urllib3.PoolManager, target: EtcdTarget) -> str:

@@ -1,5 +1,6 @@
 """Read the programs of a release of etcd on this machine: from the archive as it is published, or a directory."""
 
+import errno
 import hashlib
 import lzma
 import re
@@ -7,16 +8,40 @@ import tarfile
 import zlib
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
+from typing import Self
 
+from activities.user_files import read_user_file
 from quorate.errors import BadInput, Denied
 from quorate.etcd.members import get_minor_version
 from quorate.node.facts.stored_tool import StoredTool
 from quorate.node.programs.etcd_release import RELEASE_PROGRAMS, ReleaseProgram
 from quorate.node.programs.restore_tool import RestoreTool
+from quorate.size_limits import describe_excess
 
 CHUNK_BYTES = 1 << 20
+PROGRAM_BYTES_MAX = 256 << 20  # ten times etcd
+ARCHIVE_BYTES_MAX, ARCHIVE_ENTRIES_MAX, HEADER_BYTES_MAX = 1 << 30, 2000, 64 << 10
 ELF_MACHINES = {b"\x3e\0": "x86_64", b"\xb7\0": "aarch64", b"\x15\0": "ppc64le", b"\0\x16": "s390x"}
 GO_MODULE_VERSION = re.compile(rb"\tgo\.etcd\.io/etcd/api/v3\tv(3\.[1-9]\d*\.\d+)\s")
+
+
+class OversizedArchiveError(Exception):
+    """It is no TarError, which the library would take for another compression, or for the end of the archive."""
+
+
+class LimitedEntry(tarfile.TarInfo):
+    """An entry whose size is checked at once, because the library reads an extended header as a whole."""
+
+    @classmethod
+    def frombuf(cls, buf: bytes | bytearray, encoding: str, errors: str) -> Self:
+        check_entry_size(entry := super().frombuf(buf, encoding, errors))
+        return entry
+
+
+def check_entry_size(entry: tarfile.TarInfo) -> None:
+    limit_bytes = PROGRAM_BYTES_MAX if entry.isfile() else HEADER_BYTES_MAX
+    if entry.size > limit_bytes:
+        raise OversizedArchiveError(describe_excess("one of its entries", limit_bytes))
 
 
 class LocalReleases:
@@ -68,18 +93,27 @@ def read_programs(source: str, names: tuple[str, ...] = RELEASE_PROGRAMS) -> Ite
     path = Path(source)
     try:
         if path.is_dir():
-            yield from ((name, (path / name).read_bytes()) for name in names if (path / name).is_file())
+            yield from (
+                (name, read_user_file(path / name, PROGRAM_BYTES_MAX)) for name in names if (path / name).is_file()
+            )
             return
-        with tarfile.open(path) as archive:
-            for entry in archive:
+        with tarfile.open(path, tarinfo=LimitedEntry) as archive:
+            for number, entry in enumerate(archive, 1):
+                check_entry_size(entry)  # an extended header may have changed it
+                if number > ARCHIVE_ENTRIES_MAX:
+                    raise OversizedArchiveError(f"it has more than the limit of {ARCHIVE_ENTRIES_MAX:,} entries")
+                if entry.offset_data + entry.size > ARCHIVE_BYTES_MAX:
+                    raise OversizedArchiveError(describe_excess("its content", ARCHIVE_BYTES_MAX))
                 name = PurePosixPath(entry.name).name
                 if name in names and entry.isfile() and (file := archive.extractfile(entry)):
                     yield name, file.read()
-    except (tarfile.TarError, EOFError, zlib.error, lzma.LZMAError) as error:
+    except OversizedArchiveError as error:
+        raise BadInput(f"{source} is no release of etcd: {error}") from None
+    except (tarfile.TarError, EOFError, zlib.error, lzma.LZMAError, RecursionError) as error:
         raise BadInput(f"{source} is neither a directory nor a complete tar archive of etcd for Linux") from error
     except OSError as error:
-        hint = "the daemon reads it too, and under systemd it sees neither /tmp nor home directories"
-        raise BadInput(f"{source}: {error.strerror or error}; {hint}") from error
+        hint = "; the daemon reads it too, and under systemd it sees neither /tmp nor home directories"
+        raise BadInput(f"{source}: {error.strerror or error}{hint * (error.errno != errno.EFBIG)}") from error
 
 
 def unpack_programs(archive: str, directory: str) -> None:

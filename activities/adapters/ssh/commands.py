@@ -30,9 +30,11 @@ from quorate.remote.command import Command, Node, Ticket
 from quorate.remote.disk_sync import get_parent
 from quorate.remote.login_shell import SHELL_PROBE, LineEncoder, choose_line_encoder
 from quorate.remote.output_markers import SHELL_DID_NOT_RUN, OutputMarkers
+from quorate.size_limits import limit_chunks
 
 CHUNK_BYTES = 256 * 1024  # measured: 32 MiB slices are five times slower
 TAIL_BYTES = 4096
+KEPT_OUTPUT_BYTES = 1 << 20  # the end of what a command prints that may change the node
 QUOTED_COMMAND_MAX = 160  # characters
 PROGRESS_MAX = 80  # characters
 WaitCheck = Callable[[float], None]  # takes the time at which the command last accepted input
@@ -73,9 +75,12 @@ class SshHosts(SshConnections):
 
     def read(self, node: Node, command: Command) -> Iterator[bytes]:
         """Yield a command's standard output on the bulk connection. Its standard error is for the error message."""
+        what = f"{node.name}: the output of {describe_command(command)}"
+        limit = partial(limit_chunks, limit_bytes=command.output_bytes_max, what=what, error=CommandFailed)
         if command.prints_much and self.links.get_link(node.host).is_slower_than_gzip:
-            packing = Command(("sh", "-c", COMPRESS_OUTPUT, "compress", *command.argv), silence_s=command.silence_s)
-            yield from decompress_any(self.read(node, packing), f"the data from {node.name}")
+            argv = ("sh", "-c", COMPRESS_OUTPUT, "compress", *command.argv)
+            packing = Command(argv, silence_s=command.silence_s, limit_bytes=command.output_bytes_max)
+            yield from limit(decompress_any(self.read(node, packing), f"the data from {node.name}"))
             return
         marks, quote = OutputMarkers(), self._quoting(node)
         with map_ssh_errors(node):
@@ -85,7 +90,7 @@ class SshHosts(SshConnections):
                 channel.settimeout(self.links.get_link(node.host).extend_wait(silence_s, SURVEY_ROUND_TRIPS))
                 start_command(channel, quote(add_sudo(node, marks.enclose(str(command), with_errors=False))))
                 output = read_output(channel, marks, f"{node.name}: {describe_command(command)}")
-                yield from marks.filter(track_transfer(f"read from {node.name}", output))
+                yield from marks.filter(track_transfer(f"read from {node.name}", limit(output)))
             except TimeoutError as error:
                 raise Unreachable(f"{describe_command(command)} did not answer in time", late=True) from error
             finally:
@@ -182,7 +187,7 @@ class SshHosts(SshConnections):
                 first.close()
 
     def _waiting(self, node: Node, channel: paramiko.Channel, deadline_s: float) -> WaitCheck:
-        """Return a check for each second without output. It raises Unreachable if waiting is pointless."""
+        """Return a check for each second that a command runs. It raises Unreachable if waiting is pointless."""
         transport = channel.get_transport()
         pulse = None if node.ssh.is_direct else KeepaliveCheck(transport, partial(self._takes_another, node))
 
@@ -290,18 +295,23 @@ def feed_and_read(
     if chunks and send_input(channel, chunks, tick, waiting):
         channel.shutdown_write()
     output, errors, sent_at = bytearray(), bytearray(), time.monotonic()
+    checked_at = sent_at
     while True:
-        while channel.recv_stderr_ready():  # unread output would block the command
+        if time.monotonic() - checked_at >= 1:  # also if the command never stops printing
+            waiting(sent_at)
+            tick("")
+            checked_at = time.monotonic()
+        if channel.recv_stderr_ready():  # unread output would block the command
             errors = (errors + channel.recv_stderr(65536))[-TAIL_BYTES:]
+            continue
         try:
             data = channel.recv(65536)
         except TimeoutError:
-            waiting(sent_at)
-            tick("")
             continue
         if not data:
             break
-        output = (output + data)[-1024 * 1024 :]
+        output += data
+        del output[:-KEPT_OUTPUT_BYTES]
     if not channel.status_event.wait(10) or channel.exit_status < 0:
         raise Unreachable("the connection broke before the command ended")
     while data := channel.recv_stderr(65536):

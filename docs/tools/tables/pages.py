@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from docs.tools.tables import commands, exit_codes, fields, figures, folders, json_fields, metrics
+from docs.tools.tables import commands, exit_codes, fields, figures, folders, input_limits, json_fields, metrics
 from docs.tools.tables.markdown import replace_blocks
 
 TABLES_BY_PAGE = {
@@ -12,6 +12,7 @@ TABLES_BY_PAGE = {
     folders.PAGE: folders.build_folder_tables,
     metrics.PAGE: metrics.build_metric_tables,
     exit_codes.PAGE: exit_codes.build_exit_code_tables,
+    input_limits.PAGE: input_limits.build_limit_tables,
     **figures.TABLES_BY_PAGE,
 }
 

@@ -5,7 +5,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from activities.user_files import read_user_file
+from activities.user_files import read_open_file, read_user_file
 from quorate.engine.approval import APPROVAL_NAMESPACE, format_signers
 from quorate.errors import BadInput
 from quorate.ssh_signatures import parse_public_key
@@ -25,7 +25,7 @@ def sign_approval(pending: PendingApproval, digest: str, key: Path | None, signa
 
 def read_signature(path: Path) -> str:
     try:
-        return sys.stdin.read() if str(path) == "-" else read_user_file(path).decode()
+        return (read_open_file(sys.stdin.buffer, "-") if str(path) == "-" else read_user_file(path)).decode()
     except (OSError, UnicodeDecodeError) as error:
         raise BadInput(f"--signature {path}: {error}") from error
 

@@ -1,6 +1,7 @@
 """Serve `/metrics` with the last published samples. A scrape measures nothing."""
 
 import json
+import socket
 import threading
 import zlib
 from collections.abc import Iterable, Iterator
@@ -10,13 +11,13 @@ from functools import cache
 from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING
+from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 
 from prometheus_client import (
     CollectorRegistry,
     PlatformCollector,
     ProcessCollector,
     make_wsgi_app,
-    start_http_server,
 )
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.exposition import generate_latest, gzip_accepted
@@ -28,6 +29,7 @@ from quorate.monitoring.metric_definitions import METRICS
 from quorate.monitoring.metrics import MetricSample
 from worker.daemon.process.health import DaemonReadiness, add_health_paths
 from worker.runtime import temporal_server
+from worker.runtime.limited_server import LimitedHandler, LimitedServer
 
 if TYPE_CHECKING:
     from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
@@ -107,18 +109,30 @@ def build_metrics_app(board: MetricBoard) -> "WSGIApplication":
     return serve_request
 
 
+class MetricsHandler(LimitedHandler, WSGIRequestHandler):
+    """Answers one request on each connection."""
+
+
+class MetricsServer(LimitedServer, WSGIServer):
+    def __init__(self, host: str, port: int) -> None:
+        self.address_family, *_, address = socket.getaddrinfo(
+            host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        )[0]
+        super().__init__((address[0], port), MetricsHandler)
+
+
 @contextmanager
 def serve_metrics(board: MetricBoard, host: str, port: int, readiness: DaemonReadiness) -> Iterator[int]:
     """Serve metrics, `/healthz` and `/readyz` on threads of their own, and return the port.
 
     Unreachable if the port cannot be opened.
     """
-    registry = build_registry(board)
     try:
-        server, _ = start_http_server(port, host, registry)
+        server = MetricsServer(host, port)
     except OSError as error:
         raise Unreachable(f"/metrics cannot be served on {host}:{port}: {error.strerror}") from error
     server.set_app(add_health_paths(build_metrics_app(board), readiness))
+    threading.Thread(target=server.serve_forever, name="metrics", daemon=True).start()
     try:
         yield int(server.server_port)
     finally:

@@ -8,12 +8,12 @@ import secrets
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TypeAlias
 from urllib.parse import parse_qs, urlsplit
 
 from quorate.errors import QuorateError
 from quorate.sandbox.api_server import ApiAnswer
+from worker.runtime.limited_server import LimitedHandler, LimitedServer
 
 JSON = "application/json"
 FetchAnswer: TypeAlias = Callable[[str, str], ApiAnswer]  # arguments: path and Accept header
@@ -28,7 +28,7 @@ def serve_read_only_api(fetch_answer: FetchAnswer) -> Iterator[str]:
         root = f"/{secret_word}"
         fetch = staticmethod(fetch_answer)
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+    with LimitedServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever, args=(0.1,), name="read-only API", daemon=True).start()
         try:
             yield f"http://127.0.0.1:{server.server_address[1]}/{secret_word}"
@@ -36,12 +36,12 @@ def serve_read_only_api(fetch_answer: FetchAnswer) -> Iterator[str]:
             server.shutdown()
 
 
-class ReadOnlyHandler(BaseHTTPRequestHandler):
+class ReadOnlyHandler(LimitedHandler):
     protocol_version = "HTTP/1.1"
     root: str
     fetch: FetchAnswer
 
-    def do_GET(self) -> None:
+    def do_GET(self) -> None:  # noqa: N802 - the library's name
         if not self.path.startswith(f"{self.root}/"):
             return self.send_refusal(404, "this API server has no such path")
         if parse_qs(urlsplit(self.path).query).get("watch", ["false"])[0] not in {"false", "0"}:
@@ -75,9 +75,6 @@ class ReadOnlyHandler(BaseHTTPRequestHandler):
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
-
-    def log_message(self, *_: object) -> None:
-        """Log nothing: the audit trail has every request."""
 
 
 def filter_accept_header(header: str) -> str:

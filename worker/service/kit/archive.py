@@ -1,8 +1,10 @@
 """Collect, write, read and compare an offline kit."""
 
 import hashlib
+import io
 import os
 import zipfile
+import zlib
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
@@ -10,7 +12,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from activities.streams.compression import decompress_zstd
-from activities.user_files import read_user_file
+from activities.user_files import read_open_file, read_user_file
+from activities.zip_files import IndexReader, open_zip
 from quorate.advice import advise
 from quorate.backup.recovery_kit import (
     KIT_CONTENTS_FILE,
@@ -40,6 +43,7 @@ from quorate.backup.restore_tools import (
 )
 from quorate.errors import BadInput, Corrupt, Denied, NoDaemon, QuorateError
 from quorate.inventory.writer import dump_inventory
+from quorate.size_limits import describe_excess
 from worker.inventory_file import Settings
 from worker.runtime.azure_extra import AZURE_EXTRA, AZURE_PACKAGES, require_azure_extra
 from worker.runtime.operations_client import get_version
@@ -50,6 +54,7 @@ if TYPE_CHECKING:
     from quorate.ports import ObjectStore
     from worker.runtime.wiring import Wiring
 
+KIT_FILE_BYTES_MAX = 1 << 30  # the largest is the Temporal server
 EXPORT_ADVICE = advise("kit export", "FILE")
 
 
@@ -187,12 +192,12 @@ def read_current_contents(wiring: "Wiring", now: datetime) -> CurrentKitState:
 def open_kit(path: Path) -> Kit:
     """Read a kit. Corrupt unless every file matches the kit's list, and there are no others."""
     try:
-        with zipfile.ZipFile(path) as archive:
-            kit = parse_kit(archive.read(KIT_CONTENTS_FILE))
+        with IndexReader(io.FileIO(path)) as file, open_zip(file) as archive:
+            kit = parse_kit(read_kit_file(archive, KIT_CONTENTS_FILE))
             return check_kit_contents(kit, archive, path)
     except FileNotFoundError as error:
         raise BadInput(f"{path} does not exist") from error
-    except (OSError, KeyError, zipfile.BadZipFile, EOFError, ValueError) as error:
+    except (OSError, KeyError, zipfile.BadZipFile, EOFError, ValueError, zlib.error) as error:
         raise Corrupt(f"{path} is not a kit: {error}", next=EXPORT_ADVICE) from error
 
 
@@ -203,13 +208,23 @@ def read_kit_settings(path: Path) -> tuple[Kit, dict[str, bytes]]:
         raise Corrupt(f"{path} has no {KIT_INVENTORY_FILE}", next=EXPORT_ADVICE)
     names = (KIT_INVENTORY_FILE, *(name for name in kit.contents if name.startswith(f"{KIT_FILES_FOLDER}/")))
     with zipfile.ZipFile(path) as archive:
-        return kit, {name: archive.read(name) for name in names}
+        return kit, {name: read_kit_file(archive, name) for name in names}
+
+
+def read_kit_file(archive: zipfile.ZipFile, name: str) -> bytes:
+    """Read one file. ValueError if it is too large; the library yields no more than the size in the index."""
+    if archive.getinfo(name).file_size > KIT_FILE_BYTES_MAX:
+        raise ValueError(describe_excess(name, KIT_FILE_BYTES_MAX))
+    with archive.open(name) as file:
+        return read_open_file(file, name, KIT_FILE_BYTES_MAX)
 
 
 def check_kit_contents(kit: Kit, archive: zipfile.ZipFile, path: Path) -> Kit:
     names = set(archive.namelist()) - {KIT_CONTENTS_FILE}
     changed_names = {
-        name for name in names & kit.contents.keys() if describe_content(archive.read(name)) != kit.contents[name]
+        name
+        for name in names & kit.contents.keys()
+        if describe_content(read_kit_file(archive, name)) != kit.contents[name]
     }
     if wrong_names := sorted(changed_names | (names ^ kit.contents.keys())):
         raise Corrupt(f"{path} was changed after it was written: {', '.join(wrong_names)}", next=EXPORT_ADVICE)

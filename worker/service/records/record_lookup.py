@@ -9,9 +9,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from quorate.advice import advise
+from quorate.engine.record_files import OPERATION_BYTES_MAX, list_record_files
 from quorate.engine.record_layout import get_record_directory
-from quorate.errors import BadInput, QuorateError
+from quorate.errors import BadInput, Corrupt, QuorateError
 from quorate.inventory.fields import format_setting_duration
+from quorate.size_limits import join_chunks
 from worker.runtime.own_outcome import seal_outcome
 from worker.state.operation_record import OperationRecord, read_plan
 
@@ -112,8 +114,12 @@ def read_last_outcome(directory: Path) -> dict[str, Any] | None:
 def read_stored_record(wiring: "StoreWiring", cluster: str, operation: str) -> OperationRecord | None:
     settings = wiring.settings.get_store(cluster)
     store, prefix = wiring.stores.at(settings), f"{get_record_directory(cluster, operation)}/"
-    keys = [each.key for each in store.ls(prefix)] if "/" not in operation else []
-    files = {key.removeprefix(prefix): b"".join(store.get(key)).decode(errors="replace") for key in keys}
+    files = {
+        name: join_chunks(store.get(prefix + name), OPERATION_BYTES_MAX, prefix + name, Corrupt).decode(
+            errors="replace"
+        )
+        for name in (list_record_files(store, prefix) if "/" not in operation else ())
+    }
     return OperationRecord(operation, f"{settings.url}/{prefix}", files) if files else None
 
 

@@ -7,10 +7,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from activities.adapters.downloads import download_file
+from activities.adapters.downloads import DOWNLOAD_BYTES_MAX, download_file
 from activities.adapters.local.release_files import unpack_programs
 from activities.backup.tool_upload import RestoreToolUpload
 from activities.cluster.survey import get_running_version
+from activities.user_files import read_user_file
 from quorate.advice import advise
 from quorate.backup.restore_tools import NodeTool
 from quorate.cluster.state import ClusterState
@@ -83,7 +84,7 @@ class ReleaseFetch:
         location = archive.find_location(self.source)
         try:
             wanted = [each.lower() for each in self.source.checksums] or [read_published_checksum(archive)]
-            content = read_url(location) if "://" in location else Path(location).read_bytes()
+            content = read_url(location) if "://" in location else read_user_file(Path(location), DOWNLOAD_BYTES_MAX)
         except Unreachable as error:
             raise Unreachable(str(error), next=OFFLINE_ADVICE) from error
         except OSError as error:
