@@ -6,7 +6,7 @@ only keep the stream alive. No decision rests on them, because some releases of 
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import ExitStack, aclosing, asynccontextmanager
 from dataclasses import dataclass, field
 from itertools import groupby
 from typing import Any, TypeVar
@@ -16,7 +16,13 @@ from google.protobuf.message import Message
 
 from activities.adapters.etcd import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd.client import FIRST_KEY, STALE_TOKEN_MESSAGES, GrpcEtcds, build_member, format_hex
-from activities.adapters.etcd.connection import CALL_S, find_member_link, map_grpc_error, map_grpc_errors
+from activities.adapters.etcd.connection import (
+    CALL_S,
+    find_member_link,
+    is_too_large,
+    map_grpc_error,
+    map_grpc_errors,
+)
 from activities.cluster.tunnels import Tunnels, tunnel_to_member
 from quorate.continuous.changes import Change
 from quorate.continuous.watch import ClusterHead, ClusterSetup, WatchAnswer, WatchedMember
@@ -169,6 +175,13 @@ class GrpcWatchedMember:
                 await stream.write(rpc.WatchRequest(create_request=create))
                 leaving = asyncio.create_task(self._cancel_at_shutdown(stream))  # the connection exists only now
                 async for answer in read_answers(stream, what):
+                    start_revision = answer.revisions[-1][0] + 1 if answer.revisions else start_revision
+                    yield answer
+        except Failed as error:
+            if fragments or not is_too_large(error.__cause__):
+                raise
+            async with aclosing(self.watch(start_revision)) as answers:  # no fragment exceeds the limit
+                async for answer in answers:
                     yield answer
         except (asyncio.InvalidStateError, grpc.aio.BaseError) as error:  # the stream has ended before the request
             raise map_grpc_error(error, what) from error
