@@ -2,7 +2,17 @@
 
 from pathlib import Path
 
-from docs.tools.tables import commands, exit_codes, fields, figures, folders, input_limits, json_fields, metrics
+from docs.tools.tables import (
+    commands,
+    exit_codes,
+    fields,
+    figures,
+    folders,
+    input_limits,
+    json_fields,
+    metrics,
+    store_costs,
+)
 from docs.tools.tables.markdown import replace_blocks
 
 TABLES_BY_PAGE = {
@@ -13,6 +23,7 @@ TABLES_BY_PAGE = {
     metrics.PAGE: metrics.build_metric_tables,
     exit_codes.PAGE: exit_codes.build_exit_code_tables,
     input_limits.PAGE: input_limits.build_limit_tables,
+    store_costs.PAGE: store_costs.build_cost_tables,
     **figures.TABLES_BY_PAGE,
 }
 
