@@ -5,7 +5,7 @@ and earlier versions still read the plain manifest.
 """
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Annotated, Literal
@@ -79,6 +79,14 @@ class ToolManifest(StoredModel):
     @property
     def stored(self) -> StoredTool:
         return StoredTool(self.key, self.program, self.version, self.size_bytes, self.sha256, self.stored_sha256)
+
+    def avoid_keys(self, taken: Collection[str]) -> "ToolManifest":
+        """Return the manifest of the same program under the first name that is not taken."""
+        stem, tool, number = self.key.removesuffix(".zst"), self, 1
+        while tool.key in taken:
+            number += 1
+            tool = self.model_copy(update={"key": f"{stem}.{number}.zst", "operation": f"{self.operation}.{number}"})
+        return tool
 
     def encode(self) -> bytes:
         return canonical_json(self.model_dump(mode="json")).encode() + b"\n"

@@ -8,6 +8,7 @@ import pytest
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.local.sqlite_store_cache import decode_listing, encode_listing
 from activities.adapters.stores.s3_clients import S3Stores
+from activities.backup.tool_copy import copy_restore_tools
 from quorate.backup.catalogue import load_backup_index
 from quorate.backup.restore_tools import choose_stored_tool
 from quorate.errors import Archived
@@ -60,6 +61,20 @@ def test_archived_restore_tool_counts_as_missing_and_the_next_backup_stores_it_a
     tool = choose_stored_tool(store, "3.6.1", "x86_64", OWN_SIGNERS)
     assert tool
     assert (tool.unsigned, tool.key in store.archived) == ("", False)
+
+
+def test_restore_tool_that_only_a_copy_has_archived_is_copied_again_once():
+    backup_run, copy = BackupWithTool(), ArchivingStore()
+    backup_run.carry_out()
+    (backup,) = load_backup_index(backup_run.store, "prod").manifests
+    for copies in (1, 2, 3):
+        copy.archive_large_objects()
+        for _ in range(2):
+            assert copy_restore_tools(backup_run.services, backup_run.store, copy, backup, lambda _: None) == ""
+        tool = choose_stored_tool(copy, "3.6.1", "x86_64", OWN_SIGNERS)
+        assert tool
+        assert (tool.unsigned, tool.key in copy.archived) == ("", False)
+        assert sum(key.endswith(".zst") for key in copy.objects) == copies
 
 
 def test_archived_backup_is_marked_and_is_not_due_for_a_verification():

@@ -2,6 +2,7 @@
 
 import os
 import re
+import subprocess
 import time
 from dataclasses import astuple, replace
 from urllib.parse import parse_qs
@@ -17,6 +18,7 @@ from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.store_costs import JobCounts
 from tests.support.change_log import append_log, make_transactions
 from tests.support.counted_site import CountedSite, run_counted_site
+from tests.support.fast_command import QUORATE
 from tests.support.s3_fault_proxy import S3Request
 from tests.support.waiting import wait_until
 from worker.daemon.monitoring.pacing import DEFAULT_PACING
@@ -168,3 +170,18 @@ def test_month_has_the_parts_of_each_upload_and_the_requests_of_each_segment():
     busy = costs.compute_month_costs(stored_bytes=1 << 20, segments_an_hour=5000)
     assert busy.counts.writes == pytest.approx(720 * 5000, rel=0.01)
     assert busy.counts.reads == pytest.approx(2 * 720 * 5000, rel=0.1)
+
+
+@pytest.mark.server
+def test_init_states_the_costs_of_a_bucket(tmp_path):
+    with run_counted_site(tmp_path) as site:
+        keys = {"AWS_ACCESS_KEY_ID": site.s3.access_key, "AWS_SECRET_ACCESS_KEY": site.s3.secret_key}
+        environment = {"PATH": os.environ["PATH"], "HOME": str(tmp_path), "AWS_EC2_METADATA_DISABLED": "true", **keys}
+        url = load_settings(tmp_path / "quorate.yaml").get_cluster("demo").members[0].client_urls[0]
+        store = ("--store", f"s3://{site.s3.bucket}/etcd", "--s3-endpoint", site.s3.endpoint)
+        (tmp_path / "new").mkdir()
+        argv = [QUORATE, "init", url, "--out", "quorate.yaml", *store]
+        done = subprocess.run(
+            argv, env=environment, cwd=tmp_path / "new", capture_output=True, text=True, check=False
+        )
+    assert all(each in done.stdout for each in costs.describe_month_costs()), done.stdout + done.stderr
