@@ -19,7 +19,7 @@ from quorate.continuous.backup_triggers import (
 from quorate.continuous.changes import Change
 from quorate.continuous.listing_pace import compute_listing_pause_s
 from quorate.continuous.watch import ClusterSetup
-from quorate.errors import Busy, QuorateError, Unreachable
+from quorate.errors import Busy, NearQuota, QuorateError, Unreachable
 
 CHECK_S = 300.0  # between two listings of the newest segments
 NEEDED_LOOK_S = 60.0
@@ -156,7 +156,9 @@ class BackupKeeper:
             await self.take_backup(reason)
         except Busy:
             raise
-        except QuorateError:
+        except QuorateError as error:
+            if isinstance(error, NearQuota):  # another stream would take the member to the same point again
+                self.retry_s = FAILED_RETRY_S_MAX
             self._postpone_next_backup(FAILED_RETRY_S_MAX)
             raise
         self._postpone_next_backup(FUTILE_EVERY_S)  # it ends as soon as no backup is needed

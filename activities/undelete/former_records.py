@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from typing import TypeVar, cast
 
 from activities.continuous.change_log import ChangeLog
@@ -22,7 +22,7 @@ from quorate.engine.operation import OperationRequest
 from quorate.engine.operation_records import load_lineages
 from quorate.engine.plan import Gate
 from quorate.errors import BadInput, Failed, Unreachable
-from quorate.etcd.members import build_etcd_target
+from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.etcd.transactions import StoredRecord
 from quorate.ports import EtcdClient, EtcdClients
 from quorate.remote.command import Ticket
@@ -175,9 +175,15 @@ class RecordSources:
                 )
                 if not (ticket or request.may_scan or is_scan_unnoticed([etcd.look()])):
                     read_backups = cache(folds.log.read_backups)
-                    spared = SnapshotListingClient(etcd, stack, self.services.fold_directory, tick, read_backups)
+                    directory, find_quota = self.services.fold_directory, partial(self._read_quota_bytes, target)
+                    spared = SnapshotListingClient(
+                        etcd, stack, directory, tick, read_backups, target.name, find_quota
+                    )
                     etcd = cast("EtcdClient", spared)
                 yield FormerRecords(etcd, folds, tick)
                 return
         message = f"no member of {request.cluster} answers with a quorum: {'; '.join(reasons)}"
         raise Unreachable(message, next=advise("inspect", request.cluster))
+
+    def _read_quota_bytes(self, target: EtcdTarget) -> int:
+        return self.services.disks.read(target).quota_bytes if self.services.disks else 0

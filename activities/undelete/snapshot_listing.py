@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from activities.continuous.fold_file import EncryptedFile, open_backup_copy
+from activities.continuous.quota_guard import read_guarded_snapshot
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.fold_index import KEY_BUCKET, TICK_STEPS
 from quorate.converge import Heartbeat
@@ -26,6 +27,8 @@ class SnapshotListingClient:
     directory: Path
     tick: Heartbeat
     read_backups: Callable[[], Iterable[Manifest]] = tuple  # they show which prefixes are too small for a snapshot
+    member: str = "the member"
+    find_quota_bytes: Callable[[], int] = int
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.etcd, name)
@@ -33,7 +36,8 @@ class SnapshotListingClient:
     @cached_property
     def snapshot_copy(self) -> EncryptedFile:
         self.etcd.linearizable_revision()  # after this the member has every acknowledged write
-        return self.files.enter_context(open_backup_copy(self.etcd.snapshot(), self.directory, self.tick))
+        snapshot = read_guarded_snapshot(self.etcd, self.member, self.find_quota_bytes)
+        return self.files.enter_context(open_backup_copy(snapshot, self.directory, self.tick))
 
     def list_keys(self, prefix: bytes, revision: int = 0) -> Iterator[bytes]:
         if is_listing_unnoticed(prefix, self.read_backups()):

@@ -57,7 +57,7 @@ class WatchedMember(Protocol):
     async def is_leader(self) -> bool: ...
 
     def read_snapshot(self) -> Iterator[bytes]:
-        """Read a snapshot. This blocks, so call it in a thread."""
+        """Read a snapshot; NearQuota if it is ended for the member's quota. This blocks, so call it in a thread."""
 
     async def read_first_value(self, prefix: bytes, revision: int) -> bytes:
         """Read the value of the first key under a prefix; b"" if there is none.

@@ -12,6 +12,7 @@ from types import SimpleNamespace
 import pytest
 
 from activities.adapters.etcd.metrics import EtcdMetrics
+from activities.adapters.etcd.watch import GrpcWatchedMembers
 from activities.backup.member_stream import read_quota_flag
 from activities.continuous.drainable_stream import DrainableStream
 from activities.continuous.fold_file import RESERVE_BYTES
@@ -178,6 +179,17 @@ def test_required_snapshot_is_never_ended_and_one_under_nospace_has_no_rate_limi
     assert has_nospace(member.look())
     backup = build_backup(member, tmp_path, store=MemoryStore(), rate_bytes_s=1)
     assert backup.carry_out().size_bytes >= (DATA_MIB + ROOM_MIB - 1) * MIB
+
+
+@server
+@pytest.mark.parametrize("minor", ["3.5"])
+async def test_snapshot_of_the_follower_ends_in_time(member):
+    async with GrpcWatchedMembers(ETCD_CLIENTS, None).connect(member.process.target) as watched:
+        next(pieces := watched.read_snapshot())
+        member.write_many()
+        with pytest.raises(NearQuota):
+            list(pieces)
+    assert (member.is_refusing, member.look().alarms) == (False, ())
 
 
 @pytest.mark.parametrize("reason", ["operation", "nospace", "no quorum"])

@@ -23,7 +23,9 @@ from activities.adapters.etcd.connection import (
     map_grpc_error,
     map_grpc_errors,
 )
+from activities.adapters.etcd.metrics import EtcdMetrics
 from activities.cluster.tunnels import Tunnels, tunnel_to_member
+from activities.continuous.quota_guard import read_guarded_snapshot
 from quorate.continuous.changes import Change
 from quorate.continuous.watch import ClusterHead, ClusterSetup, WatchAnswer, WatchedMember
 from quorate.errors import Denied, Failed, Missing, QuorateError, Unreachable
@@ -99,8 +101,9 @@ class GrpcWatchedMember:
         return status.leader == status.header.member_id
 
     def read_snapshot(self) -> Iterator[bytes]:
-        with self.etcds.at(self.target) as etcd:
-            yield from etcd.snapshot()
+        metrics, target = EtcdMetrics(self.etcds.secrets, self.etcds.links), self.target
+        with self.etcds.at(target) as etcd:
+            yield from read_guarded_snapshot(etcd, target.name, lambda: metrics.read(target).quota_bytes)
 
     async def read_first_value(self, prefix: bytes, revision: int) -> bytes:
         status = await self._call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
