@@ -185,7 +185,7 @@ class ClusterState:
     @property
     def known_vitals(self) -> ClusterVitals:
         """The details. If no member has counted the Nodes, their number is that of the newest backup."""
-        if self.vitals is None or self.vitals.nodes is not None:
+        if not self.vitals or self.vitals.nodes is not None:
             return self.vitals or ClusterVitals()
         own = [each for each in self.manifests if each.counts and each.cluster_id in self.related()]
         newest = max(own, key=lambda each: each.created_at, default=None)
