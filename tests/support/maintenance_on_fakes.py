@@ -21,10 +21,12 @@ from workflows.scheduled_maintenance import ScheduledMaintenance
 
 @workflow.defn(name="backup", sandboxed=False)
 class BackupByActor:
-    """A backup that ends as its actor is called."""
+    """A backup that ends as its actor is called. Its cluster is so full that only a required one is taken."""
 
     @workflow.run
     async def run(self, request: BackupRequest) -> BackupResult:
+        if not request.is_required:
+            raise ApplicationError("the member is near its quota", type="near-quota", non_retryable=True)
         if request.actor == "failed":
             raise ApplicationError("the store is away", type="unreachable", non_retryable=True)
         return BackupResult(request.operation, request.actor, "demo/1", 41, 1, "", 1, "", findings=("it has shrunk",))
