@@ -10,6 +10,7 @@ from temporalio.exceptions import TimeoutError as TemporalTimeoutError
 with workflow.unsafe.imports_passed_through():
     from quorate.backup.bundle import StoredBundle
     from quorate.backup.request import BackupRequest
+    from quorate.errors import Refusal
     from quorate.runbooks.backup import (
         BACKUP_STEPS,
         RUNBOOK,
@@ -20,11 +21,27 @@ with workflow.unsafe.imports_passed_through():
         ReadBackResult,
         StreamedSnapshot,
     )
-    from workflows.linear import LinearOperation
+    from workflows.linear import STEP_ATTEMPTS, LinearOperation
     from workflows.timeouts import describe_failure
 
+FAILOVER_PATCH = "a backup goes to any store that works"
+NEXT_STORE_S = 1.0  # a backup is named after its second, and a failed one may have left an object under that name
 BUNDLE_PATCH = "bundle-beside-read-back"
 READ_BACK_STEP = next(number for number, step in enumerate(BACKUP_STEPS, 1) if step.key == "read-back")
+
+
+def get_store_failure(error: ActivityError) -> ApplicationError:
+    """Return the failure of a step. Raise it if another store would not help, as after a refusal or a cancel."""
+    cause = error.cause
+    if isinstance(cause, TemporalTimeoutError):
+        return ApplicationError(describe_failure(cause), 10, "", type="timeout")
+    if not isinstance(cause, ApplicationError) or cause.type == Refusal.kind:
+        raise error
+    return cause
+
+
+def describe_failures(failures: dict[str, ApplicationError]) -> str:
+    return "; ".join(f"{name}: {each.message}" for name, each in failures.items())
 
 
 @workflow.defn(name=RUNBOOK.name)
@@ -47,14 +64,45 @@ class Backup(LinearOperation):
         # Before `replace`, which would otherwise read a task that is one turn too old.
         choice = await self.run_next_step(BackupSource)
         self.task = replace(self.task, choice=choice)
-        snapshot = await self.run_next_step(StreamedSnapshot)
+        request = self.task.request
+        if not request.copies:
+            return await self.store_backup(started_at)
+        try:
+            has_failover = workflow.patched(FAILOVER_PATCH)
+            result = await (self.store_anywhere(started_at) if has_failover else self.store_backup(started_at))
+            self.task = replace(self.task, result=result)
+            return await self.run_next_step(BackupResult)
+        finally:
+            self.task = replace(self.task, request=request)  # the record belongs into the first store
+
+    async def store_anywhere(self, started_at: float) -> BackupResult:
+        """Store the backup in the first store that takes it. Each gets one attempt before any gets more."""
+        chosen, failures = self.task, dict[str, ApplicationError]()
+        for attempts in (1, STEP_ATTEMPTS - 1):
+            for request in chosen.request.list_alternatives():
+                if (last := failures.get(request.store_name)) and last.non_retryable:
+                    continue
+                if failures:
+                    await workflow.sleep(NEXT_STORE_S)
+                self.task = replace(chosen, request=request)
+                try:
+                    result = await self.store_backup(started_at, attempts)
+                except ActivityError as error:
+                    failures[request.store_name] = get_store_failure(error)
+                    continue
+                others = {name: each for name, each in failures.items() if name != request.store_name}
+                note = f"it was written to {request.store_name} first ({describe_failures(others)})"
+                return replace(result, notes=(*result.notes, note)) if others else result
+        first = next(iter(failures.values()))
+        message = f"the backup is in no store ({describe_failures(failures)})"
+        raise ApplicationError(message, *first.details, type=first.type, non_retryable=True)
+
+    async def store_backup(self, started_at: float, stream_attempts: int = STEP_ATTEMPTS) -> BackupResult:
+        """Stream, read back and publish the backup in the store of the request."""
+        snapshot = await self.run_next_step(StreamedSnapshot, stream_attempts)
         self.task = replace(self.task, streamed=snapshot)
         workflow.deprecate_patch(BUNDLE_PATCH)  # histories of 0.1.0 have this marker
         await self.read_back_and_bundle(started_at)
-        result = await self.run_next_step(BackupResult)
-        if not self.task.request.copies:
-            return result
-        self.task = replace(self.task, result=result)
         return await self.run_next_step(BackupResult)
 
     async def read_back_and_bundle(self, started_at: float) -> None:

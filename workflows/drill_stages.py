@@ -13,8 +13,8 @@ with workflow.unsafe.imports_passed_through():
     from quorate.backup.catalogue import LATEST
     from quorate.continuous.moment_choice import MomentChoice
     from quorate.drill.checks import (
-        check_backup_failure,
         check_backup_outcome,
+        check_backup_without_store,
         check_operation_outcome,
         list_manual_decisions,
     )
@@ -114,7 +114,7 @@ class DrillStages(CancellableWork):
         self.add_observations(findings=proof.findings)
 
     async def run_backup(self, number: int, stage: Stage, situation: ScheduleSituation) -> None:
-        """Take a backup, which has to fail while the store is unavailable."""
+        """Take a backup. While the first store is unavailable, it has to reach a copy, or else to fail."""
         assert self.request.backup
         request = replace(self.request.backup, operation=self.record_new_operation(BACKUP_WORKFLOW))
         if stage.store != "away":
@@ -125,10 +125,14 @@ class DrillStages(CancellableWork):
             BACKUP_WORKFLOW, replace(request, store=replace_store_endpoint(request.store)), BackupResult, situation
         )
         try:
-            outcome = (await child).outcome
+            result = await child
+            is_stored, outcome = True, "; ".join((result.outcome, *result.findings))
         except ChildWorkflowError as error:
-            outcome = format_error(error)
-        self.add_observations(checks=(check_backup_failure(f"stage {number}", outcome),))
+            is_stored, outcome = False, format_error(error)
+        check = check_backup_without_store(
+            f"stage {number}", outcome, is_stored=is_stored, has_copies=bool(request.copies)
+        )
+        self.add_observations(checks=(check,))
 
     async def run_planned_operation(
         self, number: int, stage: Stage, victim: str, situation: ScheduleSituation

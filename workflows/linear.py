@@ -76,12 +76,12 @@ class LinearOperation:
         """Skip the next step, which has nothing to do."""
         self.task = replace(self.task, turn=self.task.turn + 1)
 
-    async def run_next_step(self, result_type: type[T]) -> T:
+    async def run_next_step(self, result_type: type[T], attempts: int = STEP_ATTEMPTS) -> T:
         """Run the next step."""
         step = self.steps[self.task.turn]
         self.task = replace(self.task, step=step.key, turn=self.task.turn + 1)
         options: dict[str, Any] = timeouts.build_stream_options(step.patience_s)
-        policy = replace(options.pop("retry_policy"), maximum_attempts=STEP_ATTEMPTS)
+        policy = replace(options.pop("retry_policy"), maximum_attempts=attempts)
         answer: T = await workflow.execute_activity(
             step.verb, self.task, result_type=result_type, retry_policy=policy, summary=step.title, **options
         )

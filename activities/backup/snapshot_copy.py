@@ -6,13 +6,13 @@ because each store is verified separately.
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from functools import cache
 
 from temporalio import activity
 
 from activities.backup.snapshot_read_back import CHUNKS_AHEAD
 from activities.backup.snapshot_upload import lock_objects
 from activities.backup.tool_upload import write_tool_manifests
+from activities.backup.undelivered_backups import note_delivered, note_undelivered
 from activities.backup.upload_cleanup import clean_up_uploads
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
@@ -21,7 +21,9 @@ from activities.streams.pipeline import prefetch_chunks
 from quorate.backup.catalogue import MANIFEST_FILE, Manifest, join_key, parse_manifest, read_small_object
 from quorate.backup.restore_tools import ToolManifest, format_tools_prefix, list_object_sizes, read_signed_tools
 from quorate.converge import Heartbeat
-from quorate.errors import AlreadyThere, Corrupt, QuorateError
+from quorate.errors import AlreadyThere, Corrupt, QuorateError, Unreachable
+from quorate.inventory.backup_policy import Lock
+from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, UploadRegistry
 from quorate.remote.command import Ticket
 from quorate.runbooks.backup import BackupResult, BackupStepInput
@@ -41,32 +43,79 @@ class CopyActivities:
     def _copy_backup(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> BackupResult:
         assert task.result, "copied before it was published"
         assert task.streamed, "published before it was streamed"
-        source = self.services.stores.at(task.request.store, ticket)
+        request = task.request
+        source = self.services.stores.at(request.store, ticket)
         key = join_key(task.streamed.directory, MANIFEST_FILE)
-        manifest = parse_manifest(read_small_object(source, key), key)
-        signers = self.services.find_signers(task.request.cluster)
-        tools_prefix = format_tools_prefix(manifest.source.version)
-        read_tools = cache(lambda: tuple(read_signed_tools(source, list_object_sizes(source, tools_prefix), signers)))
-        findings, notes = list[str](), list(task.result.notes)
-        for name, settings in task.request.copies.items():
+        try:
+            manifest = parse_manifest(read_small_object(source, key), key)
+        except Unreachable as error:  # the backup exists, and its records make the daemon copy it
+            findings = [f"it was not copied to {name}: {error}" for name in request.copies]
+            return add_findings(task.result, tuple(findings))
+        copy = BackupCopy(
+            self.services, self.uploads, manifest, request.lock, has_tools=bool(request.tool), tick=tick
+        )
+        findings, notes = [], list(task.result.notes)
+        for name, settings in request.copies.items():
             try:
-                target = self.services.stores.at(settings, ticket)
-                prefix = f"{manifest.cluster}/{manifest.cluster_id}/"
-                findings += clean_up_uploads(target, settings.place, prefix, self.uploads, self.services.clock.time())
-                with self.uploads.storing(settings.place, manifest.key):
-                    lacks = copy_snapshot(source, target, manifest, tick)
-                findings += (f"{why} {name}" for why in lacks)
-                if task.request.lock and settings.can_lock:
-                    findings += (
-                        f"the copy in {name}: {why}" for why in lock_objects(target, task.request.lock, manifest)
-                    )
-                if task.request.tool and (
-                    problem := copy_restore_tools(source, target, tools_prefix, read_tools, tick)
-                ):
-                    notes.append(f"the restore tool was not copied to {name}: {problem}")
+                result = copy.copy_to(source, self.services.stores.at(settings, ticket), name, settings)
             except QuorateError as error:
+                note_undelivered(self.services, request, manifest, name, str(error))
                 findings.append(f"it was not copied to {name}: {error}")
+                continue
+            findings += (*result.other_uploads, *result.findings)
+            notes += result.notes
+            if result.missing:
+                note_undelivered(self.services, request, manifest, name, "; ".join(result.missing))
+            else:
+                note_delivered(self.services, request, manifest, name)
         return add_findings(replace(task.result, notes=tuple(notes)), tuple(findings))
+
+
+@dataclass(frozen=True, slots=True)
+class CopyResult:
+    """A copy that has its snapshot and its manifest. `findings` and `notes` say which other parts it lacks."""
+
+    findings: tuple[str, ...]
+    notes: tuple[str, ...]
+    other_uploads: tuple[str, ...]  # findings about another machine that writes to the store
+
+    @property
+    def missing(self) -> tuple[str, ...]:
+        return (*self.findings, *self.notes)
+
+
+@dataclass(frozen=True, slots=True)
+class BackupCopy:
+    """Copies one backup with its bundle, its lock and the restore tools. It may be repeated."""
+
+    services: Services
+    uploads: UploadRegistry
+    manifest: Manifest
+    lock: Lock | None
+    has_tools: bool
+    tick: Heartbeat = lambda _: None
+
+    def copy_to(self, source: ObjectStore, target: ObjectStore, name: str, settings: Store) -> CopyResult:
+        """Raise if the target gets no usable backup."""
+        manifest, now = self.manifest, self.services.clock.time()
+        prefix = f"{manifest.cluster}/{manifest.cluster_id}/"
+        other_uploads = clean_up_uploads(target, settings.place, prefix, self.uploads, now)
+        with self.uploads.storing(settings.place, manifest.key):
+            findings = [f"{why} {name}" for why in copy_snapshot(source, target, manifest, self.tick)]
+        if self.lock and settings.can_lock and manifest.created_at.timestamp() + self.lock.keep > now:
+            findings += (f"the copy in {name}: {why}" for why in lock_objects(target, self.lock, manifest))
+        problem = self._copy_tools(source, target) if self.has_tools else ""
+        notes = (f"the restore tool was not copied to {name}: {problem}",) if problem else ()
+        return CopyResult(tuple(findings), notes, other_uploads)
+
+    def _copy_tools(self, source: ObjectStore, target: ObjectStore) -> str:
+        signers = self.services.find_signers(self.manifest.cluster)
+        prefix = format_tools_prefix(self.manifest.source.version)
+
+        def read_tools() -> tuple[ToolManifest, ...]:
+            return tuple(read_signed_tools(source, list_object_sizes(source, prefix), signers))
+
+        return copy_restore_tools(source, target, prefix, read_tools, self.tick)
 
 
 def copy_snapshot(source: ObjectStore, target: ObjectStore, manifest: Manifest, tick: Heartbeat) -> tuple[str, ...]:
@@ -74,7 +123,9 @@ def copy_snapshot(source: ObjectStore, target: ObjectStore, manifest: Manifest, 
 
     Return why the bundle is missing, which does not stop the copy.
     """
-    copy_object(source, target, manifest.key, manifest.stored_sha256, tick)
+    present = {each.key for each in target.ls(f"{manifest.directory}/")}
+    if not present.issuperset((manifest.key, manifest.manifest_key)):  # a manifest follows a verified snapshot
+        copy_object(source, target, manifest.key, manifest.stored_sha256, tick)
     lacks = copy_bundle(source, target, manifest, tick)
     try:
         target.put(manifest.manifest_key, (manifest.encode(),), tick)
@@ -100,7 +151,7 @@ def copy_restore_tools(
     read_tools: Callable[[], tuple[ToolManifest, ...]],
     tick: Heartbeat,
 ) -> str:
-    """Copy the signed tools that the target lacks, since a restore reads only one store. Return why that failed."""
+    """Copy the signed tools that the target lacks, so that it is enough for a restore. Return why that failed."""
     try:
         present = list_object_sizes(target, prefix)
         for tool in read_tools():

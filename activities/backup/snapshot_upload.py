@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, wait
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 from temporalio import activity
 
@@ -20,12 +21,14 @@ from activities.backup.snapshot_examination import SnapshotExamination
 from activities.backup.snapshot_read_back import CHUNKS_AHEAD, read_back_snapshot
 from activities.backup.throttle import find_defragmenting, note_unwatched_disk, read_disks
 from activities.backup.tool_upload import RestoreToolUpload
+from activities.backup.undelivered_backups import note_undelivered
 from activities.backup.upload_cleanup import clean_up_uploads
 from activities.cluster.link_survey import LinkSurveyor
 from activities.cluster.queries import ask_all, try_asking
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.engine.step_tracker import StepTracker, track_nothing
+from activities.engine.store_group import StoreGroup, ask_stores
 from activities.streams.checksums import StreamChecksum, drain_stream
 from activities.streams.compression import ZSTD_LEVEL, compress_zstd
 from activities.streams.pipeline import (
@@ -47,6 +50,7 @@ from quorate.backup.catalogue import (
 )
 from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.member_choice import choose_backup_member, choose_least_damaged_member, list_member_problems
+from quorate.backup.merged_index import merge_indexes
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, Failed, NoAnswer, QuorateError, Refusal, Unreachable
 from quorate.etcd.hash_comparison import order_hash_requests
@@ -112,12 +116,18 @@ class SnapshotActivities:
         Nodes and the store are queried while the member sends.
         """
         ticket, cluster, cluster_id = build_ticket(task), task.request.cluster, get_choice(task).cluster_id
-        store = self.services.stores.stores.at(task.request.store)  # a first reading may have thousands of manifests
         asked = NodeFactsReader(self.services).begun(task.request)
 
         def read_earlier_backups() -> tuple[BackupIndex, BackupBaseline | None]:
-            index = self.services.read_backup_index(store, task.request.store, cluster)
-            return index, find_backup_baseline(store, index, cluster_id)
+            """Read all stores, since any may lack the newest. Thousands of manifests stay out of the audit trail."""
+            stores = {task.request.store_name: task.request.store, **task.request.copies}
+            open_store = self.services.stores.stores.at
+            indexes, _ = ask_stores(
+                stores, lambda each: self.services.read_backup_index(open_store(each), each, cluster)
+            )
+            index = merge_indexes(list(indexes.values()))
+            group = StoreGroup(lambda _key: {name: partial(open_store, stores[name]) for name in indexes})
+            return index, find_backup_baseline(group, index, cluster_id)
 
         put, (index, before) = run_both(
             lambda: self._for_attempt(ticket).upload(task, ticket, self.services.tick), read_earlier_backups
@@ -204,6 +214,10 @@ class SnapshotActivities:
         with track_step("read-back"):
             read_back = proof(task, ticket, tick)
         task = replace(task, duration_s=self.services.clock.monotonic() - began, read_back=read_back)
+        stores = self.services.list_stores(task.request.cluster)
+        if len(stores) > 1 and next(iter(stores.values())).place == task.request.store.place:
+            # Any of them may have taken it. The daemon brings it to the others later.
+            task = replace(task, request=replace(task.request, copies=dict(stores)))
         with track_step("publish"):
             self._publish(task, ticket, tick)
         return build_manifest(task)
@@ -370,12 +384,15 @@ class SnapshotActivities:
         made = sign_manifest(build_manifest(task), self.signing)
         store = self.services.stores.at(task.request.store, ticket)
         key = join_key(get_streamed(task).directory, MANIFEST_FILE)
+        for name in task.request.copies:  # first, so that no crash leaves a backup whose copies are forgotten
+            note_undelivered(self.services, task.request, made, name)
         try:
             store.put(key, (made.encode(),), tick)
         except AlreadyThere:
             if read_small_object(store, key) != made.encode():
                 raise
-        unlocked = lock_objects(store, task.request.lock, made) if task.request.lock else ()
+        lock = task.request.lock if task.request.store.can_lock or not task.request.copies else None
+        unlocked = lock_objects(store, lock, made) if lock else ()
         return build_backup_result(made, list_backup_notes(task), unlocked)
 
 

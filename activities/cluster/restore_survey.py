@@ -26,6 +26,7 @@ from activities.streams.pipeline import run_both
 from quorate.advice import advise
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, parse_manifest, read_small_object
 from quorate.backup.manifest_signature import find_untrusted_backups
+from quorate.backup.merged_index import describe_unread_store
 from quorate.backup.snapshot_file import SnapshotFile
 from quorate.cluster.answers import NOT_ASKED, PASSED, Answer, Passed, build_check_result
 from quorate.cluster.control_plane import is_kubelet_starting
@@ -235,10 +236,18 @@ class RestoreSurveyor(ClusterSurveyor):
         ways = offer_moment_before_shrink(request.cluster, seen.restore.moment_survey or None, ways)
         ways = omit_planned_file(ways, str(file.location)) if file else ways
         plan = replace(plan_restore(request, seen, case.now.timestamp(), file_source), ways=ways)
-        plan = replace(plan, losses=(*plan.losses, *self._warn_of_leased_keys(context)))
+        plan = replace(
+            plan, losses=(*plan.losses, *self._warn_of_leased_keys(context), *self._name_unread_stores(request, seen))
+        )
         plan, size_bytes = add_leave_gate(plan, self, context, self.fold_directory), context.origin.size_bytes
         stored_bytes = plan.snapshot.stored_bytes or estimate_stored_bytes(size_bytes, seen.counting)
         return self._add_estimate(plan, size_bytes, stored_bytes)
+
+    def _name_unread_stores(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> Iterator[str]:
+        yield from (describe_unread_store(*each) for each in seen.backups.unread_stores.items())
+        stores = self.separate_stores
+        if stores and request.settings.backup.copies and len(stores.list_stores(request.cluster, request.store)) == 1:
+            yield f"Only the store {request.store.url} was asked. The other stores may have newer data."
 
     def _warn_of_leased_keys(self, context: RestoreContext) -> Iterator[str]:
         request = context.request

@@ -8,21 +8,24 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from threading import Lock, Timer
-from typing import Any, Self
+from typing import Any, Protocol, Self
 from urllib.parse import urlsplit
 
-from activities.cluster.cached_backup_index import CachedBackupIndex
+from activities.cluster.cached_backup_index import CachedBackupIndex, ComparedIndex
 from activities.cluster.outage_survey import OutageSurveyor
 from activities.cluster.queries import PARALLEL, ask_all, collect_answers, try_asking
 from activities.cluster.unread_certificates import add_unread_certificates
 from activities.continuous.change_log import ChangeLog
 from activities.continuous.moment_search import find_latest_moment, find_suspect_moment
 from activities.continuous.moment_snapshot import open_log_for_reading
+from activities.engine.store_group import ask_stores
 from activities.links import MeasuredLinks
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.manifest_signature import find_signature_problem
+from quorate.backup.merged_index import merge_distrust, merge_indexes
 from quorate.backup.restore_tools import choose_stored_tool
 from quorate.backup.signers import TrustedSigners
+from quorate.backup.undelivered import StoreGap
 from quorate.cluster.answers import NOT_ASKED, Answer, NotAsked
 from quorate.cluster.history import find_impostor_evidence, list_wipes
 from quorate.cluster.late_answers import LONGER_LOOK_S, list_undecided
@@ -131,6 +134,21 @@ class PatientClients:
     etcds: EtcdClients
 
 
+class SeparateStores(Protocol):
+    def list_stores(self, cluster: str, settings: Store) -> Mapping[str, Store]: ...
+
+    def open_alone(self, settings: Store) -> ObjectStore: ...
+
+
+@dataclass(frozen=True, slots=True)
+class StoreContents:
+    """What one store has of a cluster."""
+
+    compared: ComparedIndex
+    untrusted: Mapping[str, str]
+    lineages: tuple[Lineage, ...]
+
+
 @dataclass(frozen=True)
 class ClusterSurveyor:
     hosts: RemoteNodes
@@ -157,6 +175,8 @@ class ClusterSurveyor:
     releases: ReleaseFiles | None = None
     log_listing_locks: dict[str, Lock] = field(default_factory=dict, repr=False, compare=False)  # by cluster
     links: MeasuredLinks = field(default_factory=MeasuredLinks)
+    separate_stores: SeparateStores | None = None  # if `stores` joins the copies of a cluster with its first store
+    read_store_gaps: Callable[[str], tuple[StoreGap, ...]] = lambda _cluster: ()
 
     @property
     def limits(self) -> SurveyTimeouts:
@@ -206,7 +226,7 @@ class ClusterSurveyor:
         etcd = {
             m.name: pool.submit(try_asking, self._read_status, build_etcd_target(cluster, m)) for m in cluster.members
         }
-        stored = pool.submit(try_asking, self._read_store, name, cluster, store)
+        stored = pool.submit(try_asking, self._read_stores, name, cluster, store)
         asked |= nodes | {f"etcd on {member}": each for member, each in etcd.items()} | {STORE_NAME: stored}
         wait(etcd.values(), self.limits.node_s)  # the first logins measure the link, which extends the limits
         statuses = collect_answers(etcd, began, self.limits.node_s)
@@ -450,17 +470,33 @@ class ClusterSurveyor:
         with self.etcds.at(member) as etcd:
             return etcd.linearizable_revision()
 
-    def _read_store(self, name: str, cluster: Cluster, settings: Store) -> tuple[BackupListing, tuple[Lineage, ...]]:
+    def _read_stores(self, name: str, cluster: Cluster, first: Store) -> tuple[BackupListing, tuple[Lineage, ...]]:
+        """Read all stores of the cluster, or only the copy that a request names. Raise if none answers."""
+        stores = self.separate_stores.list_stores(name, first) if self.separate_stores else {"": first}
+        answers, errors = ask_stores(stores, lambda each: self._read_store(name, cluster, each))
+        found = list(answers.values())
+        index = merge_indexes([each.compared.index for each in found])
+        listing = replace(
+            build_listing(index, merge_distrust([(each.compared.index, each.untrusted) for each in found])),
+            compared_at=min(filter(None, (each.compared.compared_at for each in found)), default=0.0),
+            older_count=max(each.compared.older for each in found),
+            unread_stores={store: str(error) for store, error in errors.items()},
+            gaps=self.read_store_gaps(name),
+        )
+        return listing, tuple(dict.fromkeys(link for each in found for link in each.lineages))
+
+    def _read_store(self, name: str, cluster: Cluster, settings: Store) -> StoreContents:
         cache = self.open_backup_index(settings, name)
+        open_store = self.separate_stores.open_alone if self.separate_stores else self.stores.at
         if self.within_s and (cached := cache.read_cached_index(self.within_s, MANIFESTS_READ)):
             untrusted = self._find_untrusted(cache, cached.index, cluster)
             if any(each.counts for each in cached.index.sound(untrusted)):
-                lineages = self._read_lineages(self.stores.at(settings), name) if cached.restores else ()
-                listing = build_listing(cached.index, untrusted)
-                return replace(listing, compared_at=cached.compared_at, older_count=cached.older), lineages
-        store = self.stores.at(settings)
+                lineages = self._read_lineages(open_store(settings), name) if cached.restores else ()
+                return StoreContents(cached, untrusted, lineages)
+        store = open_store(settings)
         index = cache.compare_with_store(store)
-        return build_listing(index, self._find_untrusted(cache, index, cluster)), self._read_lineages(store, name)
+        untrusted = self._find_untrusted(cache, index, cluster)
+        return StoreContents(ComparedIndex(index, 0.0), untrusted, self._read_lineages(store, name))
 
     def _read_lineages(self, store: ObjectStore, name: str) -> tuple[Lineage, ...]:
         def name_record(key: str) -> None:

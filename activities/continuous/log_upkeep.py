@@ -14,7 +14,7 @@ from activities.continuous.change_log import UNUSABLE, ChangeLog
 from activities.continuous.segment_codec import check_segment
 from quorate.backup.manifest_signature import find_manifest_problem
 from quorate.continuous.listing_pace import compute_listing_pause_s
-from quorate.continuous.log_index import LogIndex
+from quorate.continuous.log_index import Chain, LogIndex
 from quorate.continuous.log_retention import (
     compute_keep_limit,
     find_superseded_segments,
@@ -27,6 +27,7 @@ from quorate.engine.operation_records import find_used_snapshots
 from quorate.errors import AlreadyThere, Corrupt, Denied, QuorateError
 
 T = TypeVar("T")
+LogPlace = tuple[str, int]  # a chain and a revision; the ids of chains sort by their number
 TIDY_EVERY_S = 3600.0
 EAGER_TIDY_EVERY_S = 900.0  # after a finding, and with copies, which get quarantines only then
 WORKERS = 4
@@ -48,14 +49,13 @@ class UpkeepResult:
 
 @dataclass(slots=True)
 class LogUpkeep:
-    """The upkeep of one log. Each run copies the new segments. The other work lists the whole log, and is rarer."""
+    """The upkeep of one log. The follower writes to all stores, so the copies only need what the upkeep adds."""
 
     tidied_at: float | None = None
     tidy_findings: tuple[str, ...] = ()
     refused_pause_s: float = 0.0  # between two runs while the first store refuses to delete, and so only grows
     expired: frozenset[str] = frozenset()  # keys that `keep` has released; they are not copied
     unmergeable: dict[SegmentName, str] = field(default_factory=dict)  # by first segment of a group, the finding
-    copied_ends: dict[str, SegmentName] = field(default_factory=dict)  # by store, if its copy was complete
 
     def maintain_log(
         self, log: ChangeLog, copies: Mapping[str, ChangeLog], *, keep_s: float, now: float
@@ -64,24 +64,19 @@ class LogUpkeep:
         result = UpkeepResult()
         every_s = EAGER_TIDY_EVERY_S if copies or self.tidy_findings else TIDY_EVERY_S
         every_s = every_s if copies else max(every_s, self.refused_pause_s)
-        is_due = self.tidied_at is None or not 0 <= now - self.tidied_at < every_s
-        tidy = LogTidying(result, keep_s, now)
-        if is_due:
+        if self.tidied_at is None or not 0 <= now - self.tidied_at < every_s:
+            tidy = LogTidying(result, keep_s, now)
             with tidy.report_failure("the change log was not merged or shortened"):
                 self._tidy_first_store(tidy, log, has_copies=bool(copies))
-        copying = LogCopying(log, result, self.expired)
-        for name, copy in copies.items():
-            if end := copying.copy_log(copy, name, None if is_due else self.copied_ends.get(name)):
-                self.copied_ends[name] = end
-            else:
-                self.copied_ends.pop(name, None)
-            if is_due and copying.index:
-                with tidy.report_failure(f"the change log in {name} was not shortened"):
-                    tidy.tidy_copy(copy, spared=copying.list_wanted_keys())
-        if is_due:
-            self.tidy_findings = (*tidy.findings, *filter(None, self.unmergeable.values()))
+            copying = LogCopying(log, result, self.expired)
+            for name, copy in copies.items():
+                tidy.has_more_work |= not copying.copy_log(copy, name)
+                if copying.index:
+                    with tidy.report_failure(f"the change log in {name} was not shortened"):
+                        tidy.tidy_copy(copy, spared=copying.list_wanted_keys())
+            self.tidy_findings = (*copying.findings, *tidy.findings, *filter(None, self.unmergeable.values()))
             self.tidied_at = None if tidy.has_more_work else now
-        result.findings = (*copying.findings, *self.tidy_findings)
+        result.findings = self.tidy_findings
         return result
 
     def _tidy_first_store(self, tidy: "LogTidying", log: ChangeLog, *, has_copies: bool) -> None:
@@ -226,39 +221,45 @@ class LogCopying:
     expired: Collection[str]
     index: LogIndex | None = None
     findings: list[str] = field(default_factory=list)
+    has_found_gap: bool = False
 
-    def copy_log(self, copy: ChangeLog, name: str, end: SegmentName | None) -> SegmentName | None:
-        """Copy what follows `end`, or else all that is missing. Return the last segment if the copy is complete."""
+    def copy_log(self, copy: ChangeLog, name: str) -> bool:
+        """Copy all that has not expired, such as merged segments and quarantines. Tell whether nothing is left."""
         try:
-            following = self.log.list_following(end.chain, end.last) if end else None
-            if following is None or self._copy_segments(copy, following, set()):
-                return self._copy_missing(copy, name)
+            return self.copy_after(copy, name, ("", 0))
         except QuorateError as error:
             self.findings.append(f"the change log was not copied to {name}: {error}")
-            return None
-        return following[-1] if following else end
+            return False
+
+    def copy_after(self, copy: ChangeLog, name: str, place: LogPlace) -> bool:
+        """Copy what follows a place, the records first. Tell whether nothing is left."""
+        self.index = self.index or self.log.read_index()
+        present = {*self.expired, *(each.key for each in copy.store.ls(format_log_prefix(copy.cluster)))}
+        for record in (each for chain in self.index.chains if chain.id >= place[0] for each in chain.records):
+            if record.key not in present:
+                self.has_found_gap = True
+                self._copy_object(copy, record.key, self.log.fetch_object(record.key), record.at)
+                self.result.copied += 1
+        while True:
+            missing = [
+                each
+                for chain in self.index.chains
+                for each in chain.cover
+                if (chain.id, each.last) > place and each.key not in present and not is_quarantined(chain, each)
+            ]
+            self.has_found_gap |= bool(missing)
+            if not (unusable := self._copy_segments(copy, missing[:OBJECTS_MAX], present)):
+                return len(missing) <= OBJECTS_MAX
+            self.findings += (f"a segment was not copied to {name}: {why}" for why in islice(unusable.values(), 3))
+            self.index = self.index.drop_segments(unusable)
 
     def list_wanted_keys(self) -> frozenset[str]:
         chains = self.index.chains if self.index else ()
         segments = frozenset(each.key for chain in chains for each in chain.cover)
         return segments.union(each.key for chain in chains for each in chain.records).difference(self.expired)
 
-    def _copy_missing(self, copy: ChangeLog, name: str) -> SegmentName | None:
-        self.index = self.index or self.log.read_index()
-        present = {*self.expired, *(each.key for each in copy.store.ls(format_log_prefix(copy.cluster)))}
-        for record in (each for chain in self.index.chains for each in chain.records):
-            if record.key not in present:
-                self._copy_object(copy, record.key, self.log.fetch_object(record.key), record.at)
-                self.result.copied += 1
-        while True:
-            missing = [each for chain in self.index.chains for each in chain.cover if each.key not in present]
-            if not (unusable := self._copy_segments(copy, missing[:OBJECTS_MAX], present)):
-                return self.index.newest if len(missing) <= OBJECTS_MAX and not self.findings else None
-            self.findings += (f"a segment was not copied to {name}: {why}" for why in islice(unusable.values(), 3))
-            self.index = self.index.drop_segments(unusable)
-
     def _copy_segments(self, copy: ChangeLog, names: Iterable[SegmentName], present: set[str]) -> dict[str, str]:
-        """Copy segments, and add their keys to `present`. Return by key why some are unusable in the first store."""
+        """Copy segments, and add their keys to `present`. Return by key why some are unusable in their store."""
         unusable: dict[str, str] = {}
 
         def copy_segment(name: SegmentName) -> None:
@@ -282,6 +283,10 @@ class LogCopying:
                 copy.store.remove(key)  # so that the next run does not take it for a copy
             raise Corrupt(f"the store returned other data than was written to {key}")
         copy.lock_object(key, written)
+
+
+def is_quarantined(chain: Chain, segment: SegmentName) -> bool:
+    return any(each.first <= segment.first and segment.last <= each.last for each in chain.quarantines)
 
 
 def merge_group(log: ChangeLog, index: LogIndex, group: Sequence[SegmentName]) -> None:

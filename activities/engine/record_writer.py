@@ -1,7 +1,7 @@
 """Write an operation's record and its audit trail here and to the store."""
 
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
@@ -13,7 +13,10 @@ from quorate.advice import Advice
 from quorate.engine.operation_records import RecordFile
 from quorate.engine.record_layout import CLUSTER_FILE, get_record_directory
 from quorate.errors import AlreadyThere, Failed, QuorateError, Unreachable
+from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, ObjectStores
+
+PLAN_FILE = "plan.json"
 
 
 class Sealable(Protocol):
@@ -48,6 +51,7 @@ class RecordWriter:
         None
     )  # notes what the daemon has to remember of a record
     deferring_stores: ObjectStores | None = None  # for the files that the store does not take
+    list_stores: Callable[[str], Mapping[str, Store]] = lambda _cluster: {}  # by cluster
 
     @activity.defn(name="ledger.write")
     def write_record(self, entry: RecordFile) -> str:
@@ -59,7 +63,7 @@ class RecordWriter:
     def seal_record(self, entry: RecordFile) -> None:
         """Write the outcome, seal the audit trail, then copy everything to the store.
 
-        What the store does not take is sent later.
+        What the store does not take is sent later, and another store of the cluster gets the whole record at once.
         """
         self._write_locally(entry)
         remote_heads = self.read_remote_heads()
@@ -67,7 +71,10 @@ class RecordWriter:
             self.note_outcome(self.root / entry.operation)
             self.journals(entry.operation).seal(remote_heads)
         chain_files = sorted(path.name for path in (self.root / entry.operation / "audit").glob("*.jsonl"))
-        self._copy_to_store(entry, (*(f"audit/{name}" for name in chain_files), entry.name))
+        names = (*(f"audit/{name}" for name in chain_files), entry.name)
+        if self._copy_to_store(entry, names):
+            has_plan = (self.root / entry.operation / PLAN_FILE).exists()
+            self._copy_to_other_store(entry, (*names, PLAN_FILE) if has_plan else names)
 
     def _write_locally(self, entry: RecordFile) -> None:
         """Write a file, and the name of the cluster, which not every outcome contains."""
@@ -94,6 +101,15 @@ class RecordWriter:
                 refusal = refusal or str(error)
                 activity.logger.warning("the record of %s is not in the store: %s", entry.operation, error)
         return refusal
+
+    def _copy_to_other_store(self, entry: RecordFile, names: tuple[str, ...]) -> None:
+        """Copy the plan after the outcome: without one, it would keep its backup from being pruned."""
+        for settings in self.list_stores(entry.cluster).values():
+            if settings.place != entry.store.place:
+                with suppress(QuorateError):
+                    for name in names:
+                        self._put_file(self.stores.at(settings), entry, name)
+                    return
 
     def _put_file(self, store: ObjectStore, entry: RecordFile, name: str) -> None:
         data = (self.root / entry.operation / name).read_bytes()

@@ -1,12 +1,13 @@
 """The services that activities share: nodes, members, stores, keys and time."""
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from activities.engine.audited import AuditedEtcds, AuditedHosts, AuditedStores, OpenJournal
+from activities.engine.undelivered_files import UndeliveredFiles
 from activities.links import MeasuredLinks
 from quorate.backup.catalogue import BackupIndex, load_backup_index
 from quorate.backup.signers import TrustedSigners
@@ -59,6 +60,8 @@ class Services:
     fold_directory: Path = DEFAULT_FOLD_DIRECTORY  # for the encrypted temporary file of a fold
     deferring_stores: ObjectStores | None = None  # they keep new objects in the state directory
     links: MeasuredLinks = field(default_factory=MeasuredLinks)
+    undelivered: UndeliveredFiles | None = None
+    list_stores: Callable[[str], Mapping[str, Store]] = lambda _cluster: {}  # all stores of a cluster, by name
 
     def store_or_defer(self, work: Callable[["Services"], dict[str, str]]) -> dict[str, str]:
         """Run work that stores something, and return the facts of its receipt.

@@ -1,6 +1,6 @@
 """The input of a backup. Commands that start one import only this module."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from quorate.backup.pod_sources import PodSource, list_pod_sources
 from quorate.etcd.hash_comparison import get_scan_limit_bytes
@@ -16,6 +16,7 @@ from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.remote.command import Node, list_member_nodes
 
+FIRST_STORE = "the first store"  # in a request of a version that did not name it
 NO_RECIPIENTS = (
     "the backup has no bundle: backup.recipients is empty, and private keys are not stored unencrypted (to "
     f"change this, set backup.bundle: off, or backup.bundle.unencrypted: {UNENCRYPTED_CONSENT!r})"
@@ -76,6 +77,15 @@ class BackupRequest:
     programs: str = ""  # a release of etcd on this machine; its restore tool is stored if no node has one
     is_required: bool = False  # an operation waits for it: it runs at full speed, and is not ended for the quota
     compares_remembered: bool = False  # above `compare_bytes`, hashes that the members remember are compared
+    store_name: str = ""  # of `store` in the inventory
+
+    def list_alternatives(self) -> tuple["BackupRequest", ...]:
+        """List this request, and for each copy one that writes to it first and copies to all other stores."""
+        stores = {self.store_name or FIRST_STORE: self.store, **self.copies}
+        return tuple(
+            replace(self, store=store, store_name=name, copies={k: v for k, v in stores.items() if k != name})
+            for name, store in stores.items()
+        )
 
     @property
     def data_dir(self) -> str:
@@ -97,6 +107,7 @@ def build_backup_request(
         cluster=cluster,
         targets=list_etcd_targets(settings),
         store=store,
+        store_name=policy.store,
         actor=actor,
         nodes=nodes,
         look=look,

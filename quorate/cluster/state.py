@@ -5,6 +5,7 @@ from datetime import datetime
 
 from quorate.backup.catalogue import Manifest, prefer_own_backups
 from quorate.backup.snapshot_file import FoundSnapshot
+from quorate.backup.undelivered import StoreGap
 from quorate.backup.untrusted_backups import UntrustedBackup, list_untrusted_backups
 from quorate.cluster.answers import NOT_ASKED, Answer, NotAsked, Passed, get_answer, get_failure
 from quorate.continuous.changes import Moment
@@ -37,7 +38,7 @@ class Lineage:
 
 @dataclass(frozen=True, slots=True)
 class BackupListing:
-    """The backups of a cluster in its store."""
+    """The backups of a cluster in all its stores that have answered."""
 
     manifests: tuple[Manifest, ...] = ()
     untrusted: dict[str, str] = field(default_factory=dict)  # by id, why a backup has no trusted signature
@@ -46,6 +47,8 @@ class BackupListing:
     compared_at: float = 0.0  # when a cached listing was last compared with the store; 0: just now
     older_count: int = 0  # backups in the store that are not among `manifests`
     listed_at: float = field(default=0.0, compare=False)  # 0 if unknown
+    unread_stores: dict[str, str] = field(default_factory=dict)  # by name, why it gave no answer
+    gaps: tuple[StoreGap, ...] = ()  # as this machine has recorded them
 
     @property
     def counting(self) -> tuple[Manifest, ...]:

@@ -34,6 +34,7 @@ from quorate.diagnosis.refused_advice import (
 from quorate.diagnosis.remedies import attach_remedies
 from quorate.diagnosis.restore_tools import diagnose_restore_tools
 from quorate.diagnosis.snapshot_files import advise_own_file
+from quorate.diagnosis.store_gaps import diagnose_single_stores
 from quorate.inventory.fields import format_setting_duration
 from quorate.node.facts.probe import NodeState
 from quorate.node.supervision.process_kind import FROZEN_STATE
@@ -158,11 +159,10 @@ def diagnose_backup_age(newest: Manifest, now: datetime, allowed_s: float, take:
 
 def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
     if case.seen.store_error:
-        message = "the backup store cannot be read"
-        copies = case.settings.backup.copies
-        instead = advise("snapshots ls", case.name, "--store", copies[0]) if copies else advise("doctor", case.name)
-        yield Finding("store-unreachable", "FAIL", message, case.seen.store_error, instead)
+        message = "no backup store can be read" if case.settings.backup.copies else "the backup store cannot be read"
+        yield Finding("store-unreachable", "FAIL", message, case.seen.store_error, advise("doctor", case.name))
         return
+    yield from diagnose_single_stores(case)
     objectives = case.settings.objectives
     policy = case.settings.backup
     allowed_s = objectives.rpo if objectives else LATE_FACTOR * policy.expected_s

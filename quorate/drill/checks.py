@@ -59,13 +59,13 @@ def check_backup_outcome(stage: str, ended: BackupResult) -> Check:
     return Check(f"{stage}: backup", "verified", said, ended.outcome in {"verified", "degraded"})
 
 
-def check_backup_failure(stage: str, said: str) -> Check:
-    """Check that a backup to an unreachable store fails and names the store's address."""
+def check_backup_without_store(stage: str, said: str, *, is_stored: bool, has_copies: bool) -> Check:
+    """Check that a backup names the address of its unreachable store, and that it succeeds only with a copy."""
     return Check(
         f"{stage}: backup",
-        f"it fails and names {UNREACHABLE_ENDPOINT}",
+        f"it {'reaches another store' if has_copies else 'fails'} and names {UNREACHABLE_ENDPOINT}",
         said,
-        UNREACHABLE_ENDPOINT in said,
+        UNREACHABLE_ENDPOINT in said and is_stored == has_copies,
     )
 
 

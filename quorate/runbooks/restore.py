@@ -563,12 +563,7 @@ def find_restore_source(
         return source, holdings, build_member_snapshot_ref(request, holdings)
     if survey := seen.restore.moment_survey:
         return None, survey.origin, moments.build_moment_snapshot_ref(survey, request.settings)
-    copies = " or ".join(f"--store {each}" for each in request.settings.backup.copies)
-    unread = (
-        f"{seen.store_error}; to restore from a copy, add {copies}"
-        if seen.store_error and copies
-        else seen.store_error
-    )
+    unread = seen.store_error
     if request.options.moment:
         raise Unreachable(f"the change log cannot be read: {unread}", next=advise("doctor", request.cluster))
     manifest = find_backup(

@@ -3,8 +3,8 @@ apiVersion: quorate/v1
 scenario: store-away
 title: The first store is unreachable; a backup reports it, and a restore uses the second store
 hypothesis: >-
-  A backup that cannot reach its store fails and names the store. If a majority is lost as well, the copy in the
-  second store is restored within the objective.
+  A backup that cannot reach the first store goes to the second, and names the first. If a majority is lost as well,
+  the second store is enough for a restore within the objective.
 needs:
   members: 3
   staging: true

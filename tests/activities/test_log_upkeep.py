@@ -309,21 +309,6 @@ def test_copy_follows_the_first_store_through_merging_and_keep(tmp_path: Path) -
     assert maintain(log, keep_s=HOUR_S, second=copy) == UpkeepResult()
 
 
-def test_copy_gets_new_segments_and_a_new_chain_with_every_run() -> None:
-    log, copy, upkeep = build_log(), build_change_log(MemoryStore(), "prod"), LogUpkeep()
-
-    def count_copied() -> int:
-        return upkeep.maintain_log(log, {"second": copy}, keep_s=WEEK_S, now=START).copied
-
-    assert (count_copied(), count_copied()) == (25, 0)
-    end = log.find_position()
-    assert end
-    end = append_log(log, end, make_transactions(124, 2500, start=NOW), per_segment=500)
-    assert (count_copied(), copy.find_position()) == (5, end)
-    end = write_log(log, BACKUPS[4], make_transactions(124, 1, start=NOW))
-    assert (count_copied(), copy.find_position()) == (2, end)
-
-
 def test_store_that_is_away_is_a_finding_and_the_other_copy_is_made() -> None:
     away = build_change_log(MemoryStore(refuses=lambda key, size_bytes: Unreachable("no answer")), "prod")
     copy = build_change_log(MemoryStore(), "prod")

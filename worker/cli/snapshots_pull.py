@@ -72,7 +72,11 @@ def pull(
             fields["moment"] = moment_json(request.moment)
         heading = f"PULL {request.manifest.id}"
         with open_local_progress(
-            output, heading=heading, titles=request.step_titles, place=request.store, is_verbose=cli.is_verbose
+            output,
+            heading=heading,
+            titles=request.step_titles,
+            place=request.store or "any store",
+            is_verbose=cli.is_verbose,
         ) as progress:
             manifest = pull_backup(wiring, request, progress, fields)
         if steps := snapshot_file and plan_steps_by_hand(wiring, manifest, snapshot_file):

@@ -165,7 +165,7 @@ class FirstBackups(ExitStack):
     def _has_backup(self, cluster: str) -> bool:
         settings = self.wiring.settings.get_store(cluster, "")
         try:
-            store = TimeLimitedStore(self.wiring.stores.at(settings), settings.place)
+            store = TimeLimitedStore(self.wiring.joined_stores.at(settings), settings.place)
             return bool(select_manifests(list_cluster_objects(store, cluster)))
         except QuorateError as error:
             raise Unreachable(f"the store cannot be read: {error}") from error

@@ -4,7 +4,7 @@ Commands that only read records or list backups use it alone, so they load nothi
 """
 
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 from activities.adapters.crypto.signature_check import SshSignatures
@@ -63,9 +63,15 @@ class StoreWiring:
             open_adapter=adapters.open_store,
             cache=self.store_cache,
             state=self.settings.state,
+            get_inventory=lambda: self.settings.inventory,
             is_interactive=self.chain == CLI_CHAIN,
             links=self.links,
         )
+
+    @cached_property
+    def joined_stores(self) -> ConfiguredStores:
+        """The stores for all who look for data: the first store of a cluster stands for all that answer."""
+        return replace(self.stores, joins_copies=True)
 
     @cached_property
     def store_cache(self) -> StoreCache:

@@ -31,9 +31,12 @@ from activities.cluster.tunnels import ForwardedDisks, ForwardedEtcds, forwardin
 from activities.engine.audited import AuditWriter
 from activities.engine.services import DEFAULT_FOLD_DIRECTORY, Services, build_services
 from activities.engine.step_tracker import track_nothing
+from activities.engine.store_group import ask_stores
+from activities.engine.undelivered_files import UndeliveredFiles
 from activities.engine.unsent_objects import UnsentSender
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.mark_signatures import MarkCheck
+from quorate.backup.merged_index import describe_unread_store, merge_indexes
 from quorate.cluster.late_answers import LONGER_LOOK_S
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.restored_state import RestoredState
@@ -42,6 +45,7 @@ from quorate.inventory.stores import Store as StoreSettings
 from quorate.ports import ObjectStore, SecretResolver
 from quorate.remote.command import Node, Ticket, has_proxy_command
 from quorate.restore.untried_distributions import list_tried_distributions
+from quorate.text.control_characters import show_on_one_line
 from worker.runtime.configured_stores import ConfiguredStores
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.runtime.own_outcome import seal_outcome
@@ -51,6 +55,7 @@ from worker.state.left_out_records import LeftOutRecords
 from worker.state.passed_drills import list_drilled_clusters
 from worker.state.recent_restores import read_failed_restores
 from worker.state.removed_members import RemovedMemberNotes
+from worker.state.store_gaps import read_store_gaps
 from worker.state.write_stops import WriteStopFiles
 
 if TYPE_CHECKING:
@@ -83,6 +88,7 @@ if TYPE_CHECKING:
     from activities.undelete.prefix_activities import PrefixActivities
     from activities.undelete.revert_activities import RevertActivities
     from activities.undelete.undelete_activities import UndeleteActivities
+    from quorate.backup.undelivered import StoreGap
     from quorate.engine.operation import OperationRequest
     from quorate.engine.plan import Plan
     from worker.runtime.change_logs import ChangeLogs
@@ -167,13 +173,38 @@ class Wiring(StoreWiring):
         """List the backups in the store now. Only new manifests are read."""
         return self.open_backup_index(settings, cluster).compare_with_store(store)
 
+    def read_joined_index(
+        self, settings: StoreSettings, cluster: str, warn: Callable[[str], None] = ignore_message
+    ) -> BackupIndex:
+        """List the backups in all stores that answer, if `settings` is the first store of the cluster."""
+        stores = self.joined_stores.list_stores(cluster, settings)
+        indexes, errors = ask_stores(stores, lambda each: self.read_backup_index(self.stores.at(each), each, cluster))
+        for name, error in errors.items():
+            warn(f"warning: {show_on_one_line(describe_unread_store(name, str(error)))}")
+        return merge_indexes(list(indexes.values()))
+
+    def choose_stores(self, store: str) -> ConfiguredStores:
+        """Choose how a command reads: only the store that it names, or else all that answer."""
+        return self.stores if store else self.joined_stores
+
+    def list_stores(self, cluster: str) -> dict[str, StoreSettings]:
+        entry = self.settings.inventory.clusters.get(cluster)
+        return {name: self.settings.inventory.stores[name] for name in (entry.backup.stores if entry else ())}
+
+    def read_store_gaps(self, cluster: str) -> "tuple[StoreGap, ...]":
+        return read_store_gaps(self.settings, cluster)
+
+    @property
+    def undelivered(self) -> UndeliveredFiles:
+        return UndeliveredFiles(self.settings.state)
+
     def open_change_log(self, cluster: str, store: str = "") -> "ChangeLog":
-        """Open the change log of a cluster in its first store, or in the copy of this name."""
+        """Open the change log of a cluster in the store of this name, or else for reading in all its stores."""
         from activities.continuous.change_log import ChangeLog
 
         policy, settings = self.settings.get_cluster(cluster).backup, self.settings.get_store(cluster, store)
         return ChangeLog(
-            store=self.stores.at(settings),
+            store=self.choose_stores(store).at(settings),
             cluster=cluster,
             cipher=self.cipher,
             signers=self.find_signers(cluster),
@@ -181,8 +212,10 @@ class Wiring(StoreWiring):
             recipients=policy.recipients,
             identities=policy.identities,
             lock=policy.lock if settings.can_lock else None,
-            read_backup_index=lambda objects, name: self.read_backup_index(objects, settings, name),
-            known_records=self.known_log_records.setdefault((settings.place, cluster), {}),
+            read_backup_index=lambda objects, name: (
+                self.read_backup_index(objects, settings, name) if store else self.read_joined_index(settings, name)
+            ),
+            known_records=self.known_log_records.setdefault((settings.place if store else "", cluster), {}),
         )
 
     @cached_property
@@ -213,7 +246,9 @@ class Wiring(StoreWiring):
         return RestoreSurveyor(
             hosts=self.hosts,
             etcds=self.etcds,
-            stores=self.stores,
+            stores=self.joined_stores,
+            separate_stores=self.joined_stores,
+            read_store_gaps=self.read_store_gaps,
             certificates=self.certificate_reader,
             cipher=self.cipher,
             signatures=self.signatures,
@@ -370,7 +405,14 @@ class Wiring(StoreWiring):
         self, stores: ConfiguredStores, timeout_s: float, report_progress: Callable[[str], None]
     ) -> "PlanActivities":
         """Build planners with the connections of this process, and the time limits of a command."""
-        surveyor = replace(self.surveyor, stores=stores, timeouts=OPERATION_TIMEOUTS, report_progress=report_progress)
+        stores = replace(stores, joins_copies=True)
+        surveyor = replace(
+            self.surveyor,
+            stores=stores,
+            separate_stores=stores,
+            timeouts=OPERATION_TIMEOUTS,
+            report_progress=report_progress,
+        )
         return self._build_planning(surveyor.extend_timeouts(self._build_patient_clients(timeout_s), timeout_s))
 
     def _build_patient_planning(self, timeout_s: float) -> "PlanActivities":
@@ -425,7 +467,7 @@ class Wiring(StoreWiring):
         from activities.undelete.former_records import RecordSources
 
         sources = RecordSources(
-            services=self.services, etcds=self.etcds, open_log=self.change_logs.open_requested_log
+            services=self.recovery_services, etcds=self.etcds, open_log=self.change_logs.open_requested_log
         )
         return ExactActivities(
             services=self.services,
@@ -469,10 +511,10 @@ class Wiring(StoreWiring):
             handover=self.object_handover,
         )
         return UndeleteActivities(
-            services=self.services,
+            services=self.recovery_services,
             deleted=deleted,
             clusters=LiveClusters(self.kube_apis, self.hosts),
-            stores=self.stores,
+            stores=self.joined_stores,
         )
 
     @cached_property
@@ -505,7 +547,8 @@ class Wiring(StoreWiring):
 
     @cached_property
     def services(self) -> Services:
-        return build_services(
+        """The services of work on one store alone, such as its verification or its retention."""
+        services = build_services(
             hosts=self.hosts,
             etcds=self.etcds,
             stores=self.stores,
@@ -522,6 +565,17 @@ class Wiring(StoreWiring):
             disks=ForwardedDisks(self.etcd_metrics, self.hosts),
             deferring_stores=self.deferring_stores,
             fold_directory=self.fold_directory,
+        )
+        return replace(services, undelivered=self.undelivered, list_stores=self.list_stores)
+
+    @cached_property
+    def recovery_services(self) -> Services:
+        """The services of operations that bring data back, from whichever store has it."""
+        return replace(
+            self.services,
+            stores=replace(self.services.stores, stores=self.joined_stores),
+            deferring_stores=replace(self.joined_stores, defers_writes=True),
+            read_backup_index=lambda _objects, settings, cluster: self.read_joined_index(settings, cluster),
         )
 
     @property
@@ -540,6 +594,7 @@ class Wiring(StoreWiring):
             read_remote_heads=self.read_remote_heads,
             note_outcome=self.note_outcome,
             deferring_stores=self.deferring_stores,
+            list_stores=self.list_stores,
         )
 
     def note_outcome(self, record_directory: Path) -> None:
@@ -574,7 +629,7 @@ class Wiring(StoreWiring):
         from activities.backup.snapshot_upload import SnapshotActivities
 
         return SnapshotImport(
-            SnapshotActivities(services=self.services, signing=self.signing_key, uploads=self.uploads)
+            SnapshotActivities(services=self.recovery_services, signing=self.signing_key, uploads=self.uploads)
         )
 
     def open_sandbox_session(
@@ -588,7 +643,7 @@ class Wiring(StoreWiring):
         from activities.drill.sandbox_restore import SandboxActivities
         from activities.drill.sandbox_session import SandboxSession, build_session_ticket
 
-        services = replace(self.services, tick=tick)
+        services = replace(self.recovery_services, tick=tick)
         sandbox = SandboxActivities(services, build_session_ticket)
         return SandboxSession(
             services=services,

@@ -43,7 +43,7 @@ StoreName = Annotated[
     typer.Option(
         "--store",
         metavar="NAME",
-        help="Use this store, which has copies of the backups. The default is the primary store.",
+        help="Use this store. By default, Quorate looks for a backup in all stores, and maintains the first.",
     ),
 ]
 MemberName = Annotated[

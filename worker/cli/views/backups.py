@@ -27,7 +27,9 @@ def render_backup_list(backup_list: "BackupList") -> str:
     from quorate.backup.catalogue import format_cluster_id  # `quorate backup` loads this module, and no catalogue
 
     now, untrusted_ids = datetime.now(UTC), backup_list.untrusted_ids
+    lacking_stores = backup_list.lacking_stores
     heading = ["SNAPSHOT", "AGE", "REVISION", "SIZE", "STORED", "ETCD", "CLUSTER ID", "OUTCOME", "PROVED"]
+    heading += ["MISSING IN"] if lacking_stores else []
     rows = [
         [
             manifest.id,
@@ -39,6 +41,7 @@ def render_backup_list(backup_list: "BackupList") -> str:
             format_cluster_id(manifest.cluster_id),
             "UNTRUSTED" if manifest.id in untrusted_ids else manifest.outcome,
             format_proof(manifest, marks, now),
+            *([", ".join(lacking_stores.get(manifest.id, ()))] if lacking_stores else []),
         ]
         for manifest, marks in backup_list.backups
     ]
@@ -57,6 +60,10 @@ def format_list_notes(backup_list: "BackupList", now: datetime) -> Iterator[str]
     if archive_errors := list(backup_list.archived_objects.values()):
         yield f"archived by the store, and left out: {len(archive_errors)}, such as {archive_errors[0]}"
     for cluster, backups in backup_list.clusters.items():
+        for store, reason in backups.unread_stores.items():
+            yield f"{cluster}: the store {store} cannot be read, and may have other backups: {reason}"
+        for gap in backups.gaps:
+            yield f"{cluster}: {gap.describe()}; the daemon delivers this later. The last error: {gap.error}"
         if backups.older_count:
             yield f"{cluster}: {backups.older_count} older backups not shown; `--all` shows them"
         if backups.is_from_cache:

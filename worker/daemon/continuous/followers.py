@@ -86,7 +86,12 @@ class Followers:
     def _apply_inventory(self, inventory: Inventory) -> None:
         """Stop the followers whose settings have changed. Each is started again when it has stored what it has."""
         wanted = {
-            name: (list_etcd_targets(cluster), cluster.backup, cluster.trust, inventory.stores[cluster.backup.store])
+            name: (
+                list_etcd_targets(cluster),
+                cluster.backup,
+                cluster.trust,
+                [inventory.stores[each] for each in cluster.backup.stores],
+            )
             for name, cluster in inventory.clusters.items()
             if cluster.backup.continuous
         }
@@ -112,12 +117,12 @@ class Followers:
             log.info("the change log needs a full backup", cluster=name, reason=reason)
             await self.take_backup(name)
 
-        open_first_log, store = cache(lambda: wiring.open_change_log(name)), inventory.stores[cluster.backup.store]
+        open_first_log = cache(lambda: wiring.change_logs.open_for_follower(name))
         spool_bytes = (
             policy.spool_mib << 20 if cluster.backup.recipients else 0
         )  # no value reaches a disk unencrypted
         outbox = Outbox(
-            lambda: replace(open_first_log(), store=wiring.stores.open_without_spool(store)),  # keys may be new
+            lambda: wiring.change_logs.open_for_follower(name, open_first_log()),  # keys may be new
             Spool(wiring.settings.state / SPOOL_FOLDER / name, spool_bytes),
             lambda warning: log.warning("change log", cluster=name, warning=warning),
             wiring.links,

@@ -12,6 +12,8 @@ from activities.cluster.queries import ask_all
 from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
 from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.manifest_signature import find_signature_problem
+from quorate.backup.merged_index import merge_distrust, merge_indexes
+from quorate.backup.undelivered import StoreGap
 from quorate.cluster.write_stop import is_stop_current
 from quorate.continuous.follower_state import FollowerState
 from quorate.diagnosis.change_log import estimate_least_loss, find_last_gap
@@ -65,6 +67,8 @@ class StoreMonitor:
     failing_since: float = 0.0  # by `time.monotonic()`
     read_started_at: float | None = None  # of the read that is under way, by `time.monotonic()`
     last_read_s: float = READ_TIMEOUT_S  # duration of the last read; the first one fetches every manifest
+    doubts: Mapping[str, str] = field(default_factory=dict)  # of `index`
+    siblings: list["StoreMonitor"] = field(default_factory=list, repr=False, compare=False)  # all of the cluster
 
     @property
     def is_readable(self) -> bool:
@@ -118,8 +122,8 @@ class StoreMonitor:
         if self.error is None:
             self.failing_since = started_at
         self.error = error
-        if error and self.is_primary:
-            self.fleet.record_store_error(self.name, error)
+        if error and all(each.error for each in self.siblings):
+            self.fleet.record_store_error(self.name, self.siblings[0].error or error)
         reachable = MetricSample("quorate_store_reachable", (self.name, self.store_name), float(error is None))
         self.board.publish(f"store of {self.label}", (reachable,))
 
@@ -133,10 +137,19 @@ class StoreMonitor:
         self.board.publish(f"catalogue of {self.label}", samples)
         self.saved_samples.save(self.label, self.newest_backup, samples)
         self.has_answered = True
-        if self.is_primary:
-            self.fleet.record_catalogue(self.name, index, doubts)
+        self.doubts, gaps = doubts, self.wiring.read_store_gaps(self.name)
+        self._report_catalogue(index, gaps)
         if not get_pacing(self.wiring.settings.inventory).keeps_manifests:
             self.index = self.cached_index.manifests_by_key = None
+
+    def _report_catalogue(self, index: BackupIndex, gaps: tuple[StoreGap, ...]) -> None:
+        """Report the backups of all stores that answer. If indexes are not kept, the first of them stands for all."""
+        readable = [each for each in self.siblings if each is self or each.error is None]
+        judged = [(kept, each.doubts) for each in readable if (kept := index if each is self else each.index)]
+        if readable[0] is self or readable[0].index:
+            errors = {each.store_name: str(each.error) for each in self.siblings if each.error and each is not self}
+            merged = merge_indexes([each for each, _ in judged])
+            self.fleet.record_catalogue(self.name, merged, merge_distrust(judged), unread_stores=errors, gaps=gaps)
 
     def read_index(self) -> BackupIndex:
         """Return the index of the last read, or read it if it was not kept."""
@@ -315,4 +328,6 @@ def build_cluster_monitor(
         )
         for store in cluster.backup.stores
     )
+    for each in stores:
+        each.siblings += stores
     return ClusterMonitor(wiring, board, fleet, name, cluster, stores, unsaved_ticks)

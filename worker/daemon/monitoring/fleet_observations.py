@@ -122,6 +122,8 @@ def reduce_listing(listing: BackupListing, listed_at: float) -> BackupListing:
         quarantined={key: listing.quarantined[key] for key in ids & listing.quarantined.keys()},
         proved_at=listing.proved_at,
         compared_at=listed_at,
+        unread_stores=listing.unread_stores,
+        gaps=listing.gaps,
     )
 
 

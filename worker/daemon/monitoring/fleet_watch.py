@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 from quorate.backup.catalogue import BackupIndex
+from quorate.backup.undelivered import StoreGap
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.member_polls import MemberStatuses, fingerprint_members
 from quorate.drill.coverage import DrillCoverage
@@ -156,8 +157,19 @@ class FleetWatch:
                     polled_at=now,
                 )
 
-    def record_catalogue(self, name: str, index: BackupIndex, doubts: Mapping[str, str]) -> None:
-        self._update_cluster(name, catalogue=reduce_catalogue(index, doubts, time.time()), store_error="")
+    def record_catalogue(
+        self,
+        name: str,
+        index: BackupIndex,
+        doubts: Mapping[str, str],
+        *,
+        unread_stores: Mapping[str, str] | None = None,
+        gaps: tuple[StoreGap, ...] = (),
+    ) -> None:
+        catalogue = replace(
+            reduce_catalogue(index, doubts, time.time()), unread_stores=dict(unread_stores or {}), gaps=gaps
+        )
+        self._update_cluster(name, catalogue=catalogue, store_error="")
 
     def record_store_error(self, name: str, error: QuorateError) -> None:
         self._update_cluster(name, store_error=str(error))

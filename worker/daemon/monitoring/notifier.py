@@ -93,6 +93,9 @@ class Notifier:
         if notification.outcome == BLOCKED_OUTCOME and notification.incident.endswith(f"/{OVERDUE_CAUSE}"):
             last_backup = self.obstacles.last_backups.get(notification.cluster)
             return last_backup is not None and last_backup.ended > notification.at
+        is_degraded = notification.incident == format_incident(notification.cluster, DEGRADED_BACKUP_CAUSE)
+        if is_degraded and self.wiring.read_store_gaps(notification.cluster):
+            return False  # a later backup has reached every store, but an earlier one has not
         summary = self.records.summary
         return (
             summary.operations is not None
@@ -114,6 +117,9 @@ class Notifier:
             raise Failed(f"the dead man's switch is left alone: {obstacle.message}")
         if url := self.wiring.settings.inventory.notify.deadman:
             DeadMansSwitch(url, self.wiring.webhooks, self.wiring.secrets, self.temporal.measure_silence_s).ping()
+
+
+DEGRADED_BACKUP_CAUSE = "backup-degraded"
 
 
 @dataclass(slots=True)

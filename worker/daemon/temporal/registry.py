@@ -76,7 +76,7 @@ BACKUP_WORKFLOWS = tuple(load_workflow(runbook) for runbook in list_runbooks() i
 
 def list_step_activities(wiring: Wiring) -> Activities:
     """List the activities of the queue for steps."""
-    services = wiring.services
+    services = wiring.recovery_services
     apis = ForwardedApis(wiring.kube_apis, wiring.hosts)
     short_timeout_apis = ForwardedApis(wiring.short_timeout_apis, wiring.hosts)
     rolling = RollingServices(services, wiring.etcd_metrics, wiring.hosts)

@@ -1,16 +1,18 @@
 """List the backups in a store: from the cache, compared with the store, or read again completely."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from enum import Enum, auto
 from functools import cached_property
 from typing import TYPE_CHECKING
 
 from activities.cluster.cached_backup_index import ComparedIndex
-from quorate.backup.catalogue import BackupIndex, Manifest
+from quorate.backup.catalogue import BackupIndex, Manifest, age
 from quorate.backup.mark_signatures import MarkCheck
 from quorate.backup.marks import MarkState
+from quorate.backup.merged_index import merge_distrust, merge_indexes
+from quorate.backup.undelivered import StoreGap
 from worker.inventory_file import Settings
 from worker.service.settings import gc_disabled
 from worker.state.store_cache import open_backup_index
@@ -37,6 +39,8 @@ class ClusterBackups:
     cache_error: str  # why the cache cannot be used; "" if it can
     is_from_cache: bool
     older_count: int  # of the backups that were left out
+    gaps: tuple[StoreGap, ...] = ()
+    unread_stores: Mapping[str, str] = field(default_factory=dict)  # by name, why it gave no answer
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,8 +75,18 @@ class BackupList:
         return merge_reasons(each.index.archived for each in self.clusters.values())
 
     @property
+    def lacking_stores(self) -> dict[str, list[str]]:
+        """By id, the stores to which a backup has not been delivered yet."""
+        stores: dict[str, list[str]] = {}
+        for gap in (gap for each in self.clusters.values() for gap in each.gaps):
+            for id_ in gap.snapshots:
+                stores.setdefault(id_, []).append(gap.store)
+        return stores
+
+    @property
     def has_findings(self) -> bool:
-        return bool(self.damaged_objects or self.archived_objects or self.discount_reasons)
+        is_incomplete = any(each.gaps or each.unread_stores for each in self.clusters.values())
+        return is_incomplete or bool(self.damaged_objects or self.archived_objects or self.discount_reasons)
 
 
 def list_backups(settings: Settings, cluster: str, store: str, *, mode: ReadMode, limit: int = 0) -> BackupList:
@@ -101,13 +115,31 @@ class BackupReader:
         return self.own_wiring or StoreWiring(self.settings, chain="cli")
 
     def read_cluster(self, cluster: str, limit: int) -> ClusterBackups:
-        cache = open_backup_index(self.settings, cluster, self.store)
+        """Read the named store, or else all stores of the cluster that answer."""
+        policy = self.settings.get_cluster(cluster).backup
+        if not policy.copies:
+            return self._read_store(cluster, self.store, limit)
+        from activities.engine.store_group import ask_stores
+        from worker.state.store_gaps import read_store_gaps
+
+        gaps = read_store_gaps(self.settings, cluster)
+        if self.store:
+            own_gaps = tuple(each for each in gaps if each.store == self.store)
+            return replace(self._read_store(cluster, self.store, limit), gaps=own_gaps)
+        found, errors = ask_stores(
+            {each: each for each in policy.stores}, lambda each: self._read_store(cluster, each, limit)
+        )
+        joined = join_cluster_backups(found, gaps)
+        return replace(joined, gaps=gaps, unread_stores={name: str(error) for name, error in errors.items()})
+
+    def _read_store(self, cluster: str, store: str, limit: int) -> ClusterBackups:
+        cache = open_backup_index(self.settings, cluster, store)
         if self.mode is ReadMode.REBUILD:
             cache.forget()
         comparison = cache.read_cached_index(last=limit) if self.mode is ReadMode.CACHE else None
         if comparison is None:
             cache.marks = MarkCheck(lambda: self.wiring.find_signers(cluster))
-            index = cache.compare_with_store(self.wiring.stores.at(self.settings.get_store(cluster, self.store)))
+            index = cache.compare_with_store(self.wiring.stores.at(self.settings.get_store(cluster, store)))
             older_count = max(0, len(index.manifests) - limit) if limit else 0
             comparison = ComparedIndex(replace(index, manifests=index.manifests[older_count:]), 0.0, older_count)
         trust = self.settings.get_cluster(cluster).trust
@@ -128,6 +160,27 @@ class BackupReader:
         from quorate.backup.manifest_signature import find_signature_problem
 
         return find_signature_problem(manifest, trust, self.wiring.signatures)
+
+
+def join_cluster_backups(by_store: Mapping[str, ClusterBackups], gaps: Iterable[StoreGap]) -> ClusterBackups:
+    """Add to the first store's backups the newer ones of the others, and those that it is known to lack.
+
+    Any other backup that only a copy has may have been pruned in the first store.
+    """
+    (name, first), parts = next(iter(by_store.items())), by_store.values()
+    index = merge_indexes([each.index for each in parts])
+    wanted = {each.id for each in first.index.manifests}.union(*(gap.snapshots for gap in gaps if gap.store == name))
+    newest = max(map(age, first.index.manifests), default=(0, 0, 0))
+    manifests = tuple(each for each in index.manifests if each.id in wanted or age(each) > newest)
+    reasons, shown = (
+        merge_distrust([(each.index, each.distrust_reasons) for each in parts]),
+        {m.id for m in manifests},
+    )
+    return replace(
+        first,
+        index=replace(index, manifests=manifests),
+        distrust_reasons={id_: reason for id_, reason in reasons.items() if id_ in shown},
+    )
 
 
 def merge_reasons(parts: Iterable[Mapping[str, str]]) -> dict[str, str]:

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable, Mapping
 
+from activities.engine.store_group import ask_stores
 from quorate.advice import advise
 from quorate.backup.catalogue import LATEST, BackupIndex, Manifest, find_backup
 from quorate.backup.manifest_signature import find_untrusted_backups
@@ -16,7 +17,8 @@ from worker.runtime.wiring import Wiring
 def find_snapshot(wiring: Wiring, snapshot: str, store: str, *, warn: Callable[[str], None]) -> Manifest:
     """Find a snapshot by its id or by `CLUSTER/latest`. BadInput lists the newest.
 
-    `warn` receives a line for each newer backup that `latest` skips because it is not trusted.
+    `warn` receives a line for each newer backup that `latest` skips because it is not trusted, and for each
+    store that cannot be read. Without `store`, all stores are asked.
     """
     cluster, slash, name = snapshot.partition("/")
     if not slash:
@@ -26,7 +28,7 @@ def find_snapshot(wiring: Wiring, snapshot: str, store: str, *, warn: Callable[[
             f"or an id of the form {example}/TIME-REVISION",
             next=advise("snapshots ls"),
         )
-    index = read_backup_index(wiring, cluster, store)
+    index = read_backup_index(wiring, cluster, store, warn)
     if name != LATEST:  # an explicit id needs no check of other signatures
         return find_backup(index.manifests, snapshot, cluster, ())
     discount_reasons = find_discount_reasons(wiring, cluster, index)
@@ -55,7 +57,7 @@ def find_distrust(wiring: Wiring, manifest: Manifest) -> UntrustedBackup | None:
 
 
 def list_counting_backups(wiring: Wiring, cluster: str) -> list[Manifest]:
-    """List the backups in the primary store that count, the oldest first."""
+    """List the backups in all stores that count, the oldest first."""
     index = read_backup_index(wiring, cluster, "")
     discount_reasons = find_discount_reasons(wiring, cluster, index)
     return [each for each in index.manifests if each.counts and each.id not in discount_reasons]
@@ -65,6 +67,20 @@ def read_marks(wiring: Wiring, manifest: Manifest, store: str) -> MarkState:
     return read_backup_index(wiring, manifest.cluster, store).standing(manifest)
 
 
-def read_backup_index(wiring: Wiring, cluster: str, store: str) -> BackupIndex:
+def read_backup_index(
+    wiring: Wiring, cluster: str, store: str, warn: Callable[[str], None] = lambda _: None
+) -> BackupIndex:
+    """List the backups in the store of this name, or else in all that answer."""
     store_settings = wiring.settings.get_store(cluster, store)
-    return wiring.open_backup_index(store_settings, cluster).compare_with_store(wiring.stores.at(store_settings))
+    if not store:
+        return wiring.read_joined_index(store_settings, cluster, warn)
+    return wiring.read_backup_index(wiring.stores.at(store_settings), store_settings, cluster)
+
+
+def find_holding_store(wiring: Wiring, manifest: Manifest, store: str) -> str:
+    """Name the store for a mark: the one that a person has named, or else the first that has the backup."""
+    stores = wiring.list_stores(manifest.cluster)
+    if store or len(stores) == 1:
+        return store
+    listings, _ = ask_stores(stores, lambda each: wiring.stores.at(each).ls(manifest.manifest_key))
+    return next((name for name, listing in listings.items() if listing), "")

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager
+from dataclasses import replace
 
 from activities.continuous.moment_search import read_moment_survey
 from activities.continuous.moment_snapshot import FoldedSnapshot, StoredSnapshot, open_snapshot
@@ -11,7 +12,7 @@ from quorate.continuous.moment_choice import MomentChoice
 from quorate.converge import Heartbeat
 from quorate.text.control_characters import show_on_one_line
 from worker.runtime.wiring import Wiring
-from worker.service.backups.lookup import find_snapshot
+from worker.service.backups.lookup import find_snapshot, read_backup_index
 
 
 def find_snapshot_at(
@@ -26,6 +27,7 @@ def find_snapshot_at(
         return find_snapshot(wiring, snapshot, store, warn=warn), None
     cluster, slash, name = snapshot.partition("/")
     log = wiring.open_change_log(cluster, store)
+    log = replace(log, read_backup_index=lambda _objects, _cluster: read_backup_index(wiring, cluster, store, warn))
     backups = (find_snapshot(wiring, snapshot, store, warn=warn),) if slash and name != LATEST else log.read_backups()
     found = log.resolve_moment(choice, backups)
     survey = read_moment_survey(log, found, wiring.settings.get_cluster(cluster).backup.shrink_percent)
@@ -40,7 +42,7 @@ def open_snapshot_at(
     """Open the snapshot of a moment or of a backup in this process."""
     cluster = backup.cluster
     return open_snapshot(
-        wiring.stores.at(wiring.settings.get_store(cluster, store)),
+        wiring.choose_stores(store).at(wiring.settings.get_store(cluster, store)),
         wiring.cipher,
         backup,
         wiring.settings.get_cluster(cluster).backup.identities,

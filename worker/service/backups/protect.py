@@ -9,7 +9,7 @@ from quorate.backup.marks import Mark, MarkKind, date_after_overruled, write_mar
 from quorate.errors import BadInput
 from quorate.remote.command import Ticket
 from worker.runtime.wiring import Wiring
-from worker.service.backups.lookup import find_snapshot, read_marks
+from worker.service.backups.lookup import find_holding_store, find_snapshot, read_marks
 from worker.service.inputs import make_operation_id
 from worker.service.records.record_lookup import record_outcome
 
@@ -39,6 +39,7 @@ def change_protection(
     fields.update(operation=ticket.operation, cluster=manifest.cluster, snapshot=manifest.id, reason=reason)
     with record_outcome(wiring, ticket.operation, kind.value, fields):
         mark = Mark(manifest.directory, kind, datetime.now(UTC), change.actor, ticket.operation, reason)
-        store = wiring.open_audited_store(manifest.cluster, change.store, ticket)
+        name = find_holding_store(wiring, manifest, change.store)
+        store = wiring.open_audited_store(manifest.cluster, name, ticket)
         write_mark(store, date_after_overruled(store, mark), wiring.signing_key)
-        fields.update(protected=read_marks(wiring, manifest, change.store).protected)
+        fields.update(protected=read_marks(wiring, manifest, name).protected)

@@ -26,7 +26,7 @@ class Pull:
     """A trusted backup, the name of its store, and the files to write by the key of their step."""
 
     manifest: Manifest
-    store: str
+    store: str  # "" reads whichever of several stores has the backup
     files: Mapping[str, Path]
     moment: Moment | None = None  # whose snapshot is written in place of the backup's
 
@@ -54,7 +54,8 @@ def prepare_pull(
     files = {step: path for step, path in (("bundle", bundle_file), ("snapshot", snapshot_file)) if path}
     for path in files.values():
         require_new_file(path)
-    return Pull(manifest, store or wiring.settings.get_cluster(manifest.cluster).backup.stores[0], files, moment)
+    names = wiring.settings.get_cluster(manifest.cluster).backup.stores
+    return Pull(manifest, store or (names[0] if len(names) == 1 else ""), files, moment)
 
 
 def pull_backup(wiring: Wiring, pull: Pull, progress: Progress, fields: dict[str, Any]) -> Manifest:
@@ -62,7 +63,7 @@ def pull_backup(wiring: Wiring, pull: Pull, progress: Progress, fields: dict[str
     manifest, cluster = pull.manifest, pull.manifest.cluster
     if path := pull.files.get("bundle"):
         with progress.track_step("bundle"):
-            store = wiring.stores.at(wiring.settings.get_store(cluster, pull.store))
+            store = wiring.choose_stores(pull.store).at(wiring.settings.get_store(cluster, pull.store))
             pieces = read_bundle(
                 store, wiring.cipher, manifest, wiring.settings.get_cluster(cluster).backup.identities
             )

@@ -117,5 +117,5 @@ def read_stored_tool(wiring: Wiring, cluster: str, tool: StoredTool) -> Iterator
     if tool.unsigned:
         advice = advise("page", "tool-unsigned", comment="says what to do")
         raise Refusal(f"the node has no restore tool, and {tool.unsigned}", next=advice)
-    store = wiring.stores.at(wiring.settings.get_store(cluster))
+    store = wiring.joined_stores.at(wiring.settings.get_store(cluster))
     return decompress_zstd(verify_sha256(store.get(tool.key), tool.stored_sha256, tool.key), tool.key)

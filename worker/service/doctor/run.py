@@ -72,6 +72,7 @@ async def run_doctor(wiring: Wiring, cluster: str = "") -> tuple[list[DoctorChec
         DoctorCheck("config", str(settings.path), ok=True, evidence=f"clusters: {', '.join(names)}"),
         *check_usable(overview),
         *checks,
+        *check_deliveries(wiring, names),
         *check_inventory(settings, cluster_ids),
     ]
     return checks, choose_next_command(overview, checks)
@@ -96,6 +97,13 @@ def get_doctor_exit_code(checks: Sequence[DoctorCheck]) -> int:
     if any(check.is_unreachable for check in failed):
         return UNREACHABLE
     return FINDINGS if failed else 0
+
+
+def check_deliveries(wiring: Wiring, names: Sequence[str]) -> Iterator[DoctorCheck]:
+    for name in names:
+        for gap in wiring.read_store_gaps(name):
+            evidence = f"{gap.describe()}; the last error: {gap.error}"
+            yield build_warning("undelivered", name, evidence, advise("snapshots ls", name))
 
 
 def check_inventory(settings: Settings, cluster_ids: Mapping[str, str]) -> Iterator[DoctorCheck]:

@@ -93,7 +93,7 @@ class SandboxProgramCheck:
         if get_minor_version(version) == self.minor:
             return f"restore tool {version}"
         own_tool = f"restore tool {version}, which has another version" if version else "no restore tool"
-        store = self.wiring.stores.at(self.wiring.settings.get_store(self.cluster))
+        store = self.wiring.joined_stores.at(self.wiring.settings.get_store(self.cluster))
         try:
             signers = self.wiring.find_signers(self.cluster)
             stored_tool = choose_stored_tool(store, self.minor, self.node_state.architecture, signers)
@@ -141,7 +141,7 @@ class SandboxProgramCheck:
 
     @cached_property
     def _records(self) -> tuple[ProgramRecord, ...]:
-        store = self.wiring.stores.at(self.wiring.settings.get_store(self.cluster))
+        store = self.wiring.joined_stores.at(self.wiring.settings.get_store(self.cluster))
         return tuple(read_program_records(store, self.cluster, self.wiring.find_signers(self.cluster)))
 
     @cached_property

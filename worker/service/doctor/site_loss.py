@@ -111,7 +111,7 @@ def check_server_bundle(wiring: Wiring, name: str, cluster: Cluster, survey: Clu
     unknown = f"it is unknown whether the token was rotated after {newest.id}"
     store, snapshot = wiring.settings.get_store(name), build_snapshot_ref(newest, cluster.backup.identities)
     try:
-        contents = open_bundle(wiring.stores.at(store), wiring.cipher, newest.bundle, snapshot)
+        contents = open_bundle(wiring.joined_stores.at(store), wiring.cipher, newest.bundle, snapshot)
     except QuorateError as error:
         yield DoctorCheck(CHECK_ID, name, True, f"{unknown}: {error}", is_note=True)
         return

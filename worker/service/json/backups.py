@@ -16,15 +16,34 @@ EXTRACT_FIELDS = SNAPSHOTS_EXTRACT.names
 
 
 def backup_list_json(backup_list: "BackupList") -> dict[str, Any]:
-    reasons = backup_list.discount_reasons
+    reasons, lacking_stores = backup_list.discount_reasons, backup_list.lacking_stores
     return {
         "snapshots": [
-            {**snapshot_json(manifest), **marks_json(marks), "doubted": reasons.get(manifest.id)}
+            {
+                **snapshot_json(manifest),
+                **marks_json(marks),
+                "doubted": reasons.get(manifest.id),
+                "missing_in": lacking_stores.get(manifest.id, []),
+            }
             for manifest, marks in backup_list.backups
         ],
         "damaged": backup_list.damaged_objects,
         "archived": backup_list.archived_objects,
         "compared_at": {name: each.compared_at.isoformat() for name, each in backup_list.clusters.items()},
+        "undelivered": [
+            {
+                "cluster": name,
+                "store": gap.store,
+                "snapshots": list(gap.snapshots),
+                "log_after_revision": gap.log_revision,
+                "error": gap.error,
+            }
+            for name, each in backup_list.clusters.items()
+            for gap in each.gaps
+        ],
+        "unread_stores": {
+            store: reason for each in backup_list.clusters.values() for store, reason in each.unread_stores.items()
+        },
     }
 
 

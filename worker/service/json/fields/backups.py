@@ -67,6 +67,7 @@ SNAPSHOTS_LS = JsonObject(
                     "Why Quorate does not trust this backup: no trusted key has signed it, or it is quarantined. It "
                     "is null if there is no such reason.",
                 ),
+                Field("missing_in", "list", "The stores to which the daemon has not delivered it completely yet."),
             ),
         ),
         Field(
@@ -83,6 +84,19 @@ SNAPSHOTS_LS = JsonObject(
         Field(
             "compared_at", "object", "For each cluster, the time at which the list was last compared with the store."
         ),
+        Field(
+            "undelivered",
+            "list",
+            "What the daemon of this machine has not delivered yet, for each store that lacks something.",
+            fields=(
+                Field("cluster", "string", "The name of the cluster."),
+                Field("store", "string", "The name of the store."),
+                Field("snapshots", "list", "The ids of the backups that it lacks in whole or in part."),
+                Field("log_after_revision", "integer?", "The revision after which its change log is incomplete."),
+                Field("error", "string", "Why the last delivery has failed."),
+            ),
+        ),
+        Field("unread_stores", "object", "For each store that cannot be read while another one can, the reason."),
     ),
 )
 
