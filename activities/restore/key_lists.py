@@ -43,7 +43,6 @@ from quorate.ports import EtcdClient, ObjectStore
 from quorate.remote.command import Ticket
 
 PAGE_BYTES = 16 << 20  # approximate size of the values that a member holds in memory for one page
-PAGES_MAX = 50
 LIST_S, LOG_S = 20.0, 15.0
 STOPPED_BEFORE = "etcd was stopped before the restore"
 KEYS_FILE = "keys-before.zst"
@@ -157,12 +156,8 @@ class KeyListActivities:
     def _keys(self, etcd: EtcdClient, revision: int, tick: Heartbeat) -> list[KeyRecord]:
         limit_s = self.services.links.extend_wait(LIST_S, SURVEY_ROUND_TRIPS)
         found, limit = list[KeyRecord](), self.services.clock.monotonic() + limit_s
-        # etcd loads the values of a whole page, although it sends only the keys. But for each page, it also
-        # walks the rest of its index.
-        key_count = etcd.count("", revision)
-        page_keys = max(
-            choose_page_keys(key_count, etcd.look().db_in_use_bytes), min(key_count, KEYS_MAX) // PAGES_MAX
-        )
+        # Before 3.7, etcd loads the values of a whole page, although it sends only the keys.
+        page_keys = choose_page_keys(etcd.count("", revision), etcd.look().db_in_use_bytes)
         began = get_attempt().read_clock()
         for page in etcd.key_pages(revision, page_keys):
             found += page

@@ -17,11 +17,10 @@ NAME_LENGTH_MAX = 400  # in the report; a key may be as long as a value
 
 @dataclass(frozen=True, slots=True)
 class KeyRecord:
-    """A key, the revision of its last write, and whether it is attached to a lease."""
+    """A key, and the revision of its last write."""
 
     name: str
     revision: int
-    leased: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -151,16 +151,11 @@ def test_keys_are_listed_with_last_write_at_a_revision(etcd: EtcdClient) -> None
 
 @server
 @pytest.mark.parametrize("minor", MINORS)
-def test_listed_key_shows_whether_it_has_a_lease(minor: str, tmp_path: Path) -> None:
+def test_listing_in_ranges_has_every_key_once(minor: str, tmp_path: Path) -> None:
+    keys = sorted(f"/{kind}/{number % 7}/{number}" for kind in ("a", "bb") for number in range(30))
     with run_etcd(minor, tmp_path) as cluster, cluster.first.at() as etcd:
-        etcd.put("for ever", b"x")
-        lease = etcdctl(cluster, "lease", "grant", "600").split()[1]
-        etcdctl(cluster, "put", "for a while", "x", "--lease", lease)
-        pages = tuple(etcd.key_pages(etcd.linearizable_revision(), 1))
-        assert [[(key.name, key.leased) for key in page] for page in pages] == [
-            [("for a while", True)],
-            [("for ever", False)],
-        ]
+        etcd.commit_write(GuardedWrite({}, {key.encode(): StoredRecord(b"") for key in keys}))
+        assert [key.name for page in etcd.key_pages(0, 2) for key in page] == keys
 
 
 @server

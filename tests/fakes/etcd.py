@@ -161,7 +161,7 @@ class FakeEtcd:
             self._has_leader()
         there = self.cluster.keys(revision)
         written = {key: at for at, key, _ in self.cluster.history if at <= (revision or self.cluster.revision)}
-        found = [KeyRecord(key, written[key], key in self.cluster.leased) for key in sorted(there)]
+        found = [KeyRecord(key, written[key]) for key in sorted(there)]
         yield from (tuple(found[at : at + page_keys]) for at in range(0, len(found) or 1, page_keys))
 
     def put(self, key: str, value: bytes) -> int:

@@ -2,7 +2,7 @@
 
 import re
 from bisect import bisect_right
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -238,20 +238,14 @@ class GrpcEtcd:
         return self._call("KV/Range", request, rpc.RangeResponse, SCAN_S).count
 
     def key_pages(self, revision: int = 0, page_keys: int = PAGE_KEYS) -> Iterator[tuple[KeyRecord, ...]]:
-        fast = self._lists_without_leases()
         page_s = self.call_s + self.link.compute_transfer_s(2 * page_keys * LISTED_KEY_BYTES)  # on a shared link
-        for at, page in self._read_pages(b"", revision, page_keys, page_s, is_local=bool(revision)):
-            first, after = page.kvs[0].key, page.kvs[-1].key + b"\0"
-            leased = self._list_leased_keys(first, after, at, page_s) if fast else find_leased_keys(page)
-            yield tuple(
-                KeyRecord(each.key.decode(errors="backslashreplace"), each.mod_revision, each.key in leased)
-                for each in page.kvs
-            )
+        for page in self._read_pages(b"", revision, page_keys, page_s, is_local=bool(revision)):
+            yield tuple(KeyRecord(each.key.decode(errors="backslashreplace"), each.mod_revision) for each in page)
 
     def _read_pages(
         self, prefix: bytes, revision: int, page_keys: int, page_s: float, *, is_local: bool = False
-    ) -> Iterator[tuple[int, rpc.RangeResponse]]:
-        """Yield the keys under a prefix in pages that are not empty, with the one revision of all pages."""
+    ) -> Iterator[Sequence[rpc.KeyValue]]:
+        """Yield the keys under a prefix in pages that are not empty, all as of one revision."""
         ranges = KeyRanges(prefix or FIRST_KEY, [get_range_end(prefix)])
         while ranges.ends:
             request = rpc.RangeRequest(
@@ -267,24 +261,7 @@ class GrpcEtcd:
             rest = max(1, page.count - len(page.kvs)) if page.more else 0
             ranges.note_page([each.key for each in page.kvs], rest=rest)
             if page.kvs:
-                yield revision, page
-
-    def _lists_without_leases(self) -> bool:
-        """Whether a list of keys does not load leases: since 3.7 it comes from an index without them."""
-        status = self._call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse, self.look_s)
-        return parse_vendor_version(status.version) >= (3, 7, 0)
-
-    def _list_leased_keys(self, start: bytes, end: bytes, revision: int, deadline_s: float) -> set[bytes]:
-        """Return the keys with a lease. Sorting by value makes etcd read the values, and with them the leases."""
-        request = rpc.RangeRequest(
-            key=start,
-            range_end=end,
-            revision=revision,
-            sort_target=rpc.RangeRequest.VALUE,
-            serializable=True,
-            keys_only=True,
-        )
-        return find_leased_keys(self._call("KV/Range", request, rpc.RangeResponse, deadline_s))
+                yield page.kvs
 
     def put(self, key: str, value: bytes) -> int:
         request = rpc.PutRequest(key=key.encode(), value=value)
@@ -325,8 +302,8 @@ class GrpcEtcd:
         return next((KeyValue(each.value, each.mod_revision) for each in answer.kvs), None)
 
     def list_keys(self, prefix: bytes, revision: int = 0) -> Iterator[bytes]:
-        for _, page in self._read_pages(prefix, revision, PAGE_KEYS, SCAN_S):
-            yield from (each.key for each in page.kvs)
+        for page in self._read_pages(prefix, revision, PAGE_KEYS, SCAN_S):
+            yield from (each.key for each in page)
 
     def read_records(self, keys: Iterable[bytes], revision: int = 0) -> dict[bytes, StoredRecord]:
         """Read neighbouring keys as one range. A transaction of reads can crash an old etcd if it is cut off."""
@@ -540,10 +517,6 @@ def build_member(row: rpc.Member) -> ListedMember:
 
 def format_hex(number: int) -> str:
     return f"{number:x}"
-
-
-def find_leased_keys(answer: rpc.RangeResponse) -> set[bytes]:
-    return {each.key for each in answer.kvs if each.lease}
 
 
 def parse_alarms(errors: Any) -> tuple[tuple[str, str], ...]:
