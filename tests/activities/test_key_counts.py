@@ -35,7 +35,8 @@ def assert_same_as_member(member) -> None:
         found, revision = count_keys(etcd.snapshot()), etcd.linearizable_revision()
         assert found.hash_kv == etcd.hash_kv(revision)
         assert found.keys == {prefix: etcd.count(prefix) for prefix in ("", "/registry/")}
-        leased = sum(each.leased for page in etcd.key_pages() for each in page)
+        records = etcd.read_records(etcd.list_keys(b""))
+        leased = sum(bool(each.lease) for each in records.values())
         assert sum(each.leased for each in found.live.values()) == leased
 
 
