@@ -8,10 +8,13 @@ from activities.streams.encryption import decrypt_stream
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, ManifestBundle
 from quorate.engine.approved_plan import BundleRef, SnapshotRef
-from quorate.errors import BadInput, QuorateError, Refusal
+from quorate.errors import BadInput, Corrupt, QuorateError, Refusal
 from quorate.ports import Cipher, ObjectStore
 from quorate.site.bundle_contents import BundleContents, parse_bundle
 from quorate.site.server_files import find_newest_token
+from quorate.size_limits import limit_chunks
+
+BUNDLE_BYTES_MAX = 512 << 20  # its readers hold all of it, and its hash is known only at the end
 
 
 def hash_bundle(
@@ -64,7 +67,8 @@ def read_verified_bundle(
 ) -> Iterator[bytes]:
     stored = verify_sha256(store.get(wanted.key), wanted.stored_sha256, wanted.key)
     clear = decrypt_stream(cipher, stored, recipients, identities, wanted.key)
-    return verify_sha256(decompress_zstd(clear, wanted.key), wanted.sha256, wanted.key)
+    tar = limit_chunks(decompress_zstd(clear, wanted.key), BUNDLE_BYTES_MAX, wanted.key, Corrupt)
+    return verify_sha256(tar, wanted.sha256, wanted.key)
 
 
 def get_bundle(manifest: Manifest) -> ManifestBundle:

@@ -15,6 +15,7 @@ from random import Random
 import pytest
 from temporalio.testing import ActivityEnvironment
 
+from activities.adapters.stores.directory_store import DirectoryStore
 from activities.continuous.moment_search import read_moment_survey
 from activities.restore.moment_fold import MomentActivities
 from activities.streams.compression import decompress_zstd
@@ -251,3 +252,23 @@ def test_fold_refuses_a_log_with_another_hash_than_the_approved_one(logged: Logg
     with pytest.raises(Corrupt, match="has changed"):
         ActivityEnvironment().run(MomentActivities(BackupRun(store=store).services).fold_moment, task)
     assert store.objects == logged.objects
+
+
+def test_moment_with_records_that_are_not_understood_is_listed_and_pulled(
+    cli: InProcessCli, logged: LoggedCluster
+) -> None:
+    records = {
+        b"/registry/pods/a/p": b'{"apiVersion":"v1","kind":"Pod","metadata":{"name":"p","namespace":"a","uid":"p"}}',
+        b"/registry/secrets/a/\xff": b"k8s\0\x0a\x7f",
+    }
+    store, revision = DirectoryStore(str(cli.root / "store")), logged.backup.revision + 1
+    store.remove_many([key for key in logged.objects if "_log/" in key])
+    changes = tuple(Change(key, value, revision, 1) for key, value in records.items())
+    at = logged.backup.created_at.timestamp() + 1
+    write_log(build_change_log(store, key=logged.key), logged.backup, [Transaction(revision, changes, at - 0.5, at)])
+    code, listed = cli.json("changes", "demo", "--since", format_utc_time(at - 60))
+    assert (code, sum(each["keys"] for each in listed["bursts"])) == (0, 2)
+    code, pulled = cli.json("snapshots", "pull", "demo", "--at", "latest", str(file := cli.root / "moment.db"))
+    assert (code, pulled["revision"]) == (0, revision)
+    with run_restored_etcd("3.6", file, cli.root) as etcd:
+        assert {key: each.value for key, each in etcd.read_records(records).items()} == records

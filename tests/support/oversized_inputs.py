@@ -17,6 +17,8 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from itertools import chain, repeat
 from pathlib import Path
+from types import SimpleNamespace
+from typing import cast
 
 import urllib3
 
@@ -29,13 +31,17 @@ from activities.adapters.local.release_files import LocalReleases
 from activities.adapters.stores.directory_store import DirectoryStore
 from activities.adapters.webhooks import HttpWebhooks
 from activities.backup.throttle import read_disks
+from activities.cluster.bundle_reader import read_verified_bundle
 from activities.cluster.snapshot_files import decompress_file, open_local_file
+from activities.streams.compression import compress_zstd
+from quorate.backup.catalogue import ManifestBundle
 from quorate.backup.snapshot_file import FileLocation
 from quorate.engine.operation_records import load_lineages
 from quorate.engine.record_files import list_record_files
 from quorate.errors import QuorateError
 from quorate.etcd.members import EtcdTarget
 from quorate.kubernetes.stored_objects import RECORD_BYTES_MAX, decode_stored_object
+from tests.support.backup_steps import AGE_CIPHER
 from tests.support.etcd_processes import ETCD_CLIENTS
 from worker.cli.common.approval_signature import read_signature
 from worker.service.kit.archive import KIT_CONTENTS_FILE, open_kit
@@ -154,6 +160,12 @@ def read_kit(folder: Path) -> object:
     return open_kit(folder / "kit.zip")
 
 
+def read_bundle(folder: Path) -> object:
+    store, wanted = DirectoryStore(str(folder)), SimpleNamespace(key="bundle", stored_sha256="", sha256="")
+    store.put("bundle", compress_zstd(repeat(MIB, 600)), lambda _: None)
+    return sum(map(len, read_verified_bundle(store, AGE_CIPHER, cast("ManifestBundle", wanted), (), ())))
+
+
 def read_standard_input(_: Path) -> object:
     with Path("/dev/zero").open() as sys.stdin:
         return read_signature(Path("-"))
@@ -183,6 +195,7 @@ READERS: dict[str, Callable[[Path], object]] = {
     "zip index": read_zip_with_huge_index,
     "zip method": read_zip_with_bzip2,
     "kit": read_kit,
+    "bundle": read_bundle,
     "signature": read_standard_input,
     "records": decode_records,
 }

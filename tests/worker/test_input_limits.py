@@ -36,6 +36,7 @@ ANSWERS = {
     "zip index": r"corrupt: .* its index is larger than the limit of 8 MiB",
     "zip method": r"corrupt: .* it has another compression than deflate: unpack it first",
     "kit": r"corrupt: .* is not a kit: .* is larger than the limit of 1 GiB",
+    "bundle": r"corrupt: bundle is larger than the limit of 512 MiB",
     "signature": r"bad-input: --signature -: .* is larger than the limit of 64 MiB.*",
     "records": r"returned: \[None, None, None\]",
 }

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import paramiko
 
+from activities.user_files import read_user_file
 from quorate.errors import BadInput
 
 SshOptions = dict[str, list[str]]  # the values of each keyword, in lower case, as `ssh -G` prints them
@@ -55,7 +56,7 @@ def read_options(path: Path, folder: Path, host: str, options: SshOptions, depth
     if depth > INCLUDE_DEPTH_MAX:
         raise ValueError(f"{path} includes itself")
     applies = True
-    for found in filter(None, map(LINE.fullmatch, path.read_text(errors="replace").splitlines())):
+    for found in filter(None, map(LINE.fullmatch, read_user_file(path).decode(errors="replace").splitlines())):
         key = found[1].lower()
         words = [found[2]] if key in COMMANDS else split_words(found[2])
         if key in {"host", "match"}:
@@ -121,7 +122,7 @@ def get_host_name(host: str, options: SshOptions) -> str:
 def list_aliases(file: Path, folder: Path, depth: int = 0) -> Iterator[str]:
     """Yield the words of `Host` lines that are no patterns. Relative paths of `Include` begin at `folder`."""
     try:
-        lines = file.read_text(errors="replace").splitlines() if depth <= INCLUDE_DEPTH_MAX else []
+        lines = read_user_file(file).decode(errors="replace").splitlines() if depth <= INCLUDE_DEPTH_MAX else []
         for found in filter(None, map(LINE.fullmatch, lines)):
             if found[1].lower() == "host":
                 yield from (word for word in split_words(found[2]) if not set(word) & set("*?!"))

@@ -5,6 +5,7 @@ from activities.adapters import downloads, kube_api, webhooks
 from activities.adapters.etcd import connection, metrics
 from activities.adapters.local import release_files
 from activities.adapters.ssh import commands, config, config_files
+from activities.cluster.bundle_reader import BUNDLE_BYTES_MAX
 from activities.continuous.change_log import SEGMENT_BYTES_MAX
 from docs.tools.tables.markdown import REFERENCE, format_table
 from quorate.backup import bundle, catalogue
@@ -46,7 +47,10 @@ FILES = (
     ),
     (
         "The configuration of SSH",
-        f"{config_files.INCLUDE_DEPTH_MAX} levels of `Include`, {config.HOPS_MAX} jump hosts",
+        (
+            f"{size(user_files.FILE_BYTES_MAX)} for each file, {config_files.INCLUDE_DEPTH_MAX} levels of `Include`, "
+            f"{config.HOPS_MAX} jump hosts"
+        ),
         "It is refused.",
     ),
     (
@@ -122,6 +126,7 @@ CLUSTERS = (
 )
 STORES = (
     ("A manifest or a mark in a store", size(catalogue.MANIFEST_BYTES_MAX), DAMAGED),
+    ("A bundle in a store, decompressed", size(BUNDLE_BYTES_MAX), DAMAGED),
     ("A segment of the change log", size(SEGMENT_BYTES_MAX), DAMAGED),
     (
         "A plan or an outcome in a store",

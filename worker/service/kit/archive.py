@@ -43,7 +43,7 @@ from quorate.backup.restore_tools import (
 )
 from quorate.errors import BadInput, Corrupt, Denied, NoDaemon, QuorateError
 from quorate.inventory.writer import dump_inventory
-from quorate.size_limits import describe_excess
+from quorate.size_limits import describe_excess, join_chunks
 from worker.inventory_file import Settings
 from worker.runtime.azure_extra import AZURE_EXTRA, AZURE_PACKAGES, require_azure_extra
 from worker.runtime.operations_client import get_version
@@ -159,7 +159,7 @@ def format_tool_path(tool: ToolManifest) -> str:
 def read_tools(store: "ObjectStore", tools: Iterable[ToolManifest]) -> dict[str, bytes]:
     programs = {}
     for tool in tools:
-        data = b"".join(decompress_zstd(store.get(tool.key), tool.key))
+        data = join_chunks(decompress_zstd(store.get(tool.key), tool.key), KIT_FILE_BYTES_MAX, tool.key, Corrupt)
         if hashlib.sha256(data).hexdigest() != tool.sha256:
             raise Corrupt(f"{tool.key} is not the program that {tool.manifest_key} describes")
         programs[format_tool_path(tool)] = data
