@@ -6,23 +6,9 @@ from pathlib import Path
 from activities.continuous.fold_file import open_backup_copy
 from quorate.continuous.changes import TransactionReader
 from quorate.continuous.fold_index import KeyIndex
-from quorate.continuous.fold_proof import LiveRecords, collect_live_records, describe_differences
+from quorate.continuous.fold_proof import collect_live_records, describe_differences
 from quorate.converge import Heartbeat
 from quorate.errors import Corrupt
-
-
-def read_live_records(
-    backup: Iterable[bytes],
-    read_transactions: TransactionReader = lambda: iter(()),
-    revision: int = 0,
-    *,
-    directory: Path,
-    tick: Heartbeat,
-) -> LiveRecords:
-    """Read the live records of a backup, or those that the log makes of them up to the revision."""
-    index = _index_backup(backup, directory, tick)
-    index.apply_log(read_transactions, revision or index.backup_revision)
-    return collect_live_records(index)
 
 
 def prove_log(
@@ -38,7 +24,7 @@ def prove_log(
     A log that is damaged or does not fit the earlier backup is a difference. A damaged backup says nothing about the
     log, and raises Corrupt. The directory holds one backup at a time.
     """
-    actual = read_live_records(later_backup, directory=directory, tick=tick)
+    actual = collect_live_records(_index_backup(later_backup, directory, tick))
     index = _index_backup(earlier_backup, directory, tick)
     try:
         index.apply_log(read_transactions, actual.revision)

@@ -10,6 +10,8 @@ lease that was revoked later has no keys, and expires by itself.
 
 from array import array
 from collections.abc import Container, Iterable, Iterator
+from heapq import merge
+from operator import itemgetter
 from typing import Protocol
 
 from quorate.continuous.changes import TransactionReader
@@ -22,11 +24,12 @@ from quorate.continuous.fold_index import (
     pack_change,
     read_revisions,
 )
+from quorate.continuous.key_table import KeyRow, KeyTable
 from quorate.converge import Heartbeat
 from quorate.database.last_revision import ReadAt
 from quorate.database.page_reader import COMPACTION_KEYS
 from quorate.database.records import (
-    TOMBSTONE_MARK,
+    RecordNames,
     decode_key_value,
     encode_key_value,
     encode_lease,
@@ -39,6 +42,7 @@ from quorate.errors import Corrupt
 from quorate.etcd.transactions import StoredRecord
 
 SHORTEST_LEASE_S = 1  # etcd raises it to its own minimum, which follows from the election timeout
+ENTRY_OF = itemgetter(1)
 
 
 class ValueCache(Protocol):
@@ -78,13 +82,9 @@ class Fold:
         self._tick = tick
         self._cache = cache
         # The records of the last revision stay even if they are tombstones: etcdutl takes the revision from them.
-        entries = index.live
-        for key, entry in index.deleted.items():
-            entries.setdefault(key, entry)
-        self._keys = sorted(entries, key=entries.__getitem__)
-        self._entries = [entries[key] for key in self._keys]
-        entries.clear()
-        tick(f"arranging {len(self._keys):,} keys")
+        self._tombstones = sorted((each for each in index.deleted.items() if each[0] not in index.live), key=ENTRY_OF)
+        self._live, index.live = index.live.rows, KeyTable()  # the rest of the table makes room for the writer
+        tick(f"arranging {len(self._live):,} keys")
         self._writer = SnapshotWriter(index.page_bytes, self._build_buckets(index))
         self.size_bytes = self._writer.size_bytes
 
@@ -105,7 +105,7 @@ class Fold:
 
     def list_keys(self) -> Iterator[bytes]:
         """List the live keys, in the order in which they were last written."""
-        return (key for key, entry in zip(self._keys, self._entries, strict=True) if ENTRY.unpack(entry)[3])
+        return (key for key, _ in self._live)
 
     def read_records(self, keys: Iterable[bytes]) -> dict[bytes, StoredRecord]:
         """Read those of the keys that are live."""
@@ -119,12 +119,14 @@ class Fold:
     def count_keys(self, prefix: bytes = b"") -> int:
         return sum(key.startswith(prefix) for key in self.list_keys())
 
+    def _list_rows(self) -> Iterator[KeyRow]:
+        return merge(self._live, self._tombstones, key=ENTRY_OF) if self._tombstones else iter(self._live)
+
     def _build_buckets(self, index: KeyIndex) -> dict[bytes, BucketContent]:
-        names, sizes, leases = [], array("Q"), set()
-        for key, entry in zip(self._keys, self._entries, strict=True):
+        names, sizes, leases = RecordNames(), array("I"), set()
+        for key, entry in self._list_rows():
             revision, position, create_revision, version, lease, size, _ = ENTRY.unpack(entry)
-            name = encode_record_name(revision, position)
-            names.append(name + TOMBSTONE_MARK if key and not version else name)
+            names.add_name(revision, position, is_tombstone=bool(key) and not version)
             if revision > self.backup_revision:
                 size = measure_key_value(len(key), create_revision, revision, version, lease, size)
             sizes.append(size)
@@ -145,7 +147,7 @@ class Fold:
         """Read the records that stay. The log is read a second time only for values that the cache lacks."""
         transactions = read_revisions(self._read_transactions, self.backup_revision, self.revision, self._tick)
         transaction = None
-        for key, entry in zip(self._keys, self._entries, strict=True):
+        for key, entry in self._list_rows():
             if only is not None and key not in only:
                 continue
             revision, position, create_revision, version, lease, size, offset = ENTRY.unpack(entry)

@@ -2,8 +2,6 @@
 
 The index keeps only the newest values of the log, up to a limit. So its memory follows the number of keys and not
 their size.
-
-A key takes about 330 bytes.
 """
 
 import struct
@@ -11,6 +9,7 @@ from collections.abc import Callable, Iterator
 from hashlib import sha256
 
 from quorate.continuous.changes import Change, Transaction, TransactionReader
+from quorate.continuous.key_table import KeyTable
 from quorate.continuous.lease_times import SHORTEST_S
 from quorate.converge import Heartbeat
 from quorate.database.last_revision import ReadAt
@@ -24,8 +23,9 @@ KEY_BUCKET, META_BUCKET, LEASE_BUCKET = b"key", b"meta", b"lease"
 TICK_STEPS = 256  # leaves or transactions between two heartbeats
 SHOWN_KEY_BYTES = 200
 REVISION_LIMIT = 1 << 63
+VALUE_HASH_BYTES = 12
 
-# An entry is packed, because a tuple of these numbers takes three times the memory. Entries sort as records do.
+# Entries sort as records do.
 # Revision, position in the transaction, create revision, version, lease, size, and offset. A record of the backup has
 # its whole size and its offset in the file. A change of the log has the size of its value and its offset in the
 # value cache, which is 0 if the value is not there.
@@ -41,11 +41,11 @@ RECENT_PUT_BYTES = 400  # of memory for each of them, beside its value
 class KeyIndex:
     """The keys of a backup. `apply_log` moves them to a later revision.
 
-    With `hash_values`, the sha256 of the value follows each entry.
+    With `hash_values`, the start of the value's sha256 follows each entry.
     """
 
     def __init__(self, read: ReadAt, tick: Heartbeat, *, hash_values: bool = False) -> None:
-        self.live: dict[bytes, bytes] = {}
+        self.live = KeyTable()
         self.deleted: dict[bytes, bytes] = {}  # the tombstones of `revision`, or the record of its bump
         self.granted_s: dict[int, int] = {}  # of the leases whose time the log knows
         self.revision = 1
@@ -64,7 +64,7 @@ class KeyIndex:
         }
         for count, leaf in enumerate(reader.read_leaves(buckets[KEY_BUCKET])):
             if not count % TICK_STEPS:
-                tick(f"reading the keys of the backup: {len(self.live):,} so far")
+                tick(f"reading the keys of the backup: revision {self.revision:,}")
             self._add_records(leaf)
         self._apply_compaction_marks()
         self.backup_revision = self.revision
@@ -101,10 +101,8 @@ class KeyIndex:
             before = replaced[0]
             self._recent_bytes -= len(before.value) + RECENT_PUT_BYTES
             create_revision, version = before.create_revision, before.version
-        elif entry := self.live.pop(key, None):
-            create_revision, version = ENTRY.unpack_from(entry)[2:4]
         else:
-            create_revision, version = self.revision, 0
+            create_revision, version = self.live.pop_key(key) or (self.revision, 0)
         if change.version == version + 1 and change.create_revision == create_revision and key:
             self._recent[key] = change, self.revision, position
             self._recent_bytes += len(change.value) + RECENT_PUT_BYTES
@@ -115,7 +113,9 @@ class KeyIndex:
         """Move the recent puts into `live`, in the order of their revisions."""
         for key, (change, revision, position) in self._recent.items():
             entry = pack_change(change, revision, position, keep_value(change.value))
-            self.live[key] = entry + sha256(change.value).digest() if self._hash_values else entry
+            if self._hash_values:
+                entry += sha256(change.value).digest()[:VALUE_HASH_BYTES]
+            self.live.put_key(key, entry, change.create_revision, change.version)
         self._recent, self._recent_bytes = {}, 0
 
     def _add_records(self, leaf: list[Element]) -> None:
@@ -131,10 +131,12 @@ class KeyIndex:
             key, create_revision, mod_revision, version, lease, start, stop = decode_key_value(record)
             entry = ENTRY.pack(revision, position, create_revision, version, lease, len(record), offset)
             if is_tombstone and key and not version:
-                live.pop(key, None)
+                live.pop_key(key)
                 deleted[key] = entry
             elif not is_tombstone and key and version and create_revision <= mod_revision == revision:
-                live[key] = entry + sha256(record[start:stop]).digest() if self._hash_values else entry
+                if self._hash_values:
+                    entry += sha256(record[start:stop]).digest()[:VALUE_HASH_BYTES]
+                live.put_key(key, entry, create_revision, version)
             else:
                 raise Corrupt(f"the record of revision {revision} in the database does not fit its name")
 

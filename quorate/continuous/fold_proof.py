@@ -1,54 +1,42 @@
 """Compare the live records of two databases, so that a full backup can prove the change log before it."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
-from hashlib import sha256
+from dataclasses import dataclass
 from heapq import nsmallest
+from itertools import zip_longest
 
 from quorate.continuous.fold_index import ENTRY, KeyIndex, format_key
+from quorate.continuous.key_table import KeyRows
 
 SHOWN_DIFFERENCES = 5
 COMPARED_FIELDS = ("revision", "create revision", "version", "lease", "value")
 
+ComparedFields = tuple[int, int, int, int, bytes]
+
 
 @dataclass(frozen=True, slots=True)
 class LiveRecords:
-    """The live keys of a database at a revision.
-
-    The digest covers each key with its value, both revisions, version and lease. It does not depend on history,
-    compaction or the layout of the file.
-    """
+    """The live keys of a database at a revision, in the order of their last writes."""
 
     revision: int
-    digest: str
-    entries: Mapping[bytes, bytes] = field(repr=False, compare=False)
-
-    @property
-    def count(self) -> int:
-        return len(self.entries)
+    rows: KeyRows
 
 
 def collect_live_records(index: KeyIndex) -> LiveRecords:
     """Collect the records of an index that was made with `hash_values`."""
-    digest = sha256()
-    for key in sorted(index.live):
-        digest.update(b"%d %b %d %d %d %d %b" % (len(key), key, *_unpack_compared_fields(index.live[key])))
-    return LiveRecords(index.revision, digest.hexdigest(), index.live)
+    return LiveRecords(index.revision, index.live.rows)
 
 
 def describe_differences(folded: LiveRecords, actual: LiveRecords) -> tuple[str, ...]:
     """Describe the first keys in which the log and a backup differ, by name and never with a value.
 
-    The result is empty if the two are equal.
+    The result is empty if the two are equal. History, compaction and the layout of the file make no difference.
     """
     if folded.revision != actual.revision:
         return (f"the change log ends at revision {folded.revision}, but the backup has revision {actual.revision}",)
-    if folded.digest == actual.digest:
-        return ()
-    keys = [key for key in folded.entries if key not in actual.entries]
-    keys += (key for key, entry in actual.entries.items() if _explain_difference(folded.entries.get(key), entry))
+    in_log, in_backup = _find_unequal_records(folded.rows, actual.rows)
+    keys = in_log.keys() | in_backup.keys()
     lines = [
-        f"{format_key(key)} {_explain_difference(folded.entries.get(key), actual.entries.get(key))}"
+        f"{format_key(key)} {_explain_difference(in_log.get(key), in_backup.get(key))}"
         for key in nsmallest(SHOWN_DIFFERENCES, keys)
     ]
     if rest := len(keys) - len(lines):
@@ -56,13 +44,26 @@ def describe_differences(folded: LiveRecords, actual: LiveRecords) -> tuple[str,
     return tuple(lines)
 
 
-def _explain_difference(folded: bytes | None, actual: bytes | None) -> str:
+def _find_unequal_records(first: KeyRows, second: KeyRows) -> tuple[dict[bytes, ComparedFields], ...]:
+    """Return the records that only one side has. Both have the same order, so only differences take memory."""
+    sides: tuple[dict[bytes, ComparedFields], ...] = {}, {}
+    for pair in zip_longest(first, second):
+        for side, row in enumerate(pair):
+            if row:
+                key, fields = row[0], _unpack_compared_fields(row[1])
+                if sides[1 - side].get(key) == fields:
+                    del sides[1 - side][key]
+                else:
+                    sides[side][key] = fields
+    return sides
+
+
+def _explain_difference(folded: ComparedFields | None, actual: ComparedFields | None) -> str:
     if folded is None:
         return "is in the backup, but not in the change log"
     if actual is None:
         return "is in the change log, but not in the backup"
-    fields = zip(COMPARED_FIELDS, _unpack_compared_fields(folded), _unpack_compared_fields(actual), strict=True)
-    for name, in_log, in_backup in fields:
+    for name, in_log, in_backup in zip(COMPARED_FIELDS, folded, actual, strict=True):
         if in_log != in_backup:
             if isinstance(in_log, bytes) or name == "lease":
                 return f"has another {name} in the change log than in the backup"
@@ -70,6 +71,6 @@ def _explain_difference(folded: bytes | None, actual: bytes | None) -> str:
     return ""
 
 
-def _unpack_compared_fields(entry: bytes) -> tuple[int, int, int, int, bytes]:
+def _unpack_compared_fields(entry: bytes) -> ComparedFields:
     revision, _, create_revision, version, lease, _, _ = ENTRY.unpack_from(entry)
     return revision, create_revision, version, lease, entry[ENTRY.size :]

@@ -23,6 +23,26 @@ NUMBERS_AFTER_KEY = re.compile(rb"\x10%b\x18%b\x20(%b)(?:\x2a(%b))?" % ((VARINT,
 KeyValueFields = tuple[bytes, int, int, int, int, int, int]
 
 
+class RecordNames:
+    """The names of millions of records, packed."""
+
+    def __init__(self) -> None:
+        self._names = bytearray()
+        self._tombstones = set[int]()
+
+    def __len__(self) -> int:
+        return len(self._names) // RECORD_NAME.size
+
+    def __getitem__(self, number: int) -> bytes:
+        name = bytes(self._names[number * RECORD_NAME.size : (number + 1) * RECORD_NAME.size])
+        return name + TOMBSTONE_MARK if number in self._tombstones else name
+
+    def add_name(self, revision: int, position: int, *, is_tombstone: bool) -> None:
+        if is_tombstone:
+            self._tombstones.add(len(self))
+        self._names += RECORD_NAME.pack(revision, NAME_SEPARATOR, position)
+
+
 def encode_record_name(revision: int, position: int = 0) -> bytes:
     return RECORD_NAME.pack(revision, NAME_SEPARATOR, position)
 
@@ -111,6 +131,15 @@ def read_key_traits(record: bytes) -> tuple[bytes, bool, bool]:
     except IndexError:
         pass
     raise Corrupt("a record of the database is not a key with a value")
+
+
+def read_leading_key(record: bytes) -> bytes:
+    """Return the key of a record whose other fields are not understood; empty if it does not begin with one."""
+    try:
+        key_bytes, start = _decode_varint(record, 1)
+    except IndexError:
+        return b""
+    return record[start : start + key_bytes] if record[0] == KEY_TAG else b""
 
 
 def encode_lease_name(lease: int) -> bytes:

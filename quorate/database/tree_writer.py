@@ -29,6 +29,7 @@ from quorate.database.bbolt import (
     PAGE_HEADER,
     hash_fnv64a,
 )
+from quorate.database.records import RecordNames
 from quorate.database.snapshot_check import TRAILER_BYTES, join_blobs
 from quorate.errors import Corrupt
 
@@ -43,7 +44,7 @@ UNUSED_SHARE = 8  # a page grows by overflow until at most an eighth of it is em
 class BucketContent:
     """The keys of a bucket in ascending order, the size of each value, and a function that reads the values."""
 
-    keys: Sequence[bytes]
+    keys: Sequence[bytes] | RecordNames
     value_sizes: Sequence[int]
     read_values: Callable[[], Iterable[bytes]]
     sequence: int = 0
@@ -97,22 +98,23 @@ class SnapshotWriter:
     def _add_tree(self, content: BucketContent, element_flags: int) -> _Tree:
         """Give numbers to the leaves of a bucket, and build its branches from the bottom up."""
         first_page = number = self._trees[-1].end_page if self._trees else META_PAGES
-        sizes = map(add, map(len, content.keys), content.value_sizes)
+        get_key = content.keys.__getitem__
+        sizes = map(add, map(len, map(get_key, range(len(content.keys)))), content.value_sizes)
         leaf_bounds, leaf_pages = _divide_into_pages(sizes, self._page_bytes, elements_min=1)
         children = array("Q")
         for pages in leaf_pages:
             children.append(number)
             number += pages
-        keys = [content.keys[first] for first in leaf_bounds[:-1]] if content.keys else []
+        firsts = leaf_bounds[:-1]  # of each child, the index of its lowest key
         branches = []
         while len(children) > 1:
-            bounds, _ = _divide_into_pages(map(len, keys), self._page_bytes, elements_min=2)
+            bounds, _ = _divide_into_pages(map(len, map(get_key, firsts)), self._page_bytes, elements_min=2)
             parents = array("Q")
             for first, end in pairwise(bounds):
-                branches.append(self._build_branch(number, keys[first:end], children[first:end]))
+                branches.append(self._build_branch(number, [*map(get_key, firsts[first:end])], children[first:end]))
                 parents.append(number)
                 number += len(branches[-1]) // self._page_bytes
-            keys, children = [keys[first] for first in bounds[:-1]], parents
+            firsts, children = array("Q", (firsts[first] for first in bounds[:-1])), parents
         self._trees.append(_Tree(content, element_flags, first_page, leaf_bounds, branches, children[0], number))
         return self._trees[-1]
 

@@ -8,6 +8,7 @@ from quorate.continuous.changes import Change
 from quorate.continuous.fold import Fold
 from quorate.continuous.fold_index import KeyIndex
 from quorate.continuous.fold_proof import LiveRecords, collect_live_records, describe_differences
+from quorate.continuous.key_table import BLOCK_ROWS, KeyTable
 from quorate.database.bbolt import BRANCH_PAGE, PAGE_HEADER, read_meta_page
 from quorate.database.records import decode_key_value, encode_key_value, measure_key_value
 from quorate.errors import BadInput, Corrupt
@@ -112,13 +113,13 @@ def test_record_of_a_bump_stays_only_while_it_carries_the_revision() -> None:
     assert read_buckets(fold_in_memory(backup, [], 1000))[b"key"] == dict([RECORDS[0], BUMP])
     log = [build_transaction(1001, Change(b"b", b"v", 1001, 1))]
     assert read_buckets(fold_in_memory(backup, log, 1001))[b"key"] == dict([RECORDS[0], build_put(1001, b"b")])
-    assert list(read_live(backup).entries) == [b"a"]
+    assert [key for key, _ in read_live(backup).rows] == [b"a"]
 
 
 def test_log_continues_at_the_compaction_that_removed_the_last_records_of_the_backup() -> None:
     backup = build_backup(RECORDS[0], compacted=20)
     assert read_buckets(fold_in_memory(backup, [], 20))[b"key"] == dict([RECORDS[0]])
-    assert read_live(fold_in_memory(backup, [build_transaction(21, Change(b"a"))], 21)).count == 0
+    assert not read_live(fold_in_memory(backup, [build_transaction(21, Change(b"a"))], 21)).rows
 
 
 def test_empty_database_folds() -> None:
@@ -212,7 +213,6 @@ def test_record_has_its_measured_size_and_decodes_to_its_fields(number) -> None:
 
 def test_live_records_of_a_log_equal_those_of_the_next_backup_with_another_history() -> None:
     later = build_backup(*RECORDS, build_put(7, b"a", b"newer", created=2, version=3))
-    assert read_live(BACKUP, LOG, 7) == read_live(later)
     assert describe_differences(read_live(BACKUP, LOG, 7), read_live(later)) == ()
 
 
@@ -251,3 +251,19 @@ def test_only_the_first_differences_are_listed() -> None:
     differences = describe_differences(many, read_live(build_backup(compacted=20)))
     assert [each.split()[0] for each in differences[:5]] == ["00", "01", "02", "03", "04"]
     assert differences[5:] == ("14 more keys differ",)
+
+
+@pytest.mark.parametrize("keys", [3, 3000])
+def test_key_table_behaves_like_a_dictionary_in_the_order_of_the_last_puts(keys: int) -> None:
+    random, table, model = Random(keys), KeyTable(), {}
+    for number in range(10 * BLOCK_ROWS):
+        key = b"/key/%d" % random.randrange(keys)
+        assert (key in table) == (key in model)
+        former = model.pop(key, None)
+        if random.random() < 0.3:
+            assert table.pop_key(key) == (None if former is None else (former, former + 1))
+        else:
+            table.put_key(key, b"%d" % number, number, number + 1)
+            model[key] = number
+    assert list(table.rows) == [(key, b"%d" % number) for key, number in model.items()]
+    assert len(table.rows) == len(model)
