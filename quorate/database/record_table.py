@@ -40,7 +40,7 @@ from quorate.database.live_keys import (
     is_kubernetes_prefix,
 )
 from quorate.database.page_reader import PAGE_OTHER, PAGE_RECORDS, PageUsage
-from quorate.database.records import RECORD_NAME, encode_record_name, read_key_traits
+from quorate.database.records import RECORD_NAME, encode_record_name, read_key_traits, read_leading_key
 from quorate.errors import Corrupt
 
 ROW = struct.Struct("<qQIIHB")  # a RecordRow
@@ -90,7 +90,7 @@ class RecordTable:
                 key, is_created, is_leased = read_key_traits(record)
                 kind = TOMBSTONE if name_bytes > RECORD_NAME.size else is_created * CREATED | is_leased * LEASED
             except Corrupt:
-                key, kind = b"", NOT_UNDERSTOOD if record else NO_KEY
+                key, kind = read_leading_key(record), NOT_UNDERSTOOD if record else NO_KEY
             directory = found[0] if (found := KEY_DIRECTORIES.match(key)) else b""
             prefix = self._prefixes.get(directory) or self._number_prefix(directory)
             prefixes.append(prefix)

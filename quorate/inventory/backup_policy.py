@@ -211,7 +211,7 @@ class Backup(StrictModel):
     when_sick: Literal["refuse", "degraded"] = "refuse"
     """It says what happens if the cluster has no quorum, or if all members are behind or CORRUPT. `refuse` takes no
     backup, and `degraded` takes one with that outcome."""
-    compare_mib: int | None = Field(default=None, ge=0, exclude_if=is_unset)
+    compare_mib: int | None = Field(default=None, ge=0)
     """Without it, a backup [compares the members](runbooks/backup.md#comparing-the-members) in a way that makes no
     client wait. With it, the members hash their data if the database has at most this many MiB, and are not compared
     otherwise. A member serves no client while it hashes: about 0.3 s for each GiB, or 6 s if it reads its disk."""

@@ -15,6 +15,7 @@ import threading
 import zipfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from hashlib import sha256
 from itertools import chain, repeat
 from pathlib import Path
 from types import SimpleNamespace
@@ -161,8 +162,9 @@ def read_kit(folder: Path) -> object:
 
 
 def read_bundle(folder: Path) -> object:
-    store, wanted = DirectoryStore(str(folder)), SimpleNamespace(key="bundle", stored_sha256="", sha256="")
-    store.put("bundle", compress_zstd(repeat(MIB, 600)), lambda _: None)
+    store, stored = DirectoryStore(str(folder)), b"".join(compress_zstd(repeat(MIB, 600)))
+    store.put("bundle", [stored], lambda _: None)
+    wanted = SimpleNamespace(key="bundle", stored_sha256=sha256(stored).hexdigest(), sha256="")
     return sum(map(len, read_verified_bundle(store, AGE_CIPHER, cast("ManifestBundle", wanted), (), ())))
 
 

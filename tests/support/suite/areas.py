@@ -11,9 +11,10 @@ AREAS = {
     "backup": """age backup bundle catalogue damaged_pages database_walk encryption importing key_counts keyring
         manifest private_key prune recovery_point retention revision_clock shrink sick_clusters snapshot verify""",
     "certificates": "authority certificate rotation tls",
-    "change-log": "change_log changes_cli fold follower log_ moment paced_loop released_log segment test_changes",
-    "commands": """cli command completion dry_run failure_words formatting help incident_wording line_display
-        local_progress progress_screen results terminal timeout_messages times worker/test_tables""",
+    "change-log": """change_log changes_cli fold follower log_ moment paced_loop released_log segment
+        test_changes watch_limit""",
+    "commands": """cli command completion dry_run failure_words formatting help incident_wording input_limits
+        line_display local_progress progress_screen results terminal timeout_messages times worker/test_tables""",
     "console": "console phone read_only_api",
     "daemon": """abandoned adoption attempt_times cron daemon down e2e/test_systemd embedded free_ports leadership
         logs namespace parallel_requests private_server process_state registry removal request_payload runbook_values
