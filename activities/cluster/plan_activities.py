@@ -46,7 +46,7 @@ from quorate.runbooks import freeze, lay, maintain, replace_member, rotate_certi
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
 from quorate.runbooks.tidy import LeftoverDecision
 from quorate.site.node_names import HOSTNAME_FILE, list_kubelet_credentials, require_old_hostname
-from quorate.text.actor_names import is_remedy
+from quorate.text.actor_names import is_automatic
 
 AnyPlanner = Callable[[OperationRequest[Any]], Plan]
 Planner = Callable[[OperationRequest, ClusterState, dict[str, str]], Plan]
@@ -86,7 +86,7 @@ class PlanActivities:
                 return fresh_plan
             is_patient = request.timeout_s > LONGER_LOOK_S
             planning = self.with_timeout(request.timeout_s) if self.with_timeout and is_patient else self
-            return planning.plan(runbook, replace(request, may_scan=not is_remedy(request.actor)))
+            return planning.plan(runbook, replace(request, may_scan=not is_automatic(request.actor)))
 
         return plan
 

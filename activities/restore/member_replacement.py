@@ -27,7 +27,7 @@ from quorate.etcd.membership import (
 )
 from quorate.etcd.own_keys import build_canary_key
 from quorate.ports import EtcdClient
-from quorate.text.actor_names import is_remedy
+from quorate.text.actor_names import is_automatic
 
 POLL_S = 0.5
 
@@ -115,7 +115,7 @@ class MemberReplacementActivities:
             raise Unreachable(silent)
         if wrong := find_membership_problem(seen, get_replaced(task).former):
             raise Failed(f"this is not the expected cluster: {wrong}")
-        is_spared = is_remedy(task.actor) and not is_scan_unnoticed(seen.values())
+        is_spared = is_automatic(task.actor) and not is_scan_unnoticed(seen.values())
         hashes = {} if is_spared else self._hashes(task, seen)
         if hashes and (wrong := find_hash_mismatch(hashes)):
             raise Failed(f"the members differ: {wrong}")

@@ -36,7 +36,7 @@ from quorate.node.facts.probe import Probe
 from quorate.ports import RevisionSamples
 from quorate.remote.command import Command
 from quorate.rolling.maintain_gates import COPY_FACTOR
-from quorate.text.actor_names import is_remedy
+from quorate.text.actor_names import is_automatic
 
 AGAIN_S = 2.0
 DRAIN_MARGIN_S = 30.0
@@ -159,7 +159,7 @@ class MaintenanceActivities:
         cluster.write()
         while True:
             seen = get_statuses(cluster.settle(0.0))
-            if is_remedy(cluster.task.actor) and not is_scan_unnoticed(seen.values()):
+            if is_automatic(cluster.task.actor) and not is_scan_unnoticed(seen.values()):
                 return MemberChange(uncompared=UNCOMPARED).encode()
             hashes = cluster.hash(seen)
             if not (wrong := find_hash_mismatch(hashes)):

@@ -25,9 +25,9 @@ class Actor:
     @property
     def is_unproved(self) -> bool:
         """Whether the name is only what a person has typed, or the account that they have used."""
-        is_automatic = not self.login and AUTOMATIC_ACTOR.fullmatch(self.name)
+        is_daemon = not self.login and is_automatic(self.name)
         has_proof = self.key or self.login in PROVING_LOGINS
-        return self.is_marked or (bool(self.name) and not (has_proof or is_automatic))
+        return self.is_marked or (bool(self.name) and not (has_proof or is_daemon))
 
     def mark_if_unproved(self) -> "Actor":
         return replace(self, is_marked=self.is_unproved)
@@ -36,6 +36,11 @@ class Actor:
 def is_remedy(actor: str) -> bool:
     """Tell whether the daemon has started an operation by itself, to mend a fault."""
     return actor.startswith(REMEDY_PREFIX)
+
+
+def is_automatic(actor: str) -> bool:
+    """Tell whether no person has started an operation: it is a remedy, or it is scheduled."""
+    return bool(AUTOMATIC_ACTOR.fullmatch(actor))
 
 
 def is_same_person(name: str, other_name: str) -> bool:

@@ -24,7 +24,7 @@ from quorate.inventory.machines import Kubernetes
 from quorate.node.facts.probe import NodeState
 from quorate.node.facts.processes import PodManifest
 from quorate.ports import EtcdClients
-from quorate.runbooks.maintain import MAINTAIN_STEPS, plan_maintain
+from quorate.runbooks.maintain import MAINTAIN_STEPS, RUNBOOK, plan_maintain
 from tests.fakes.disks import FakeDisks
 from tests.fakes.etcd import CLUSTER, FakeCluster
 from tests.fakes.machine import FakeHosts, Machine, Unit
@@ -198,6 +198,15 @@ class TestHashes:
         assert (refusals(shown), hashed) == ([], [])
         assert [line for line in shown.seen if line.startswith("a, b, c: not compared")]
         assert shown.chosen.digest() == self.hash_all(world, lambda found: found).chosen.digest()
+
+    @pytest.mark.parametrize(("actor", "scans"), [("ann", 3), ("schedule", 0), ("remedy:fragmented", 0)])
+    def test_daemon_hashes_large_members_only_for_a_person(self, world: OperationsOnFakes, actor, scans) -> None:
+        hashed = []
+        etcds = FakeCluster(hashing=lambda found: hashed.append(found) or found, revision=50)
+        planning = replace(world.planning, surveyor=SimpleNamespace(survey=lambda *_: survey(world), etcds=etcds))
+        plan = planning.make_activity(RUNBOOK, SimpleNamespace(take_plan=lambda _: None))
+        ActivityEnvironment().run(plan, replace(world.request("maintain", overrides=()), actor=actor))
+        assert len(hashed) == scans
 
     def test_under_nospace_no_hash_delays_the_first_write(self, world: OperationsOnFakes) -> None:
         hashed = []
@@ -418,11 +427,12 @@ class TestAlarm:
         assert (list(bench.run("disarm")), bench.acts) == (["tight", "db_bytes"], [])
 
 
-def test_remedy_compares_only_small_databases_and_says_so() -> None:
+@pytest.mark.parametrize("actor", ["remedy:fragmented", "schedule"])
+def test_automatic_maintenance_compares_only_small_databases_and_says_so(actor: str) -> None:
     bench = Bench()
-    assert bench.run("verify", "remedy:fragmented") == {"uncompared": UNCOMPARED}
+    assert bench.run("verify", actor) == {"uncompared": UNCOMPARED}
     bench.cluster.sizes = {}
-    assert bench.run("verify", "remedy:fragmented")["hash_kv"]
+    assert bench.run("verify", actor)["hash_kv"]
 
 
 def test_members_that_differ_afterwards_are_told() -> None:
