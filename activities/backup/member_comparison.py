@@ -11,6 +11,7 @@ from functools import cached_property
 from activities.cluster.queries import ask_all, try_asking
 from activities.engine.services import Services
 from quorate.backup.catalogue import Manifest
+from quorate.backup.request import BackupRequest
 from quorate.converge import Heartbeat
 from quorate.errors import Failed, NoAnswer, QuorateError
 from quorate.etcd.hash_comparison import (
@@ -24,10 +25,23 @@ from quorate.etcd.hash_comparison import (
 from quorate.etcd.heartbeats import KUBERNETES_KEY
 from quorate.etcd.members import EtcdTarget, HashKV
 from quorate.link import SURVEY_ROUND_TRIPS
+from quorate.node.data.data_directory import build_cache_warm_up
 from quorate.remote.command import Ticket
 from quorate.runbooks.backup import BackupSource, BackupStepInput, StreamedSnapshot
 
 COMPARE_S = 10.0  # for all members, so that a hash does not delay a backup
+WARM_UP_BYTES_MIN = 32 << 20
+
+
+def start_cache_warm_up(services: Services, request: BackupRequest, source: BackupSource, size_bytes: int) -> None:
+    """Let the members that will hash their data read it into the page cache, and do not wait for that.
+
+    A hash fetches each missing page by itself, so the member's clients would wait about twenty times as long.
+    """
+    if WARM_UP_BYTES_MIN <= size_bytes <= request.compare_bytes:
+        command = build_cache_warm_up(f"{request.data_dir}/member/snap/db")
+        nodes = {each.name: each for each in request.nodes if each.name in source.others}
+        ask_all(nodes, lambda name: list(services.hosts.read(nodes[name], command)), within_s=0)
 
 
 @dataclass(frozen=True)

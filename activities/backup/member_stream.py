@@ -6,6 +6,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 
 from activities.attempt import show_transfer
+from activities.backup.member_comparison import start_cache_warm_up
 from activities.backup.stream_check import require_steady_leader
 from activities.backup.throttle import BackupThrottle
 from activities.continuous.quota_guard import QuotaGuard
@@ -52,6 +53,7 @@ def open_member_stream(
             lambda: run_both(lambda: read_lowest_revision(etcd, source), etcd.look),
             lambda: throttle.begin(ticket.attempt),
         )
+        start_cache_warm_up(services, request, source, status.db_bytes)
         if is_required := request.is_required or source.alone or has_nospace(status):
             throttle.lift(pace)
 

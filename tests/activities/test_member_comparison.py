@@ -5,12 +5,14 @@ from dataclasses import replace
 
 import pytest
 
+from deploy.lab.process import poll_until
 from quorate.backup.request import build_backup_request
 from quorate.errors import Corrupt, NoAnswer
 from quorate.etcd.hash_comparison import choose_earlier_compaction, compare_member_hashes, order_hash_requests
 from quorate.etcd.members import HashKV
 from quorate.inventory.backup_policy import Backup
 from tests.fakes.etcd import FakeCluster, member_status
+from tests.fakes.machine import FakeHosts
 from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import BackupRun, filled_cluster
 from tests.support.demo_cluster import inventory
@@ -99,6 +101,20 @@ def test_database_above_a_written_limit_is_not_compared_and_backup_notes_it(back
     assert (result.outcome, result.findings) == ("verified", ())
     assert "backup.compare_mib" in result.notes[0]
     assert not [act for act in backup_run.notes.acts if "hashkv" in act]
+
+
+@pytest.mark.parametrize(("compare_mib", "warmed"), [(1024, {"a", "c"}), (4, set())])
+def test_only_members_that_will_hash_read_their_database_first(backup_run, monkeypatch, compare_mib, warmed) -> None:
+    read = set()
+
+    def note_command(_, node, command):
+        read.update([node.name] * ("snap/db" in str(command)))
+        return iter(())
+
+    monkeypatch.setattr(FakeHosts, "read", note_command)
+    backup_run.cluster.sizes = dict.fromkeys("abc", (100 << 20, 100 << 20))
+    replace(backup_run, compare_bytes=compare_mib << 20).streamed()
+    assert poll_until(lambda: read == warmed, 10)
 
 
 @pytest.mark.parametrize(
