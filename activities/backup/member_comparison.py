@@ -20,6 +20,8 @@ from quorate.etcd.hash_comparison import (
     build_uncompared,
     choose_earlier_compaction,
     compare_with_first,
+    has_hash_mismatch,
+    may_remember_wrong_hash,
     remembers_hashes,
 )
 from quorate.etcd.heartbeats import KUBERNETES_KEY
@@ -91,12 +93,25 @@ class MemberComparison:
             return build_uncompared(f"etcd {self.source.version} remembers no hash, and a new one would block writes")
         if not (revision := self._find_earlier_compaction()):
             return build_uncompared("no compaction before the last one is known, and a new hash would block writes")
+        names = (self.source.target.name, *self.source.others)
+        hashes = ask_all(names, lambda name: self._recall_hash(name, revision))
+        if has_hash_mismatch(hashes):
+            return compare_with_first({name: try_asking(self._confirm_hash, name, hashes[name]) for name in names})
+        return compare_with_first(hashes)
 
-        def recall(name: str) -> HashKV | NoAnswer:
-            with self.services.etcds.at(self._get_target(name), self.ticket) as etcd:
-                return etcd.recall_hash(revision) or NoAnswer(f"it remembers no hash of revision {revision}")
+    def _recall_hash(self, name: str, revision: int) -> HashKV | NoAnswer:
+        with self.services.etcds.at(self._get_target(name), self.ticket) as etcd:
+            return etcd.recall_hash(revision) or NoAnswer(f"it remembers no hash of revision {revision}")
 
-        return compare_with_first(ask_all((self.source.target.name, *self.source.others), recall))
+    def _confirm_hash(self, name: str, found: HashKV | NoAnswer) -> HashKV | NoAnswer:
+        """Drop a hash that may be wrong. A member that remembers the compaction before it has not restarted since."""
+        if isinstance(found, NoAnswer):
+            return found
+        with self.services.etcds.at(self._get_target(name), self.ticket) as etcd:
+            version = etcd.look().version
+            if not may_remember_wrong_hash(version) or etcd.recall_hash(found.compact_revision):
+                return found
+        return NoAnswer(f"it may have restarted during that compaction, and etcd {version} then notes a wrong hash")
 
     def _find_earlier_compaction(self) -> int:
         """Return the revision of a compaction before the last one; 0 if none is known."""

@@ -59,6 +59,11 @@ def remembers_hashes(version: str) -> bool:
     return parse_vendor_version(version) >= (3, 5, 5)
 
 
+def may_remember_wrong_hash(version: str) -> bool:
+    """Whether this etcd keeps the hash of a compaction that it resumes after a restart, although records are gone."""
+    return parse_vendor_version(version) < (3, 5, 10)
+
+
 def choose_earlier_compaction(last: int, noted_by_kubernetes: bytes, known: Iterable[int]) -> int:
     """Return the newest compaction before the last one; 0 if none is known.
 

@@ -160,6 +160,16 @@ class TestRememberedHashes:
         assert result.findings == ("a does not hold the same data as c at revision 100: HashKV 8 and 7",)
         assert result.notes == ("b was not compared with c: it remembers no hash of revision 100",)
 
+    @pytest.mark.parametrize(
+        ("version", "remembered", "outcome"),
+        [("3.5.9", {100: 8}, "verified"), ("3.5.9", {50: 6, 100: 8}, "degraded"), ("3.5.10", {100: 8}, "degraded")],
+    )
+    def test_hash_of_an_interrupted_compaction_is_no_difference(self, large, version, remembered, outcome) -> None:
+        large.cluster.version = version
+        large.cluster.remembered = {"a": {50: 6, 100: 7}, "b": {50: 6, 100: 7}, "c": remembered}
+        result = large.carry_out()
+        assert (result.outcome, bool(result.notes)) == (outcome, outcome == "verified")
+
     def test_difference_is_reported_until_all_members_were_compared_again(self, large, cluster) -> None:
         found = []
         for remembered in ({100: 8}, {}, {}, {100: 7}, {}):

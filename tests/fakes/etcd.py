@@ -37,6 +37,7 @@ class FakeCluster:
     leased: set[str] = field(default_factory=set)
     hashes: dict[str, int] = field(default_factory=dict)  # of members that do not hold what the others hold
     remembered: dict[str, dict[int, int]] = field(default_factory=dict)  # by member: the hash of each compaction
+    version: str = "3.6.14"
     joined: list[ListedMember] = field(default_factory=list)  # added beside those of `names`
     left: set[str] = field(default_factory=set)  # ids that were removed
     lag: int = 0  # how often a promotion is refused, for the learner has yet to catch up
@@ -103,7 +104,7 @@ class FakeEtcd:
         return EtcdStatus(
             cluster_id=self.cluster.id,
             member_id=self.cluster.id_of(self.name),
-            version="3.6.14",
+            version=self.cluster.version,
             revision=self._revision(),
             raft_term=2,
             raft_index=self.cluster.revision + 3,
@@ -144,7 +145,8 @@ class FakeEtcd:
     def recall_hash(self, revision: int) -> HashKV | None:
         self._answers()
         number = self.cluster.remembered.get(self.name, {}).get(revision)
-        return HashKV(number, revision, -1) if number and revision < self.cluster.compacted else None
+        before = max((at for each in self.cluster.remembered.values() for at in each if at < revision), default=-1)
+        return HashKV(number, revision, before) if number and revision < self.cluster.compacted else None
 
     def read_records(self, keys: Iterable[bytes], revision: int = 0) -> dict[bytes, StoredRecord]:
         self._answers()
