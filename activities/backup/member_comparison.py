@@ -57,17 +57,28 @@ class MemberComparison:
 
     def compare_members(self) -> MemberAgreement:
         """Compare the members that the choice names. A failure is a note, and prevents no backup."""
+        found = self._compare_answering()
+        voters = sum(not each.learner for each in self.source.members)
+        is_partial = found.notes or len(self.source.others) + 1 < voters
+        if is_partial and not found.findings and self._is_comparison_wanted:
+            return replace(found, findings=self._recall_differences())
+        return found
+
+    @property
+    def _is_comparison_wanted(self) -> bool:
+        request = self.task.request
+        return request.compares_remembered or self.snapshot.size_bytes <= request.compare_bytes
+
+    def _compare_answering(self) -> MemberAgreement:
         request, size_bytes = self.task.request, self.snapshot.size_bytes
         if not self.source.others:
             return MemberAgreement()
         if size_bytes <= request.compare_bytes:
-            found = self._compare_by_scan()
-        elif request.compares_remembered:
-            found = self._compare_remembered()
-        else:
-            allowed = f"at most {request.compare_bytes >> 20} MiB are compared (backup.compare_mib)"
-            return build_uncompared(f"{size_bytes >> 20} MiB, {allowed}")
-        return replace(found, findings=self._recall_differences()) if found.notes and not found.findings else found
+            return self._compare_by_scan()
+        if request.compares_remembered:
+            return self._compare_remembered()
+        allowed = f"at most {request.compare_bytes >> 20} MiB are compared (backup.compare_mib)"
+        return build_uncompared(f"{size_bytes >> 20} MiB, {allowed}")
 
     def _compare_by_scan(self) -> MemberAgreement:
         """Compare the other members with the snapshot, one at a time."""

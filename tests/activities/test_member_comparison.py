@@ -178,6 +178,13 @@ class TestRememberedHashes:
             found.append(len(large.carry_out().findings))
         assert found == [1, 1, 1, 0, 0]
 
+    def test_difference_is_still_reported_while_its_member_is_silent(self, large, cluster) -> None:
+        cluster.remembered["c"][100] = 8
+        (difference,) = large.carry_out().findings
+        cluster.silent.add("c")
+        large.clock.sleep(3600)
+        assert difference in large.carry_out().findings
+
     @pytest.mark.parametrize(("noted", "chosen"), [(b"150", 150), (b"200", 100), (b"x", 100), (b"9" * 5000, 100)])
     def test_compaction_that_kubernetes_has_noted_is_used_if_it_is_not_the_last(self, noted, chosen) -> None:
         assert choose_earlier_compaction(200, noted, (-1, 100, 200)) == chosen
