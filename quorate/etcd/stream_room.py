@@ -116,9 +116,10 @@ def compute_duration_s(size_bytes: float, bytes_s: float) -> float:
 def judge_stream(room: StreamRoom, *, may_end: bool) -> StreamVerdict:
     """Drain early, which costs only a temporary file. End late, and only for growth that was measured.
 
-    Under NOSPACE an end protects nothing any more, and with an unknown quota nothing shows that it is needed.
+    Under NOSPACE an end protects nothing any more, and with an unknown quota nothing shows that it is needed. If the
+    file has reached the quota, the next write raises that alarm, or else the member's real quota is larger.
     """
-    may_end = may_end and room.quota_bytes > 0 and not room.readings[-1].has_nospace
+    may_end = may_end and room.readings[-1].db_bytes < room.quota_bytes and not room.readings[-1].has_nospace
     reaction_s = max(END_WITHIN_S, END_WITHIN_LOOKS * room.look_s)
     if may_end and room.estimate_room_s(RECENT_S) < min(reaction_s, room.estimate_rest_s(RECENT_S)):
         return StreamVerdict.END

@@ -39,6 +39,7 @@ ROOMS = {
     "store that has hung for long": (build_room(db=1200, growth=1, rate=0, age_s=20), DRAIN),
     "nearly full and idle": (build_room(db=2047.9), DRAIN),
     "above the quota and idle": (build_room(db=2049), DRAIN),
+    "above the quota and growing": (build_room(db=3000, growth=0.2, rate=100), DRAIN),
     "nearly full with heartbeats": (build_room(db=2040, growth=0.2, rate=200, age_s=5), DRAIN),
     "full file with free pages": (build_room(db=2047.9, free=1000, growth=1, rate=100), GO_ON),
     "room for a moment": (build_room(db=1900, growth=12.5), END),
