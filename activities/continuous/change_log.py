@@ -1,7 +1,6 @@
 """The change log of one cluster in one store: write it, list it, find a moment in it, and read it."""
 
 import math
-import sys
 import time
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -225,20 +224,6 @@ class ChangeLog:
         for name in sorted(segments, key=lambda each: each.first)[:INFERRING_SEGMENTS_MAX]:
             with suppress(*UNUSABLE, ValueError):
                 yield infer_beginning(self.fetch_segment(name).header.name)
-
-    def list_following(self, chain: str, revision: int) -> list[SegmentName] | None:
-        """List the segments that continue a chain after a revision; None if a newer chain has begun.
-
-        It lists only names with the same first digits, so its cost does not grow with the log.
-        """
-        prefix, following = format_log_prefix(self.cluster), []
-        block = ""
-        while block != (block := f"{revision + 1:012d}"[:-3]):
-            listing = self.store.ls(f"{prefix}{chain}/{block}")
-            names = [name for each in listing if (name := parse_segment_key(each.key, each.size_bytes))]
-            following += select_path(names, revision, sys.maxsize)
-            revision = following[-1].last if following else revision
-        return following if following or not self.store.ls(f"{prefix}{get_chain_number(chain) + 1:06d}-") else None
 
     def read_backups(self) -> tuple[Manifest, ...]:
         """Read the backups that count: they are trusted, and neither quarantined nor suspect."""
