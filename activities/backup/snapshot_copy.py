@@ -4,14 +4,13 @@ A copy has the same keys, bytes and manifest, so all code that reads a store can
 because each store is verified separately.
 """
 
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from temporalio import activity
 
 from activities.backup.snapshot_read_back import CHUNKS_AHEAD
 from activities.backup.snapshot_upload import lock_objects
-from activities.backup.tool_upload import write_tool_manifests
+from activities.backup.tool_copy import copy_restore_tools
 from activities.backup.undelivered_backups import note_delivered, note_undelivered
 from activities.backup.upload_cleanup import clean_up_uploads
 from activities.engine.services import Services
@@ -19,7 +18,6 @@ from activities.engine.step_ticket import build_ticket
 from activities.streams.checksums import StreamChecksum, drain_stream, verify_sha256
 from activities.streams.pipeline import prefetch_chunks
 from quorate.backup.catalogue import MANIFEST_FILE, Manifest, join_key, parse_manifest, read_small_object
-from quorate.backup.restore_tools import ToolManifest, format_tools_prefix, list_object_sizes, read_signed_tools
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, Corrupt, QuorateError, Unreachable
 from quorate.inventory.backup_policy import Lock
@@ -104,18 +102,9 @@ class BackupCopy:
             findings = [f"{why} {name}" for why in copy_snapshot(source, target, manifest, self.tick)]
         if self.lock and settings.can_lock and manifest.created_at.timestamp() + self.lock.keep > now:
             findings += (f"the copy in {name}: {why}" for why in lock_objects(target, self.lock, manifest))
-        problem = self._copy_tools(source, target) if self.has_tools else ""
+        problem = copy_restore_tools(self.services, source, target, manifest, self.tick) if self.has_tools else ""
         notes = (f"the restore tool was not copied to {name}: {problem}",) if problem else ()
         return CopyResult(tuple(findings), notes, other_uploads)
-
-    def _copy_tools(self, source: ObjectStore, target: ObjectStore) -> str:
-        signers = self.services.find_signers(self.manifest.cluster)
-        prefix = format_tools_prefix(self.manifest.source.version)
-
-        def read_tools() -> tuple[ToolManifest, ...]:
-            return tuple(read_signed_tools(source, list_object_sizes(source, prefix), signers))
-
-        return copy_restore_tools(source, target, prefix, read_tools, self.tick)
 
 
 def copy_snapshot(source: ObjectStore, target: ObjectStore, manifest: Manifest, tick: Heartbeat) -> tuple[str, ...]:
@@ -142,25 +131,6 @@ def copy_bundle(source: ObjectStore, target: ObjectStore, manifest: Manifest, ti
     except QuorateError as error:
         return (f"its bundle was not copied ({error}) to",)
     return ()
-
-
-def copy_restore_tools(
-    source: ObjectStore,
-    target: ObjectStore,
-    prefix: str,
-    read_tools: Callable[[], tuple[ToolManifest, ...]],
-    tick: Heartbeat,
-) -> str:
-    """Copy the signed tools that the target lacks, so that it is enough for a restore. Return why that failed."""
-    try:
-        present = list_object_sizes(target, prefix)
-        for tool in read_tools():
-            if tool.signed_key not in present:
-                copy_object(source, target, tool.key, tool.stored_sha256, tick)
-                write_tool_manifests(target, tool, read_small_object(source, tool.signed_key), tick)
-    except QuorateError as error:
-        return str(error)
-    return ""
 
 
 def copy_object(source: ObjectStore, target: ObjectStore, key: str, sha256: str, tick: Heartbeat) -> None:
