@@ -10,7 +10,7 @@ from temporalio.exceptions import TimeoutError as TemporalTimeoutError
 with workflow.unsafe.imports_passed_through():
     from quorate.backup.bundle import StoredBundle
     from quorate.backup.request import BackupRequest
-    from quorate.errors import Refusal
+    from quorate.errors import NearQuota, Refusal
     from quorate.runbooks.backup import (
         BACKUP_STEPS,
         RUNBOOK,
@@ -35,7 +35,7 @@ def get_store_failure(error: ActivityError) -> ApplicationError:
     cause = error.cause
     if isinstance(cause, TemporalTimeoutError):
         return ApplicationError(describe_failure(cause), 10, "", type="timeout")
-    if not isinstance(cause, ApplicationError) or cause.type == Refusal.kind:
+    if not isinstance(cause, ApplicationError) or cause.type in {Refusal.kind, NearQuota.kind}:
         raise error
     return cause
 
