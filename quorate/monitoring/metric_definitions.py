@@ -85,8 +85,8 @@ METRICS_BY_TOPIC = {
         ),
         Metric(
             "quorate_copy_last_success_timestamp_seconds",
-            "The newest usable backup in a store of `backup.copies` began at this time. The value is 0 if there is "
-            "none.",
+            "The newest usable backup in this store began at this time. The value is 0 if there is none. The metric "
+            "is absent without `backup.copies`.",
             ("cluster", "store"),
         ),
         Metric(

@@ -37,7 +37,7 @@ def decode_obstacle(row: Mapping[str, Any]) -> BackupObstacle:
 
 
 def find_store_obstacle(cluster: str, error: QuorateError | None, failing_s: float) -> BackupObstacle | None:
-    """Judge the store that is written first. The cause is the one that a backup would fail with."""
+    """Judge a cluster whose stores all fail. The cause is the one that a backup would fail with."""
     if error is None or failing_s < STORE_FAILING_S:
         return None
     message = f"the store of {cluster} cannot be read: {error}"

@@ -109,26 +109,31 @@ def test_restart_neither_repeats_nor_resolves_open_incident(daemon: PagedDaemon)
 
 
 def test_store_that_stays_away_and_backups_that_fail_for_it_are_one_incident(daemon: PagedDaemon) -> None:
-    stock, stores = daemon.exporter.monitor.clusters[0].primary_store, daemon.exporter.monitor.wiring.stores
+    monitors, stores = daemon.exporter.monitor.clusters[0].stores, daemon.exporter.monitor.wiring.stores
     daemon.exporter.use(UnreachableStores())
-    with pytest.raises(Unreachable):
-        stock.read_catalogue()
+    for each in monitors:
+        with pytest.raises(Unreachable):
+            each.read_catalogue()
     assert daemon.send() == []
-    stock.failing_since -= 31
+    for each in monitors:
+        each.failing_since -= 31
     assert daemon.send() == [("trigger", "unreachable")]
     assert daemon.state == (0, "the store of demo cannot be read: the store does not answer")
     daemon.record("backup", "unreachable")
     daemon.exporter.use(stores)
-    stock.read_catalogue()
+    monitors[0].read_catalogue()
     assert daemon.send() == []
     daemon.record("backup")
     assert daemon.send() == [("resolve", "unreachable")]
 
 
-def test_store_that_never_answers_counts_as_unreachable(daemon: PagedDaemon) -> None:
-    daemon.exporter.monitor.clusters[0].primary_store.read_started_at = time.monotonic() - 31
-    assert daemon.send() == [("trigger", "unreachable")]
+def test_silent_store_prevents_backups_only_if_no_other_store_answers(daemon: PagedDaemon) -> None:
+    first, second = daemon.exporter.monitor.clusters[0].stores
+    first.read_started_at = time.monotonic() - 31
+    assert (daemon.send(), daemon.state) == ([], (1, ""))
     assert daemon.exporter.figure("quorate_store_reachable", cluster="demo", store="here") == 0
+    second.read_started_at = time.monotonic() - 31
+    assert daemon.send() == [("trigger", "unreachable")]
 
 
 def test_full_disk_is_notified_once_although_nothing_can_be_written(daemon: PagedDaemon) -> None:

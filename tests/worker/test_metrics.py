@@ -206,6 +206,16 @@ class TestCatalogue:
         exporter.monitor.clusters[0].primary_store.count_hidden_objects()
         assert exporter.figure("quorate_hidden_objects", cluster="demo", store="here") == 1
 
+    def test_backup_that_only_a_copy_has_counts_and_the_first_store_lags(self, site: MonitoredCluster) -> None:
+        older, newer = site.keep(backup_manifest(0, 41)), site.keep(backup_manifest(60, 50), "far")
+        exporter = site.exporter()
+        exporter.look()
+        for each in (exporter, site.exporter()):  # the second one is a daemon that has only the saved samples
+            newest = each.figure("quorate_snapshot_last_success_timestamp_seconds", cluster="demo")
+            first = each.figure("quorate_copy_last_success_timestamp_seconds", cluster="demo", store="here")
+            assert (first, newest) == (older.created_at.timestamp(), newer.created_at.timestamp())
+            assert each.monitor.clusters[0].measured_backup == newer
+
     def test_copy_metrics_are_exported_per_store(self, site: MonitoredCluster) -> None:
         site.keep(backup_manifest(0, 41), "far")
         site.keep(backup_manifest(0, 41))

@@ -26,6 +26,7 @@ from quorate.inventory.models import Cluster
 from quorate.monitoring.metrics import (
     MetricSample,
     sample_backup_keys,
+    sample_backup_states,
     sample_catalogue,
     sample_change_log,
     sample_copy,
@@ -45,11 +46,17 @@ from worker.key_checks import check_encryption
 from worker.runtime.wiring import Wiring
 
 READ_TIMEOUT_S = 20.0  # for a store to answer, or three times as long as its last answer took
+STORE_METRICS = frozenset(  # they describe one store; the other metrics of backups describe all stores together
+    {"quorate_catalogue_read_timestamp_seconds", "quorate_copy_last_success_timestamp_seconds", "quorate_snapshots"}
+)
 
 
 @dataclass(slots=True)
 class StoreMonitor:
-    """Metrics of the snapshots of one cluster in one store."""
+    """Metrics of the snapshots of one cluster in one store.
+
+    The monitor of the first store also has the samples, the newest backup and the last attempt of all stores.
+    """
 
     wiring: Wiring
     board: MetricBoard
@@ -69,14 +76,12 @@ class StoreMonitor:
     last_read_s: float = READ_TIMEOUT_S  # duration of the last read; the first one fetches every manifest
     doubts: Mapping[str, str] = field(default_factory=dict)  # of `index`
     siblings: list["StoreMonitor"] = field(default_factory=list, repr=False, compare=False)  # all of the cluster
+    samples: tuple[MetricSample, ...] = ()  # as they are published
+    lock: threading.Lock = field(default_factory=threading.Lock, repr=False, compare=False)
 
     @property
     def is_readable(self) -> bool:
         return self.has_answered and self.error is None
-
-    @property
-    def is_primary(self) -> bool:
-        return self.store_name == self.cluster.backup.store
 
     @property
     def label(self) -> str:
@@ -88,9 +93,9 @@ class StoreMonitor:
 
     def publish_initial_samples(self) -> None:
         """Publish the samples that the last daemon saved."""
-        self.newest_backup, samples = self.saved_samples.load(self.label)
+        self.newest_backup, self.samples = self.saved_samples.load(self.label)
         self.last_attempt_at = self.newest_backup.created_at.timestamp() if self.newest_backup else 0.0
-        self.board.publish(f"catalogue of {self.label}", samples)
+        self.board.publish(f"catalogue of {self.label}", self.samples)
 
     def read_catalogue(self) -> None:
         """Read the store. If it does not answer, keep the last samples and report the failure."""
@@ -130,15 +135,12 @@ class StoreMonitor:
     def _publish_catalogue(self) -> None:
         self.index = index = self.cached_index.compare_with_store(self.object_store)
         doubts = self.cached_index.find_distrust_reasons(index, self.cluster.trust, self._find_signature_problem)
-        if (newest := find_newest_backup(index.sound(doubts), ())) != self.newest_backup:
-            self.newest_backup = newest  # an equal one would be a second copy beside `measured_backup`
-        self.last_attempt_at = max((each.created_at.timestamp() for each in index.manifests), default=0.0)
-        samples = tuple(self._build_samples(index, doubts))
-        self.board.publish(f"catalogue of {self.label}", samples)
-        self.saved_samples.save(self.label, self.newest_backup, samples)
+        with self.siblings[0].lock:
+            self.doubts = doubts
+            joint = (each for each in self.samples if each.name not in STORE_METRICS)
+            self._save_samples((*self._build_samples(index, doubts), *joint))
+            self._report_catalogue(index, self.wiring.read_store_gaps(self.name))
         self.has_answered = True
-        self.doubts, gaps = doubts, self.wiring.read_store_gaps(self.name)
-        self._report_catalogue(index, gaps)
         if not get_pacing(self.wiring.settings.inventory).keeps_manifests:
             self.index = self.cached_index.manifests_by_key = None
 
@@ -150,6 +152,23 @@ class StoreMonitor:
             errors = {each.store_name: str(each.error) for each in self.siblings if each.error and each is not self}
             merged = merge_indexes([each for each, _ in judged])
             self.fleet.record_catalogue(self.name, merged, merge_distrust(judged), unread_stores=errors, gaps=gaps)
+            # A store that has stopped answering counts as it was last read, so that its proofs stay in the metrics.
+            known = [(kept, each.doubts) for each in self.siblings if (kept := index if each is self else each.index)]
+            merged = merged if len(known) == len(judged) else merge_indexes([each for each, _ in known])
+            self.siblings[0].publish_joint_samples(merged, merge_distrust(known))
+
+    def publish_joint_samples(self, index: BackupIndex, doubts: Mapping[str, str]) -> None:
+        if (newest := find_newest_backup(index.sound(doubts), ())) != self.newest_backup:
+            self.newest_backup = newest  # an equal one would be a second copy beside `measured_backup`
+        self.last_attempt_at = max((each.created_at.timestamp() for each in index.manifests), default=0.0)
+        own = (each for each in self.samples if each.name in STORE_METRICS)
+        joint = (each for each in sample_catalogue(self.name, index, doubts) if each.name not in STORE_METRICS)
+        self._save_samples((*own, *joint))
+
+    def _save_samples(self, samples: tuple[MetricSample, ...]) -> None:
+        self.samples = samples
+        self.board.publish(f"catalogue of {self.label}", samples)
+        self.saved_samples.save(self.label, self.newest_backup, samples)
 
     def read_index(self) -> BackupIndex:
         """Return the index of the last read, or read it if it was not kept."""
@@ -158,10 +177,10 @@ class StoreMonitor:
 
     def _build_samples(self, index: BackupIndex, doubts: Mapping[str, str]) -> Iterator[MetricSample]:
         yield MetricSample("quorate_catalogue_read_timestamp_seconds", (self.name, self.store_name), time.time())
-        if self.is_primary:
-            yield from sample_catalogue(self.name, index, doubts)
-        else:
-            yield from sample_copy(self.name, self.store_name, self.newest_backup)
+        if self is self.siblings[0]:  # a sound copy must not hide a quarantine here
+            yield from sample_backup_states(self.name, index, doubts)
+        if self.cluster.backup.copies:
+            yield from sample_copy(self.name, self.store_name, find_newest_backup(index.sound(doubts), ()))
 
     def count_hidden_objects(self) -> None:
         count = len(list_hidden_objects(self.object_store, self.name))
@@ -201,6 +220,12 @@ class ClusterMonitor:
         return self.stores[0]
 
     @property
+    def store_failure(self) -> tuple[QuorateError | None, float]:
+        """The error of the first store, and for how long all stores have failed. None while one of them works."""
+        error = self.primary_store.error if all(each.error for each in self.stores) else None
+        return error, time.monotonic() - max(each.failing_since for each in self.stores)
+
+    @property
     def follower(self) -> FollowerState | None:
         """The state of the cluster's follower; None without a change log, and before the follower has reported."""
         return self.wiring.follower_states.get(self.name) if self.cluster.backup.continuous else None
@@ -215,7 +240,7 @@ class ClusterMonitor:
 
     def read_catalogue(self, store: StoreMonitor) -> None:
         store.read_catalogue()
-        if store.is_primary and store.newest_backup != self.measured_backup:
+        if self.primary_store.newest_backup != self.measured_backup:
             self._follow_newest_backup()
 
     def _follow_newest_backup(self) -> None:

@@ -100,7 +100,7 @@ class Notifier:
         return (
             summary.operations is not None
             and notification.incident not in summary.get_cluster(notification.cluster).open_incidents
-            and watched_cluster.monitor.primary_store.is_readable
+            and any(each.is_readable for each in watched_cluster.monitor.stores)
         )
 
     def send_notifications(self, receiver: WebhookReceiver) -> None:

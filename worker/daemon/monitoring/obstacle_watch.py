@@ -80,9 +80,7 @@ class ObstacleWatch:
         self, monitor: ClusterMonitor, now: float, paused_clusters: Collection[str]
     ) -> Iterator[BackupObstacle]:
         name, policy = monitor.name, monitor.cluster.backup
-        store_obstacle = find_store_obstacle(
-            name, monitor.primary_store.error, time.monotonic() - monitor.primary_store.failing_since
-        )
+        store_obstacle = find_store_obstacle(name, *monitor.store_failure)
         if store_obstacle:
             yield store_obstacle
         if store_obstacle or not policy.schedule or name in paused_clusters:
