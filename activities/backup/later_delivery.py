@@ -9,20 +9,21 @@ from activities.backup.snapshot_copy import BackupCopy
 from activities.engine.services import Services
 from activities.engine.store_group import ask_stores
 from activities.engine.undelivered_files import UndeliveredFiles
-from quorate.backup.catalogue import BackupIndex, Manifest
+from quorate.backup.catalogue import MANIFEST_FILE, BackupIndex, Manifest, join_key, read_small_object
 from quorate.backup.manifest_signature import find_manifest_problem
+from quorate.backup.marks import MarkKind, list_mark_names
 from quorate.backup.merged_index import merge_indexes
 from quorate.backup.signers import TrustedSigners
 from quorate.backup.undelivered import UndeliveredBackup
-from quorate.errors import Failed, QuorateError, Unreachable
+from quorate.errors import AlreadyThere, Archived, Corrupt, Failed, Missing, QuorateError, Unreachable
 from quorate.inventory.backup_policy import Lock
 from quorate.inventory.models import Inventory
 from quorate.inventory.stores import Store
-from quorate.ports import UploadRegistry
+from quorate.ports import ObjectStore, UploadRegistry
 
 RETRY_S = 30.0  # after a store has not answered
 REFUSED_RETRY_S = 120.0  # after a try that may have moved the whole backup
-HELD_RETRY_S = 900.0
+HELD_RETRY_S = 900.0  # also after a fault of one backup, such as a refused lock, which may last
 FORGET_S = 30 * 86400.0  # the record of a store or cluster that has left the inventory
 
 
@@ -33,6 +34,7 @@ class StoreIndexes:
     stores: Mapping[str, Store]
     indexes: Mapping[str, BackupIndex]
     errors: Mapping[str, QuorateError]
+    refusals: dict[str, str] = field(default_factory=dict)  # by store: it answers, but has just taken no backup
 
 
 @dataclass(frozen=True)
@@ -81,6 +83,8 @@ class LaterDelivery:
         elif not holders and found.errors:
             name, error = next(iter(found.errors.items()))
             self._postpone(record, RETRY_S, error=f"it may be in {name}, which cannot be read: {error}")
+        elif not holders and self._is_unlisted(record, found):
+            self._postpone(record, RETRY_S)
         elif not holders:
             self._close_record(record, "no store has the backup any more")
         else:
@@ -88,26 +92,44 @@ class LaterDelivery:
             signers = self.services.find_signers(record.cluster)
             if reason := find_hold_reason(record, holders, found.indexes, signers):
                 self._postpone(record, HELD_RETRY_S, held_reason=reason)
+            elif record.store in found.refusals:
+                self._postpone(record, REFUSED_RETRY_S, error=found.refusals[record.store])
             elif manifest.key not in self.uploads.live(found.stores[record.store].place):
-                source = min(
-                    holders,
-                    key=lambda name: (bool(found.indexes[name].standing(manifest).quarantined), name == record.store),
-                )
-                self._copy_backup(record, manifest, found.stores[source], found.stores[record.store], lock)
+                source = min(holders, key=lambda name: rank_source(record, name, found.indexes[name], manifest))
+                self._copy_backup(record, manifest, found, source, lock)
+
+    def _is_unlisted(self, record: UndeliveredBackup, found: StoreIndexes) -> bool:
+        """Tell whether the backup exists although no listing has it, as when it waits in the state directory."""
+        if any(each.directory == record.directory for index in found.indexes.values() for each in index.manifests):
+            return False
+        for settings in found.stores.values():
+            with suppress(QuorateError):
+                store = self.services.stores.stores.at(settings)
+                manifest = read_small_object(store, join_key(record.directory, MANIFEST_FILE))
+                if sha256(manifest).hexdigest() == record.manifest_sha256:
+                    return True
+        return False
 
     def _copy_backup(
-        self, record: UndeliveredBackup, manifest: Manifest, source: Store, target: Store, lock: Lock | None
+        self, record: UndeliveredBackup, manifest: Manifest, found: StoreIndexes, source_name: str, lock: Lock | None
     ) -> None:
-        stores = self.services.stores.stores
+        stores, settings = self.services.stores.stores, found.stores[record.store]
         copy = BackupCopy(self.services, self.uploads, manifest, lock if record.is_locked else None, has_tools=True)
         try:
-            result = copy.copy_to(stores.at(source), stores.at(target), record.store, target)
+            source, target = stores.at(found.stores[source_name]), stores.at(settings)
+            result = copy.copy_to(source, target, record.store, settings)
+            if found.indexes[source_name].standing(manifest).protected:
+                copy_protection(source, target, manifest)
+        except (Corrupt, Archived, Missing, AlreadyThere) as error:
+            self._postpone(record, HELD_RETRY_S, error=str(error))
+            return
         except QuorateError as error:
+            found.refusals[record.store] = str(error)  # each further try would download a backup in vain
             is_silent = isinstance(error, Unreachable) and error.late
             self._postpone(record, RETRY_S if is_silent else REFUSED_RETRY_S, error=str(error))
             return
         if result.missing:
-            self._postpone(record, REFUSED_RETRY_S, error="; ".join(result.missing))
+            self._postpone(record, HELD_RETRY_S, error="; ".join(result.missing))
         else:
             self._close_record(record, "it was delivered")
 
@@ -119,6 +141,19 @@ class LaterDelivery:
     def _close_record(self, record: UndeliveredBackup, reason: str) -> None:
         self.files.remove_record(record)
         self.report(record, reason)
+
+
+def rank_source(record: UndeliveredBackup, name: str, index: BackupIndex, manifest: Manifest) -> tuple[bool, ...]:
+    standing = index.standing(manifest)
+    return bool(standing.quarantined), standing.archived, name == record.store
+
+
+def copy_protection(source: ObjectStore, target: ObjectStore, manifest: Manifest) -> None:
+    """Copy the marks that protect a backup. Without them, the next prune of the target may remove it."""
+    for mark in list_mark_names(each.key for each in source.ls(f"{manifest.directory}/marks/")):
+        if mark.kind in {MarkKind.PROTECTED, MarkKind.UNPROTECTED}:
+            with suppress(AlreadyThere):
+                target.put(mark.key, (read_small_object(source, mark.key),), lambda _: None)
 
 
 def find_hold_reason(
