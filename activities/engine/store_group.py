@@ -73,7 +73,8 @@ class StoreGroup:
 
     def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
         listings = self._ask(prefix, lambda store: store.ls(prefix, skip=skip))
-        by_key = {each.key: each for listing in reversed(listings) for each in listing}
+        rows = sorted(chain(*reversed(listings)), key=lambda each: not each.is_archived)  # a readable copy counts
+        by_key = {each.key: each for each in rows}
         return tuple(by_key[key] for key in sorted(by_key))
 
     def list_unfinished_uploads(self, prefix: str) -> tuple[IncompleteUpload, ...]:

@@ -4,7 +4,7 @@ from collections import ChainMap
 from collections.abc import Callable, Mapping, Sequence
 
 from quorate.backup.catalogue import BackupIndex, Manifest, age
-from quorate.backup.marks import MarkState
+from quorate.backup.marks import UNMARKED, MarkState
 
 
 def merge_indexes(indexes: Sequence[BackupIndex]) -> BackupIndex:
@@ -15,14 +15,12 @@ def merge_indexes(indexes: Sequence[BackupIndex]) -> BackupIndex:
     for each in (each for index in indexes for each in index.manifests):
         manifests.setdefault(each.directory, each)
     directories = {directory for index in indexes for directory in index.marks}
+    states = [{**{each.directory: UNMARKED for each in index.manifests}, **index.marks} for index in indexes]
     readable = {each.manifest_key for each in manifests.values()}
     return BackupIndex(
         manifests=tuple(sorted(manifests.values(), key=age)),
         damaged=join_reasons(indexes, lambda index: dict(index.damaged)),
-        marks={
-            directory: merge_marks([index.marks[directory] for index in indexes if directory in index.marks])
-            for directory in directories
-        },
+        marks={each: merge_marks([found[each] for found in states if each in found]) for each in directories},
         archived=join_reasons(indexes, lambda index: {k: v for k, v in index.archived.items() if k not in readable}),
         unsigned=join_reasons(indexes, lambda index: dict(index.unsigned)),
     )
@@ -58,4 +56,5 @@ def merge_marks(states: Sequence[MarkState]) -> MarkState:
         quarantined=None if quarantined and verified and verified > quarantined else quarantined,
         protected=any(each.protected for each in states),
         pruned=all(each.pruned for each in states),
+        archived=all(each.archived for each in states),
     )

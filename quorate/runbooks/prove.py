@@ -204,7 +204,7 @@ def build_prove_request(
     store: Store | None = None,
     on_member: bool = False,
 ) -> ProveRequest:
-    """Build the request of a proof, by default for the store that is written first."""
+    """Build the request of a proof, which by default reads any store that has the backup."""
     settings = inventory.cluster(cluster).with_member_sandbox() if on_member else inventory.cluster(cluster)
     store = store or inventory.stores[settings.backup.store]
     request = build_sandbox_request(settings, cluster, store, operation=operation, actor=actor)

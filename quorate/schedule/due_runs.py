@@ -84,7 +84,7 @@ class DueResult:
 def build_due_backup(inventory: Inventory, cluster: str, version: str) -> DueBackup:
     """Build the sequence of a scheduled backup: back up, verify old backups, prove the newest by a restore, prune.
 
-    The proof uses the store that is written first, since the copies hold the same bytes.
+    The proof reads one copy, since all stores hold the same bytes.
     """
     policy = inventory.clusters[cluster].backup
     stores = [inventory.stores[name] for name in policy.stores]

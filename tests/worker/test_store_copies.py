@@ -7,6 +7,7 @@ from datetime import timedelta
 from hashlib import sha256
 from pathlib import Path
 from threading import Event
+from typing import Any
 
 import pytest
 
@@ -15,10 +16,13 @@ from activities.backup.undelivered_backups import note_undelivered
 from activities.continuous.change_log import ChangeLog
 from activities.engine import store_watch
 from activities.engine.store_wrappers import StoreWrapper
-from quorate.backup.catalogue import Manifest, load_manifests
+from quorate.backup.catalogue import BackupIndex, Manifest, load_manifests
 from quorate.backup.manifest_signature import sign_manifest
-from quorate.backup.marks import Mark, MarkKind, write_mark
+from quorate.backup.marks import Mark, MarkKind, MarkState, write_mark
+from quorate.backup.merged_index import merge_indexes
 from quorate.backup.request import build_backup_request
+from quorate.cluster.state import ClusterState
+from quorate.continuous.stored_log import StoredLog
 from quorate.converge import Heartbeat
 from quorate.engine.operation_records import RecordFile
 from quorate.errors import Denied, Unreachable
@@ -34,7 +38,10 @@ from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
 from worker.service.backups.listing import BackupReader, ReadMode
-from worker.service.backups.lookup import find_snapshot
+from worker.service.backups.lookup import find_snapshot, read_marks
+from worker.service.backups.protect import ProtectionChange, change_protection
+from worker.service.health.stored_log import read_stored_log
+from worker.service.records.record_lookup import find_stored_record
 
 HOUR_S = 3600.0
 
@@ -188,6 +195,34 @@ class TestLaterDelivery:
         daemon.deliver()
         assert daemon.list_stored("second") == (backup,)
 
+    def test_protected_backup_is_protected_in_the_store_that_gets_it_later(self, daemon: Daemon) -> None:
+        backup = daemon.add_backup("here", owed_to="second")
+        daemon.mark("here", backup, MarkKind.PROTECTED, 1)
+        daemon.deliver()
+        assert read_marks(daemon.wiring, backup, "second").protected
+
+    def test_backup_that_waits_in_the_state_directory_is_not_forgotten(self, daemon: Daemon) -> None:
+        backup, first = daemon.add_backup("here", owed_to="second"), daemon.wiring.settings.get_store("prod")
+        for key in list(daemon.memory["here"].objects):
+            daemon.wiring.deferring_stores.at(first).put(key, [daemon.memory["here"].objects.pop(key)], print)
+        daemon.deliver()
+        daemon.wiring.stores.send_unsent(first)
+        daemon.deliver()
+        assert daemon.list_stored("second") == (backup,)
+
+    def test_full_store_is_offered_only_one_backup_in_each_round(self, daemon: Daemon) -> None:
+        def refuse(key: str, _size_bytes: int) -> Unreachable:
+            offered.add(key)
+            return Unreachable("the disk is full")
+
+        offered, backups = set[str](), [daemon.add_backup("here", each, owed_to="second") for each in range(3)]
+        daemon.memory["second"].refuses = refuse
+        daemon.deliver()
+        assert len(offered) == 1
+        daemon.memory["second"].refuses = lambda _key, _size_bytes: None
+        daemon.deliver()
+        assert list(daemon.list_stored("second")) == backups
+
     def test_backup_whose_manifest_was_replaced_is_not_copied(self, daemon: Daemon) -> None:
         backup = daemon.add_backup("here", owed_to="second")
         forged = sign_manifest(backup.model_copy(update={"signature": ""}), FOREIGN_KEY)
@@ -298,7 +333,33 @@ class TestReading:
         daemon.add_backup("second")
         owed, own = daemon.add_backup("second", 1, owed_to="here"), daemon.add_backup("here", 2)
         reader = BackupReader(daemon.wiring.settings, "", ReadMode.COMPARE, daemon.wiring)
-        assert reader.read_cluster("prod", limit=0).index.manifests == (owed, own)
+        listed = reader.read_cluster("prod", limit=0)
+        assert (listed.index.manifests, listed.unshown_counts) == ((owed, own), {"second": 1})
+
+    @pytest.mark.parametrize("other", [{}, {"archived": True}])
+    def test_backup_is_archived_only_if_every_store_has_archived_it(self, other: dict[str, Any]) -> None:
+        backup = prod_manifest()
+        first = BackupIndex((backup,), {}, {backup.directory: MarkState(archived=True)})
+        second = BackupIndex((backup,), {}, {backup.directory: MarkState(**other)} if other else {})
+        assert merge_indexes([first, second]).standing(backup).archived == bool(other)
+
+    def test_state_of_the_log_is_read_while_the_first_store_is_frozen(self, daemon: Daemon) -> None:
+        write_log(daemon.open_writer(), prod_manifest(), make_transactions(100, 3, start=time.time()))
+        daemon.wait_for_writes()
+        daemon.stores["here"].awake.clear()
+        assert isinstance(read_stored_log(daemon.wiring, "prod", ClusterState({}, {}), ""), StoredLog)
+
+
+def test_protection_goes_to_every_store_and_names_one_that_has_not_got_it(daemon: Daemon) -> None:
+    backup, warnings = daemon.add_backup("here"), list[str]()
+    daemon.add_backup("second")
+    change = ProtectionChange(snapshot=backup.id, store="", protects=True, actor="ada", reason="upgrade")
+    change_protection(daemon.wiring, change, fields={}, warn=pytest.fail)
+    assert [read_marks(daemon.wiring, backup, each).protected for each in daemon.stores] == [True, True]
+    daemon.stores["here"].refusing.set()
+    change_protection(daemon.wiring, replace(change, protects=False), fields={}, warn=warnings.append)
+    assert "the store here has not got the mark" in warnings[-1]
+    assert not read_marks(daemon.wiring, backup, "second").protected
 
 
 def test_record_of_an_operation_goes_to_the_second_store_while_the_first_is_frozen(daemon: Daemon) -> None:
@@ -308,6 +369,7 @@ def test_record_of_an_operation_goes_to_the_second_store_while_the_first_is_froz
         RecordFile("backup-1", "prod", wiring.settings.get_store("prod"), "outcome.json", "{}")
     )
     assert daemon.memory["second"].objects[key] == b"{}"
+    assert find_stored_record(wiring, "backup-1")[0]
     daemon.thaw()
     daemon.restart()
     daemon.wiring.unsent_sender.send_now(wiring.settings.get_store("prod"))

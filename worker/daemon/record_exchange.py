@@ -122,7 +122,8 @@ class RecordExchange:
         if is_trail_complete(directory):
             return True
         settings = self.operations.settings.get_store(run.cluster)
-        store, prefix = self.wiring.stores.at(settings), f"{get_record_directory(run.cluster, run.operation)}/"
+        store = self.wiring.joined_stores.at(settings)
+        prefix = f"{get_record_directory(run.cluster, run.operation)}/"
         stored_names = set(filter(RECORD_FILE.fullmatch, list_record_files(store, prefix)))
         if not any(OUTCOME_KEY.search(f"/{name}") for name in stored_names):
             return False

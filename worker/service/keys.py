@@ -99,7 +99,7 @@ def decrypt_newest_backup(
     fields.update(cluster=cluster, snapshot=newest.id, ok=False, identity=identity)
     if not newest.encryption:
         raise BadInput(f"{newest.id} is not encrypted, so it needs no key", next=advise("keys ls", cluster))
-    object_store = wiring.stores.at(wiring.settings.get_store(cluster, store))
+    object_store = wiring.choose_stores(store).at(wiring.settings.get_store(cluster, store))
     drain_stream(read_snapshot(object_store, wiring.cipher, newest, (identity,)))
     fields.update(ok=True, size_bytes=newest.size_bytes, sha256=newest.sha256)
     return newest

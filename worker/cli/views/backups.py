@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from quorate.backup.marks import MarkState
     from quorate.continuous.changes import Moment
     from quorate.restore.by_hand import RestoreByHand
-    from worker.service.backups.listing import BackupList
+    from worker.service.backups.listing import BackupList, ClusterBackups
     from worker.service.backups.prune import PrunePreview
 
 REMOVING_NOTICE = "removing the backup from the sandbox; if this is interrupted, the sandbox does it by itself"
@@ -60,10 +60,7 @@ def format_list_notes(backup_list: "BackupList", now: datetime) -> Iterator[str]
     if archive_errors := list(backup_list.archived_objects.values()):
         yield f"archived by the store, and left out: {len(archive_errors)}, such as {archive_errors[0]}"
     for cluster, backups in backup_list.clusters.items():
-        for store, reason in backups.unread_stores.items():
-            yield f"{cluster}: the store {store} cannot be read, and may have other backups: {reason}"
-        for gap in backups.gaps:
-            yield f"{cluster}: {gap.describe()}; the daemon delivers this later. The last error: {gap.error}"
+        yield from (f"{cluster}: {each}" for each in format_store_notes(backups))
         if backups.older_count:
             yield f"{cluster}: {backups.older_count} older backups not shown; `--all` shows them"
         if backups.is_from_cache:
@@ -71,6 +68,16 @@ def format_list_notes(backup_list: "BackupList", now: datetime) -> Iterator[str]
             yield f"{cluster}: compared with the store {age} ago; `--fresh` compares again"
         if backups.cache_error:
             yield f"{cluster}: {backups.cache_error}"
+
+
+def format_store_notes(backups: "ClusterBackups") -> Iterator[str]:
+    """Say how the stores of one cluster differ."""
+    for store, reason in backups.unread_stores.items():
+        yield f"the store {store} cannot be read, and may have other backups: {reason}"
+    for gap in backups.gaps:
+        yield f"{gap.describe()}; the daemon delivers this later. The last error: {gap.error}"
+    for store, count in backups.unshown_counts.items():
+        yield f"older backups in {store} that the first store lacks: {count}; `--store {store}` shows them"
 
 
 def format_proof(manifest: "Manifest", marks: "MarkState", now: datetime) -> str:

@@ -156,9 +156,9 @@ def list_stream_activities(wiring: Wiring) -> Activities:
         wiring.prune_activities,
         wiring.verify_activities,
         DamagedBackupActivities(services, wiring.signing_key),
-        SandboxActivities(services),
-        ApiServerActivities(services),
-        SiteProofActivities(services, wiring.bundle_opener, read_kit_settings),
+        SandboxActivities(wiring.recovery_services),  # a proof reads the copy that a restore would read
+        ApiServerActivities(wiring.recovery_services),
+        SiteProofActivities(wiring.recovery_services, wiring.bundle_opener, read_kit_settings),
         ProbeActivities(services, wiring.short_timeout_etcds, ForwardedApis(wiring.short_timeout_apis, wiring.hosts)),
         DecisionActivities(services.journals),
         wiring.record_writer.seal_record,  # these operations write only their outcome

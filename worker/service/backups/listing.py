@@ -41,6 +41,7 @@ class ClusterBackups:
     older_count: int  # of the backups that were left out
     gaps: tuple[StoreGap, ...] = ()
     unread_stores: Mapping[str, str] = field(default_factory=dict)  # by name, why it gave no answer
+    unshown_counts: Mapping[str, int] = field(default_factory=dict)  # by copy, its backups that the first store lacks
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,9 +177,15 @@ def join_cluster_backups(by_store: Mapping[str, ClusterBackups], gaps: Iterable[
         merge_distrust([(each.index, each.distrust_reasons) for each in parts]),
         {m.id for m in manifests},
     )
+    oldest = min(map(age, first.index.manifests)) if first.older_count else (0, 0, 0)
+    unshown_counts = {
+        store: sum(each.id not in shown and age(each) > oldest for each in backups.index.manifests)
+        for store, backups in by_store.items()
+    }
     return replace(
         first,
         index=replace(index, manifests=manifests),
+        unshown_counts={store: count for store, count in unshown_counts.items() if count},
         distrust_reasons={id_: reason for id_, reason in reasons.items() if id_ in shown},
     )
 

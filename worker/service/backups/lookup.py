@@ -9,7 +9,7 @@ from quorate.backup.catalogue import LATEST, BackupIndex, Manifest, find_backup
 from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.backup.marks import MarkState
 from quorate.backup.untrusted_backups import UntrustedBackup, list_untrusted_backups
-from quorate.errors import BadInput
+from quorate.errors import BadInput, QuorateError
 from quorate.text.control_characters import show_on_one_line
 from worker.runtime.wiring import Wiring
 
@@ -77,10 +77,10 @@ def read_backup_index(
     return wiring.read_backup_index(wiring.stores.at(store_settings), store_settings, cluster)
 
 
-def find_holding_store(wiring: Wiring, manifest: Manifest, store: str) -> str:
-    """Name the store for a mark: the one that a person has named, or else the first that has the backup."""
+def list_holding_stores(wiring: Wiring, manifest: Manifest, store: str) -> tuple[list[str], dict[str, QuorateError]]:
+    """Name the store that a person has named, or else all that have the backup. Add the errors of the others."""
     stores = wiring.list_stores(manifest.cluster)
     if store or len(stores) == 1:
-        return store
-    listings, _ = ask_stores(stores, lambda each: wiring.stores.at(each).ls(manifest.manifest_key))
-    return next((name for name, listing in listings.items() if listing), "")
+        return [store], {}
+    listings, errors = ask_stores(stores, lambda each: wiring.stores.at(each).ls(manifest.manifest_key))
+    return [name for name, listing in listings.items() if listing] or [""], errors

@@ -54,7 +54,7 @@ BACKUP_FILTERS: dict[str, Callable[[ListedBackup], object]] = {
 
 @dataclass(frozen=True)
 class StoredBackups:
-    """The backups of one cluster in one store. `store` is "" for the primary store."""
+    """The backups of one cluster in one store. `store` is "" for all that answer."""
 
     cluster: str
     store: str

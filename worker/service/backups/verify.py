@@ -13,7 +13,7 @@ from quorate.continuous.moment_choice import MomentChoice
 from quorate.errors import Corrupt, Failed, Refusal
 from quorate.remote.command import Ticket
 from worker.runtime.wiring import Wiring
-from worker.service.backups.lookup import find_holding_store
+from worker.service.backups.lookup import list_holding_stores
 from worker.service.backups.moment_lookup import find_snapshot_at, open_snapshot_at
 from worker.service.inputs import make_operation_id
 from worker.service.records.record_lookup import record_outcome
@@ -29,7 +29,8 @@ def verify_snapshot(
     fields.update(operation=ticket.operation, cluster=cluster)
     try:
         with record_outcome(wiring, ticket.operation, "sound", fields):
-            audited_store = wiring.open_audited_store(cluster, find_holding_store(wiring, manifest, store), ticket)
+            names, _ = list_holding_stores(wiring, manifest, store)
+            audited_store = wiring.open_audited_store(cluster, names[0], ticket)
             wiring.verify_activities.proved(audited_store, manifest, identities, ticket)
             if problem := wiring.verify_activities.bundle(audited_store, manifest, identities):
                 message = f"{manifest.id} is sound, but its bundle is not: {problem}"

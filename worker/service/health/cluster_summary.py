@@ -44,7 +44,7 @@ class NewestBackup:
 
 @dataclass(frozen=True, slots=True)
 class StoreSummary:
-    """The contents of the cluster's first store."""
+    """The contents of the cluster's stores."""
 
     is_known: bool = False
     newest: NewestBackup | None = None

@@ -1,10 +1,12 @@
-"""Read the state of a change log from its store, within a time limit."""
+"""Read the state of a change log from its stores, within a time limit."""
 
 import time
 from dataclasses import replace
+from functools import partial
 
 from activities.cluster.queries import collect_answers, try_asking
 from activities.continuous.moment_search import find_latest_moment
+from activities.engine.store_group import StoreGroup
 from quorate.cluster.state import ClusterState
 from quorate.continuous.stored_log import StoredLog, summarize_stored_log
 from quorate.errors import NoAnswer
@@ -26,9 +28,11 @@ def read_stored_log(wiring: Wiring, name: str, survey: ClusterState, newest_key:
 
     def list_log() -> StoredLog:
         store = wiring.settings.get_store(name)
-        log = replace(
-            wiring.surveyor.open_change_log(name, cluster, store), store=wiring.stores.open_without_spool(store)
-        )
+        openers = {
+            key: partial(wiring.stores.open_without_spool, each) for key, each in wiring.list_stores(name).items()
+        }
+        stores = StoreGroup(lambda _key: openers, ignores_silent=True)
+        log = replace(wiring.surveyor.open_change_log(name, cluster, store), store=stores)
         index = log.read_index()
         latest = find_latest_moment(log, index, survey.backups.foldable, survey.related())
         summary = summarize_stored_log(index, latest, kept_since=kept_since)

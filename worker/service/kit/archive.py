@@ -72,7 +72,7 @@ def export_kit(wiring: "Wiring", target: Path, now: datetime) -> ExportedKit:
     for name in list_distinct_readers(wiring):
         try:
             signed_tools, unsigned_names = list_kept_tools(wiring, name)
-            contents |= read_tools(wiring.stores.at(wiring.settings.get_store(name)), signed_tools)
+            contents |= read_tools(wiring.joined_stores.at(wiring.settings.get_store(name)), signed_tools)
             findings += [
                 f"{each} is left out: it is incomplete or has no trusted signature" for each in unsigned_names
             ]
@@ -143,7 +143,7 @@ def list_distinct_readers(wiring: "Wiring") -> Iterable[str]:
 
 def list_kept_tools(wiring: "Wiring", cluster: str) -> tuple[list[ToolManifest], list[str]]:
     """Return the signed tools in a cluster's store, and the names of the others. People run them as root."""
-    store = wiring.stores.at(wiring.settings.get_store(cluster))
+    store = wiring.joined_stores.at(wiring.settings.get_store(cluster))
     sizes = list_object_sizes(store, f"{TOOLS_PREFIX}/")
     signed_tools = {each.manifest_key: each for each in read_signed_tools(store, sizes, wiring.find_signers(cluster))}
     unsigned_names = [

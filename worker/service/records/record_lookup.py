@@ -113,7 +113,7 @@ def read_last_outcome(directory: Path) -> dict[str, Any] | None:
 
 def read_stored_record(wiring: "StoreWiring", cluster: str, operation: str) -> OperationRecord | None:
     settings = wiring.settings.get_store(cluster)
-    store, prefix = wiring.stores.at(settings), f"{get_record_directory(cluster, operation)}/"
+    store, prefix = wiring.joined_stores.at(settings), f"{get_record_directory(cluster, operation)}/"
     files = {
         name: join_chunks(store.get(prefix + name), OPERATION_BYTES_MAX, prefix + name, Corrupt).decode(
             errors="replace"

@@ -97,8 +97,8 @@ def find_provenance(wiring: Wiring, record: OperationRecord, plan: Plan | None, 
 
 def read_stored_provenance(wiring: Wiring, cluster: str, name: str) -> SnapshotProvenance:
     settings = wiring.settings.get_store(cluster)
-    store = wiring.stores.at(settings)
-    index = wiring.read_backup_index(store, settings, cluster)
+    store = wiring.joined_stores.at(settings)
+    index = wiring.read_joined_index(settings, cluster)
     manifest = next((each for each in index.manifests if each.id == name), None)
     if manifest is None:
         return SnapshotProvenance(why_not=f"{name} is no longer in {settings.url}: only its record is left")
