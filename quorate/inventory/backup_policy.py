@@ -186,7 +186,7 @@ class Backup(StrictModel):
     store: str
     """It names the store that gets the backups. Other pages call it the first or the primary store."""
     copies: tuple[str, ...] = ()
-    """It names other stores that also get every backup."""
+    """It names other stores that also get every backup and the change log, also while the first store fails."""
     every: Period = 3600.0
     """It is the interval for `schedule: on`. It also says when a backup is late, unless the schedule has times of its
     own. It starts no backup by itself."""
