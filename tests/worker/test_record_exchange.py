@@ -17,7 +17,7 @@ def test_only_files_of_a_record_are_fetched(tmp_path: Path) -> None:
     for name in ("outcome.json", "audit/one.jsonl", "../other", "audit/../../other", f"{tmp_path}/other", ".."):
         store.put(f"demo/operations/restore-1/{name}", iter([b"{}"]), lambda *_: None)
     wiring = Wiring(settings, "test")
-    vars(wiring)["stores"] = MemoryStores(store)  # like S3, it accepts any name
+    vars(wiring)["joined_stores"] = MemoryStores(store)  # like S3, it accepts any name
     exchange = RecordExchange(wiring, OperationsClient(settings, cast("Client", None)))
     home = settings.operations / "restore-1"
     exchange.complete_record(OperationRun("restore-1", "demo", "restore", "ann", "", "", 0.0, "completed"), home)

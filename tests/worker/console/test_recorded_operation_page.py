@@ -111,7 +111,7 @@ def test_store_that_hangs_delays_no_other_operation(console):
             may_answer.wait(120)
             return stores.at(settings)
 
-    console.backend.wiring.stores = HangingStores()
+    console.backend.wiring.joined_stores = HangingStores()
     with ThreadPoolExecutor(12) as pool:
         try:
             searches = pool.map(console.get, [f"/operations/restore-{number}" for number in range(12)])
