@@ -10,6 +10,7 @@ from threading import Event
 from typing import Any
 
 import pytest
+from temporalio.exceptions import ActivityError, ApplicationError
 
 from activities.backup.later_delivery import FORGET_S, HELD_RETRY_S, LaterDelivery
 from activities.backup.undelivered_backups import note_undelivered
@@ -25,7 +26,7 @@ from quorate.cluster.state import ClusterState
 from quorate.continuous.stored_log import StoredLog
 from quorate.converge import Heartbeat
 from quorate.engine.operation_records import RecordFile
-from quorate.errors import Denied, Unreachable
+from quorate.errors import Denied, NearQuota, NoSpace, Unreachable
 from quorate.ports import StoredObject
 from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile
@@ -42,6 +43,7 @@ from worker.service.backups.lookup import find_snapshot, read_marks
 from worker.service.backups.protect import ProtectionChange, change_protection
 from worker.service.health.stored_log import read_stored_log
 from worker.service.records.record_lookup import find_stored_record
+from workflows.backup import get_store_failure
 
 HOUR_S = 3600.0
 
@@ -374,3 +376,14 @@ def test_record_of_an_operation_goes_to_the_second_store_while_the_first_is_froz
     daemon.restart()
     daemon.wiring.unsent_sender.send_now(wiring.settings.get_store("prod"))
     assert daemon.memory["here"].objects[key] == b"{}"
+
+
+def test_full_store_leads_to_the_next_store_but_a_member_near_its_quota_does_not() -> None:
+    error = ActivityError(
+        "", scheduled_event_id=1, started_event_id=2, identity="", activity_type="", activity_id="", retry_state=None
+    )
+    error.__cause__ = ApplicationError("the store is full", type=NoSpace.kind)
+    assert get_store_failure(error).type == NoSpace.kind
+    error.__cause__ = ApplicationError("the snapshot was ended", type=NearQuota.kind)
+    with pytest.raises(ActivityError):
+        get_store_failure(error)
