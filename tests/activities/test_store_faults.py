@@ -86,8 +86,7 @@ def faulty_store(s3_server: lab_s3.S3, tmp_path: Path) -> Iterator[FaultyStore]:
 
 def large() -> FakeCluster:
     cluster = filled_cluster()
-    cluster.sends = lambda _: database.large(MIB)
-    cluster.revision, cluster.history = 100, []
+    cluster.sends = lambda blobs: database.large(blobs, MIB)
     return cluster
 
 
@@ -226,8 +225,8 @@ class TestTwoDaemons:
         )  # the clock of the store
         found: list[BackupResult] = []
 
-        def meanwhile(_: Iterator[bytes]) -> Iterator[bytes]:
-            for number, piece in enumerate(database.large(MIB)):
+        def meanwhile(blobs: Iterator[bytes]) -> Iterator[bytes]:
+            for number, piece in enumerate(database.large(blobs, MIB)):
                 if number == AMIDST:
                     found.append(second.carry_out())
                 yield piece
@@ -244,7 +243,7 @@ class TestTwoDaemons:
             "degraded",
         }
         assert faulty_store.list_open_uploads() == []
-        cluster.sends = lambda _: database.large(MIB)
+        cluster.sends = lambda blobs: database.large(blobs, MIB)
         faulty_store.assert_next_backup_succeeds(before=2)
 
 

@@ -544,7 +544,8 @@ def test_refused_login_names_white_space_around_password(tmp_path: Path) -> None
 
 
 def fill(etcd: EtcdClient) -> None:
-    for number in range(100):
+    """Write until etcd refuses. It notices the size of its file only with a commit, every 100 ms."""
+    for number in range(2000):
         etcd.put(f"key-{number}", b"x" * (100 << 10))
 
 

@@ -37,6 +37,7 @@ def listed(s3_cluster: ClusterWithBucket) -> set[str]:
 def test_s3_refusal_caused_by_wrong_clock_names_the_clock(
     s3_cluster: ClusterWithBucket, off_s: int, way: str
 ) -> None:
+    s3_cluster.policy(copies=[])  # another store would take the backup
     first = s3_cluster.backup()
     again(s3_cluster, off_s)
     failed = s3_cluster.json("backup", "demo", exit_code=10)

@@ -139,9 +139,9 @@ def of_revisions(first: int, last: int, value: bytes = b"value", per_leaf: int =
     return snapshot(database(leaves or [[]], compacted))
 
 
-def large(size_mib: int) -> Iterator[bytes]:
-    """The blobs of a snapshot of that size, a multiple of 8: revisions 2 to 100, then free pages."""
-    start = database([[(key(revision), b"value") for revision in range(2, 101)]])
+def large(sent: Iterator[bytes], size_mib: int) -> Iterator[bytes]:
+    """The blobs of a snapshot with so many MiB of free pages more, a multiple of 8."""
+    start = b"".join(sent)[:-32]
     root = meta_of(start).root
     pages = len(start) // PAGE + size_mib * (1 << 20) // PAGE
     whole = meta(0, root, pages, 9) + meta(1, root, pages, 8) + start[2 * PAGE :]

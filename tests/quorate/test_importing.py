@@ -63,7 +63,7 @@ def test_import_of_sound_snapshot_creates_degraded_backup_with_actor(
     assert output["snapshot"].startswith("demo/20261120T080000Z-")
     assert "imported by ada" in output["findings"][0]
     shown = cli.json("snapshots", "show", output["snapshot"])[1]
-    assert (shown["cluster_id"], shown["source"]["name"], shown["keys"]) == ("abc123", "imported", {})
+    assert (shown["cluster_id"], shown["source"]["name"], shown["keys"]["/registry/"]) == ("abc123", "imported", 40)
     assert shown["content"]["records"] > 0
     assert cli.json("snapshots", "verify", output["snapshot"])[0] == 0
     out = cli.root / "again.db"

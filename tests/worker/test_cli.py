@@ -372,7 +372,7 @@ class TestCommandsWithoutDaemon:
         (cli.root / "store").rename(cli.root / "second")
         text = cli.config.read_text().replace("backup: {store: here}", "backup: {store: here, copies: [second]}")
         cli.config.write_text(text.replace("stores:\n", f"stores:\n  second: {{directory: {cli.root}/second}}\n"))
-        assert cli.json("snapshots", "ls", "demo")[1]["snapshots"] == []
+        assert cli.json("snapshots", "ls", "demo", "--store", "here")[1]["snapshots"] == []
         assert cli.json("snapshots", "ls", "demo", "--store", "second")[1]["snapshots"][0]["snapshot"] == kept
         code, output = cli.json("plan", "restore", "demo", "--store", "second")
         assert (code, output["snapshot"]) == (4, kept)

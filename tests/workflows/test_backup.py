@@ -740,8 +740,7 @@ def grown_mib(size_mib: int) -> int:
 def measure(size_mib: int) -> None:
     """A whole backup with a made-up database of that size, into a directory."""
     cluster = filled_cluster()
-    cluster.sends = lambda _: database.large(size_mib)
-    cluster.revision, cluster.history = 100, []
+    cluster.sends = lambda blobs: database.large(blobs, size_mib)
     with TemporaryDirectory() as folder:
         backup_run = BackupRun(cluster, DirectoryStore(folder))
         before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss

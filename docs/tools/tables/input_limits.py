@@ -9,7 +9,7 @@ from activities.cluster.bundle_reader import BUNDLE_BYTES_MAX
 from activities.continuous.change_log import SEGMENT_BYTES_MAX
 from docs.tools.tables.markdown import REFERENCE, format_table
 from quorate.backup import bundle, catalogue
-from quorate.database import bbolt, page_reader, wal
+from quorate.database import bbolt, page_reader, record_table, wal
 from quorate.engine import operation, operation_records, record_files
 from quorate.kubernetes import stored_objects
 from quorate.remote.command import OUTPUT_BYTES_MAX, STREAM_BYTES_MAX
@@ -66,6 +66,11 @@ FILES = (
             f"{page_reader.LEVELS_MAX} levels of pages; one compression"
         ),
         "The file is refused.",
+    ),
+    (
+        "The records of a snapshot, with those on its free pages",
+        f"{record_table.ROWS_MAX:,}",
+        "The backup is stored without the number of its keys, and is `degraded`.",
     ),
     (
         "The zip file of a snapshot or a kit",
