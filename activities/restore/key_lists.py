@@ -156,8 +156,10 @@ class KeyListActivities:
     def _keys(self, etcd: EtcdClient, revision: int, tick: Heartbeat) -> list[KeyRecord]:
         limit_s = self.services.links.extend_wait(LIST_S, SURVEY_ROUND_TRIPS)
         found, limit = list[KeyRecord](), self.services.clock.monotonic() + limit_s
+        if (keys := etcd.count("", revision)) > KEYS_MAX:
+            raise Failed(f"more than {KEYS_MAX} keys are not listed")
         # Before 3.7, etcd loads the values of a whole page, although it sends only the keys.
-        page_keys = choose_page_keys(etcd.count("", revision), etcd.look().db_in_use_bytes)
+        page_keys = choose_page_keys(keys, etcd.look().db_in_use_bytes)
         began = get_attempt().read_clock()
         for page in etcd.key_pages(revision, page_keys):
             found += page

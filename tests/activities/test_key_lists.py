@@ -149,7 +149,9 @@ def test_restore_continues_when_key_list_cannot_be_stored(monkeypatch: pytest.Mo
 
 def test_key_list_is_skipped_for_too_many_keys(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(activities.restore.key_lists, "KEYS_MAX", 10)
-    assert KeyListRun().keep() == {"unlisted": "more than 10 keys are not listed"}
+    key_list_run = KeyListRun()
+    assert key_list_run.keep() == {"unlisted": "more than 10 keys are not listed"}
+    assert not [each for each in key_list_run.beats if "keys listed" in each]
 
 
 @pytest.mark.parametrize(("listed_revision", "gone"), [(0, 3), (41, 3), (10**9 + 41, 0)])
