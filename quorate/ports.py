@@ -559,8 +559,8 @@ class ApiServerClient(Protocol):
     def write_lease(self, name: str, holder: str) -> None:
         """Create or renew a Lease in kube-system. Every webhook and etcd must let this write through."""
 
-    def nodes(self) -> tuple[KubeNode, ...]:
-        """Return every registered node."""
+    def nodes(self, *, cached: bool = False) -> tuple[KubeNode, ...]:
+        """Return every registered node. The server's cache spares etcd, but it may lack the newest changes."""
 
     def mark_node(self, name: str, labels: Mapping[str, str], taints: tuple[str, ...], cri_socket: str = "") -> None:
         """Set these labels on a Node, and add those of the taints that it lacks."""
@@ -587,7 +587,10 @@ class ApiServerClient(Protocol):
         """List the permissions for kubeadm's ClusterConfiguration that its user lacks."""
 
     def read_secret(self) -> None:
-        """Let the server decrypt one Secret, if the cluster has any; Unreachable if it cannot."""
+        """Let the server decrypt one Secret, if the cluster has any; Unreachable if it cannot.
+
+        etcd counts the keys of all Secrets for this. The server's cache cannot serve it, because that is decrypted.
+        """
 
     def unreadable_secrets(self) -> str:
         """Return the server's reason why some Secret cannot be decrypted; "" if all can."""

@@ -158,8 +158,8 @@ class KubeApi:
         lease["spec"] = spec
         self._call("PUT" if there else "POST", f"{LEASES}/{name}" if there else LEASES, lease)
 
-    def nodes(self) -> tuple[KubeNode, ...]:
-        listed = (self._call("GET", NODES) or {}).get("items", [])
+    def nodes(self, *, cached: bool = False) -> tuple[KubeNode, ...]:
+        listed = (self._call("GET", f"{NODES}?resourceVersion=0" if cached else NODES) or {}).get("items", [])
         return tuple(
             KubeNode(
                 each["metadata"]["name"],

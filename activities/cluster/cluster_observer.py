@@ -141,7 +141,7 @@ class ClusterObserver:
         images = kubernetes_observations.find_running_images(states)
         readers: dict[str, Callable[[ApiServerClient], Look]] = {
             "the list of Nodes": lambda api: kubernetes_observations.observe_node_marks(
-                settings, api.nodes(), earlier or ()
+                settings, api.nodes(cached=True), earlier or ()
             ),
             "kubeadm's record": lambda api: observe_kubeadm_record(api, images, seen_before=recorded),
         }

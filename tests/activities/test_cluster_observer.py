@@ -1,9 +1,12 @@
-"""The state of an API server, by its answers to /readyz and to the read of a Secret."""
+"""The state of an API server, by its answers to /readyz and to the read of a Secret, and the list of Nodes."""
 
 from dataclasses import dataclass
+from io import BytesIO
 
 import pytest
+import urllib3
 
+from activities.adapters.kube_api import KubeApi
 from activities.cluster.cluster_observer import check_api_server
 from quorate.comparison.observations import NO_SECRETS, NOT_READY, SERVING, STARTING
 from quorate.errors import Forbidden, QuorateError, Unreachable
@@ -49,3 +52,18 @@ def test_only_a_server_that_may_become_ready_is_starting(
 def test_time_out_shows_no_state() -> None:
     with pytest.raises(Unreachable):
         check_api_server(AnsweringServer(Unreachable("slow", late=True), None))
+
+
+def test_only_a_cached_list_of_nodes_accepts_any_resource_version(monkeypatch: pytest.MonkeyPatch) -> None:
+    pool, urls = urllib3.PoolManager(), []
+
+    def answer(_method: str, url: str, **_: object) -> urllib3.HTTPResponse:
+        urls.append(url)
+        return urllib3.HTTPResponse(
+            BytesIO(b'{"items": [{"metadata": {"name": "a"}}]}'), status=200, preload_content=False
+        )
+
+    monkeypatch.setattr(pool, "request", answer)
+    api = KubeApi("api", pool, "")
+    assert [each.name for each in (*api.nodes(cached=True), *api.nodes())] == ["a", "a"]
+    assert urls == ["/api/v1/nodes?resourceVersion=0", "/api/v1/nodes"]

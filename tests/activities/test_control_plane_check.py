@@ -186,7 +186,7 @@ class Starting(FakeApiServer):
         self.permit("read")
         return super().lease(name)
 
-    def nodes(self) -> tuple[KubeNode, ...]:
+    def nodes(self, *, cached: bool = False) -> tuple[KubeNode, ...]:
         self.permit("nodes")
         return super().nodes()
 

@@ -36,7 +36,7 @@ class RestoredApiServer(FakeApiServer):
     may_write: bool = True
     marked: dict[str, tuple[Mapping[str, str], tuple[str, ...]]] = field(default_factory=dict)
 
-    def nodes(self) -> tuple[KubeNode, ...]:
+    def nodes(self, *, cached: bool = False) -> tuple[KubeNode, ...]:
         return self.registered
 
     def mark_node(self, name: str, labels: Mapping[str, str], taints: tuple[str, ...], _cri_socket: str) -> None:

@@ -33,7 +33,7 @@ class FakeApiServer:
         self.revision += 1
         self.leases[name] = ControllerLease(holder, self.revision)
 
-    def nodes(self) -> tuple[KubeNode, ...]:
+    def nodes(self, *, cached: bool = False) -> tuple[KubeNode, ...]:
         return (KubeNode("a", ("10.0.0.1",)), KubeNode("other-name", ("10.0.0.2",)), KubeNode("w1", ("10.0.9.1",)))
 
     def lease(self, name: str) -> ControllerLease | None:
