@@ -12,6 +12,7 @@ from quorate.continuous.backup_triggers import (
     FUTILE_EVERY_S,
     NEW_KEY,
     NO_BACKUP,
+    UNKNOWN_KEY,
     ChainBase,
     find_backup_reason,
     name_secret_key,
@@ -116,7 +117,9 @@ class BackupKeeper:
         reason = find_backup_reason(
             self.base.backup, self.setup, backup_auth=self.auth, log_bytes=log_bytes, now=recorder.clock.time()
         )
-        return reason or (NEW_KEY if self.new_secret_keys else "")
+        if reason or not self.new_secret_keys:
+            return reason
+        return NEW_KEY if self.secret_keys else UNKNOWN_KEY  # a large member is not asked for the key in use
 
     def _is_backup_due(self) -> bool:
         clock, suspect = self.recorder.clock, self.survey.suspect

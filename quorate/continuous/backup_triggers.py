@@ -14,6 +14,7 @@ OUTGROWN_EVERY_S = 15 * 60.0
 FUTILE_EVERY_S = 24 * 3600.0  # while backups succeed and do not count
 ENVELOPE_HEAD_BYTES = 512
 NEW_KEY = "the cluster uses a new encryption key or token"
+UNKNOWN_KEY = "the chain has its first encryption key or token, and the last backup may lack it"
 NO_BACKUP = "the chain has no full backup"
 
 

@@ -19,7 +19,7 @@ from activities.adapters.local.local_secrets import LocalSecrets
 from activities.continuous import backup_keeper, follower, member_watch, outbox
 from activities.continuous.spool import Spool
 from quorate.continuous import continuation
-from quorate.continuous.backup_triggers import NEW_KEY, NO_BACKUP
+from quorate.continuous.backup_triggers import NEW_KEY, NO_BACKUP, UNKNOWN_KEY
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.ports import KeySigner
@@ -664,6 +664,18 @@ def test_only_a_new_encryption_key_starts_a_backup(followed, writer):
         writer.write({b"/registry/secrets/a/b": b"k8s:enc:aescbc:v1:new:data"})
         wait_until(lambda: len(followed.state.secret_keys) == 2)
     assert followed.backup_reasons == [NO_BACKUP, NEW_KEY]
+
+
+def test_large_member_needs_one_backup_for_its_first_key_and_none_after_a_restart(followed, writer, monkeypatch):
+    monkeypatch.setattr("activities.adapters.etcd.watch.SMALL_DATABASE_BYTES", 0)
+    secret = {b"/registry/secrets/a/a": b"k8s:enc:aescbc:v1:old:data"}
+    writer.write(secret)
+    for _ in range(2):
+        with followed.follow():
+            followed.wait_for_backup()
+            followed.wait_until_stored(writer.write(secret))
+            wait_until(lambda: followed.state.secret_keys and not followed.state.new_secret_keys, 60)
+    assert followed.backup_reasons == [NO_BACKUP, UNKNOWN_KEY]
 
 
 def test_lease_id_that_is_used_again_gets_its_new_time(followed, writer):
