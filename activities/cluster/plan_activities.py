@@ -92,7 +92,7 @@ class PlanActivities:
 
     def plan(self, runbook: Runbook, request: OperationRequest[Any]) -> Plan:
         """Make the plan of a runbook that changes nodes."""
-        plan = self._make_plan(runbook, request)
+        plan = replace(self._make_plan(runbook, request), is_automatic=is_automatic(request.actor))
         return add_untried_gate(plan, request, self.list_tried) if UNTRIED_GATE in runbook.gates else plan
 
     def _make_plan(self, runbook: Runbook, request: OperationRequest[Any]) -> Plan:

@@ -18,12 +18,15 @@ SCAN_PURPOSES = {
     "members.compare": COMPARE_MEMBERS,
     "members.compact": "to compact",
     "members.defragment": "to defragment",
+    "members.disarm": "to list keys near the quota",
     "undelete.create": "to list objects",
     "exact.write": LIST_KEYS,
     "fence.write": LIST_KEYS,
     "prefix.write": LIST_KEYS,
     "revert.write": LIST_KEYS,
 }
+# In an automatic operation, these steps scan only where nobody notices it.
+OPTIONAL_SCANS = frozenset({"members.agree", "members.compare", "members.disarm"})
 FEW_KEYS = 1000
 UNCOMPARED = "not compared, because that needs a scan of a large database"
 
@@ -46,9 +49,10 @@ def is_listing_unnoticed(prefix: bytes, backups: Iterable[Manifest]) -> bool:
     return sum(overlapping) <= FEW_KEYS
 
 
-def describe_scans(steps: Iterable[Step]) -> tuple[str, ...]:
+def describe_scans(steps: Iterable[Step], *, is_automatic: bool = False) -> tuple[str, ...]:
     """Say in one line why these steps make members scan; nothing if they do not."""
-    return describe_purposes(SCAN_PURPOSES[each.verb] for each in steps if each.verb in SCAN_PURPOSES)
+    verbs = (each.verb for each in steps if not (is_automatic and each.verb in OPTIONAL_SCANS))
+    return describe_purposes(SCAN_PURPOSES[verb] for verb in verbs if verb in SCAN_PURPOSES)
 
 
 def describe_purposes(repeated: Iterable[str]) -> tuple[str, ...]:

@@ -97,6 +97,7 @@ class Plan:
     surveyed_at: float = 0.0
     listed_revision: int = 0  # at which the step `list` has saved the key names; 0 if unknown
     estimate: TimeEstimate | None = None  # without one, the times of the steps are guesses
+    is_automatic: bool = False  # a remedy or a schedule has asked, so the steps leave out the scans that they can
 
     def get_expected_s(self, step: Step) -> float:
         return self.estimate.step_s.get(step.key, step.expected_s) if self.estimate else step.expected_s

@@ -18,6 +18,15 @@ def test_operation_without_a_scan_names_none(name: str) -> None:
     assert describe_scans(get_runbook(name).steps) == ()
 
 
+def test_automatic_operation_names_only_the_scans_that_it_makes() -> None:
+    steps = get_runbook("maintain").steps
+    assert "to list keys near the quota and to compare their data" in describe_scans(steps)[0]
+    assert describe_scans(steps, is_automatic=True) == (
+        "members scan to compact and to defragment; requests may wait meanwhile",
+    )
+    assert describe_scans(get_runbook("replace-member").steps, is_automatic=True) == ()
+
+
 def test_only_a_prefix_with_few_keys_in_the_newest_backup_is_listed_on_a_member() -> None:
     run = BackupRun()
     run.carry_out()

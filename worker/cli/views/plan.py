@@ -20,7 +20,8 @@ def render_plan(plan: Plan, style: ViewStyle) -> str:
     """Render the plan as its requester saw it."""
     plan = show_line_breaks(plan)
     if style.is_verbose:
-        scans = (f"{style.paint('load', 'yellow')} {each}" for each in describe_scans(plan.chosen.steps))
+        load = describe_scans(plan.chosen.steps, is_automatic=plan.is_automatic)
+        scans = (f"{style.paint('load', 'yellow')} {each}" for each in load)
         parts = [render_plan_details(plan, style), *scans, *format_other_way(describe_other_way(plan), style, "")]
         return "\n\n".join((*parts, *format_refusals(plan, style.paint)))
     summary = summarize_plan(plan, time.time())

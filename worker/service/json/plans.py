@@ -60,7 +60,7 @@ def plan_json(plan: Plan, format_advice: AdviceFormat) -> dict[str, Any]:
             for step in chosen.steps
         ],
         "losses": list(plan.losses),
-        "scans": list(describe_scans(chosen.steps)),
+        "scans": list(describe_scans(chosen.steps, is_automatic=plan.is_automatic)),
         "ways": [
             {"id": way.id, "what": way.what, "loses": way.loses, "command": format_advice(way.advice)}
             for way in plan.ways

@@ -180,7 +180,7 @@ def list_action_facts(plan: Plan) -> Iterator[PlanFact]:
             yield PlanFact("renews", [f"{len(renewals)} certificates, with their keys{also}"])
     yield PlanFact({"undelete": "how", "lay": "by hand"}.get(chosen.runbook, "changes"), plan.changes)
     yield PlanFact("quorum", plan.quorum)
-    yield PlanFact("load", describe_scans(chosen.steps))
+    yield PlanFact("load", describe_scans(chosen.steps, is_automatic=plan.is_automatic))
 
 
 def is_among_losses(plan: Plan, remark: str) -> bool:
