@@ -6,14 +6,16 @@ from dataclasses import dataclass, replace
 from temporalio import activity
 
 from activities.attempt import AttemptThreads
+from activities.continuous.change_log import open_change_log
 from activities.continuous.compaction_wait import ReadFollowerState, read_no_follower, wait_for_log
 from activities.rolling.member_drain import drain_member, end_drain
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices, find_leader
+from quorate.backup.catalogue import age
 from quorate.converge import Receipt
 from quorate.engine.member_scans import UNCOMPARED, is_scan_unnoticed
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import Compaction, Defragmentation, MemberChange, QuotaState
-from quorate.errors import CommandFailed, DidNotConverge, Failed, NoSpace, Unreachable
+from quorate.errors import CommandFailed, DidNotConverge, Failed, NoSpace, QuorateError, Unreachable
 from quorate.etcd.compaction import KEPT_S, choose_compaction
 from quorate.etcd.consistency_checks import find_hash_mismatch
 from quorate.etcd.defragmentation import (
@@ -30,7 +32,7 @@ from quorate.etcd.defragmentation import (
 from quorate.etcd.heartbeats import KUBERNETES_KEY
 from quorate.etcd.members import EtcdStatus
 from quorate.etcd.readiness import SETTLED_S, MemberReading, get_statuses
-from quorate.etcd.space_usage import describe_largest_kinds, sample_keys
+from quorate.etcd.space_usage import describe_largest_kinds, describe_largest_prefixes, sample_keys
 from quorate.node.data.free_space import format_mib
 from quorate.node.facts.probe import Probe
 from quorate.ports import RevisionSamples
@@ -190,9 +192,25 @@ def get_quotas(readings: dict[str, MemberReading]) -> dict[str, int]:
 
 def describe_contents(cluster: RollingCluster, readings: dict[str, MemberReading], name: str) -> str:
     """Say how much of its quota a member uses for data, and for which keys."""
+    status = get_statuses(readings)[name]
+    used, quota = format_mib(status.db_bytes), format_mib(readings[name].quota_bytes)
+    usage = f"{name} uses {used} of its quota of {quota} for data that is not deleted"
+    if is_automatic(cluster.task.actor) and not is_scan_unnoticed([status]):
+        return f"{usage}: {describe_backup_keys(cluster, status.cluster_id)}"
     with cluster.member(name) as etcd:
         samples = sample_keys(etcd.key_pages(etcd.linearizable_revision()))
         sizes = {key: len(etcd.get(key) or b"") for each in samples.values() for key in each.names}
-    used, quota = format_mib(get_statuses(readings)[name].db_bytes), format_mib(readings[name].quota_bytes)
-    largest = describe_largest_kinds(samples, sizes)
-    return f"{name} uses {used} of its quota of {quota} for data that is not deleted: {largest}"
+    return f"{usage}: {describe_largest_kinds(samples, sizes)}"
+
+
+def describe_backup_keys(cluster: RollingCluster, cluster_id: str) -> str:
+    """Say which prefixes have most keys in the newest backup. A store that fails does not fail the step."""
+    task = cluster.task
+    if task.store:
+        with suppress(QuorateError):
+            backups = open_change_log(cluster.services, task.store, task.cluster, (), cluster.ticket).read_backups()
+            counted = (each for each in backups if each.live and each.cluster_id == cluster_id)
+            if newest := max(counted, key=age, default=None):
+                largest = describe_largest_prefixes({prefix: each.keys for prefix, each in newest.live.items()})
+                return f"the backup {newest.id} has {largest}"
+    return "its keys were not listed, because that needs a scan of a large database"

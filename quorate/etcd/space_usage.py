@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
+from quorate.database.content_digest import OTHER_PREFIXES
 from quorate.etcd.key_differences import KeyRecord, get_resource_kind
 from quorate.etcd.tunable_flags import QUOTA_FLAG, format_quota_assignment
 
@@ -58,3 +59,11 @@ def describe_largest_kinds(samples: Mapping[str, KeySample], sizes: Mapping[str,
     }
     largest = sorted(totals, key=lambda kind: (-totals[kind], kind))[:KINDS_NAMED]
     return ", ".join(f"{kind} about {totals[kind] >> 20} MiB in {samples[kind].keys} keys" for kind in largest)
+
+
+def describe_largest_prefixes(counts: Mapping[str, int]) -> str:
+    """Name the prefixes that have most keys."""
+    largest = sorted(counts.keys() - {OTHER_PREFIXES}, key=lambda prefix: (-counts[prefix], prefix))[:KINDS_NAMED]
+    return ", ".join(
+        f"{counts[prefix]} keys " + (f"under {prefix}/" if prefix else "without a prefix") for prefix in largest
+    )

@@ -28,6 +28,8 @@ from quorate.runbooks.maintain import MAINTAIN_STEPS, RUNBOOK, plan_maintain
 from tests.fakes.disks import FakeDisks
 from tests.fakes.etcd import CLUSTER, FakeCluster
 from tests.fakes.machine import FakeHosts, Machine, Unit
+from tests.fakes.store import MemoryStore, MemoryStores
+from tests.support.backup_steps import BackupRun
 from tests.support.clock import ManualClock
 from tests.support.demo_cluster import etcd_status
 from tests.support.demo_plans import plan
@@ -205,8 +207,8 @@ class TestHashes:
         etcds = FakeCluster(hashing=lambda found: hashed.append(found) or found, revision=50)
         planning = replace(world.planning, surveyor=SimpleNamespace(survey=lambda *_: survey(world), etcds=etcds))
         plan = planning.make_activity(RUNBOOK, SimpleNamespace(take_plan=lambda _: None))
-        ActivityEnvironment().run(plan, replace(world.request("maintain", overrides=()), actor=actor))
-        assert len(hashed) == scans
+        made = ActivityEnvironment().run(plan, replace(world.request("maintain", overrides=()), actor=actor))
+        assert (len(hashed), made.is_automatic) == (scans, not scans)
 
     def test_under_nospace_no_hash_delays_the_first_write(self, world: OperationsOnFakes) -> None:
         hashed = []
@@ -249,13 +251,18 @@ class Bench:
     disks: Any = field(default_factory=FakeDisks)
     hosts: FakeHosts = field(default_factory=lambda: FakeHosts({name: healthy_machine(name) for name in "abc"}))
     samples: MemorySamples = field(default_factory=MemorySamples)
+    store: MemoryStore = field(default_factory=MemoryStore)
     etcds: EtcdClients | None = None  # real members in the place of `cluster`
     targets: dict[str, EtcdTarget] = field(default_factory=dict)
 
     @property
     def activities(self) -> MaintenanceActivities:
         services = memory_services(
-            lambda _: self.notes, hosts=self.hosts, etcds=self.etcds or self.cluster, clock=self.clock
+            lambda _: self.notes,
+            hosts=self.hosts,
+            etcds=self.etcds or self.cluster,
+            clock=self.clock,
+            stores=MemoryStores(self.store),
         )
         return MaintenanceActivities(RollingServices(services, self.disks, None), self.samples)  # type: ignore[arg-type]
 
@@ -421,6 +428,18 @@ class TestAlarm:
         )
         assert bench.run("disarm")[fact].startswith(text)
         assert bench.cluster.alarms == alarms
+
+    @pytest.mark.parametrize("actor", ["remedy:nospace", "schedule"])
+    def test_automatic_maintenance_takes_the_keys_from_the_newest_backup(self, actor: str) -> None:
+        bench = Bench()
+        bench.cluster.add("/registry/events/shop/one", b"v")
+        assert "its keys were not listed" in bench.run("disarm", actor)["tight"]
+        backup = BackupRun(bench.cluster, bench.store, name=bench.plan.chosen.cluster)
+        backup.carry_out()
+        bench.cluster.add("/registry/events/shop/two", b"v")
+        assert bench.run("disarm", actor)["tight"].endswith(
+            f"{backup.manifest().id} has 1 keys under /registry/events/"
+        )
 
     def test_without_the_alarm_a_file_that_stays_full_is_only_reported(self) -> None:
         bench = Bench()
