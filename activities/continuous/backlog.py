@@ -18,7 +18,7 @@ from quorate.continuous.fold_index import KEY_BUCKET
 from quorate.continuous.watch import WatchAnswer, WatchedMember
 from quorate.database.records import decode_key_value, decode_record_name, encode_record_name
 from quorate.database.tree_reader import TreeReader
-from quorate.errors import NearQuota, NoSpace, Unreachable
+from quorate.errors import Unreachable
 
 SHORT_BACKLOG = 1000  # revisions that etcd delivers in one pass
 LONG_BACKLOG = 5000
@@ -63,23 +63,21 @@ class Backlog:
 async def open_backlog(member: WatchedMember, directory: Path) -> AsyncIterator[Backlog]:
     """Fetch the snapshot in a thread. After a cancellation, that thread stops and its file is closed.
 
-    NoSpace if the directory or the member's quota has no room for it. The follower then goes on without a snapshot.
+    NoSpace if the directory has no room for it, and NearQuota if the member has none.
     """
     opened, is_left = ExitStack(), Event()
-
-    def read_chunks() -> Iterator[bytes]:
-        try:
-            for chunk in member.read_snapshot():
-                if is_left.is_set():
-                    raise Unreachable("the follower has left the member")
-                yield chunk
-        except NearQuota as error:
-            raise NoSpace(str(error), next=error.advice) from error
-
-    copy = open_backup_copy(read_chunks(), directory, lambda _: None)
+    copy = open_backup_copy(read_snapshot(member, is_left), directory, lambda _: None)
     copying = asyncio.create_task(asyncio.to_thread(opened.enter_context, copy))
     try:
         yield Backlog(await asyncio.shield(copying))
     finally:
         is_left.set()
         copying.add_done_callback(lambda _: opened.close())
+
+
+def read_snapshot(member: WatchedMember, is_left: Event) -> Iterator[bytes]:
+    """Read a snapshot in a thread, until the follower leaves the member."""
+    for chunk in member.read_snapshot():
+        if is_left.is_set():
+            raise Unreachable("the follower has left the member")
+        yield chunk

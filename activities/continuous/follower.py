@@ -28,7 +28,7 @@ from quorate.continuous.restored_state import RestoredState
 from quorate.continuous.segment import LogPosition
 from quorate.continuous.watch import ClusterHead, WatchedMember, WatchedMembers
 from quorate.converge import Clock
-from quorate.errors import Denied, NoSpace, QuorateError, Unreachable
+from quorate.errors import Denied, NearQuota, NoSpace, QuorateError, Unreachable
 from quorate.etcd.members import EtcdTarget
 
 NEXT_MEMBER_S = 0.05
@@ -304,7 +304,7 @@ class Follower:
         if behind > LONG_BACKLOG:
             try:
                 await watch.fetch_backlog(last)
-            except (Denied, NoSpace) as error:
+            except (Denied, NearQuota, NoSpace) as error:
                 self.outbox.warn(f"a watch reads {behind} revisions, which slows {watch.target.name} down: {error}")
 
     async def _open_backlog(self, member: WatchedMember, target: EtcdTarget) -> AbstractAsyncContextManager[Backlog]:

@@ -6,7 +6,8 @@ begins with the last revision of the chain, and compares it.
 A compaction at that revision, or at the next one, is no gap yet. But the comparison is then incomplete, and older
 releases of etcd drop the deletions of a compacted revision. So the live keys are compared with the log since the
 last backup, and their number with that backup's count. This needs `identities`; without them, the chain ends. The
-keys come from a snapshot, because a listing would make the member's writes wait.
+keys come from a snapshot, because a listing would make the member's writes wait. Without room for a file, they are
+taken from the stream.
 
 A compaction can also meet a watch while etcd reads older revisions for it, and nothing in the answer shows that. So
 a late answer is recorded only if the revision before it still exists.
@@ -21,16 +22,17 @@ from activities.continuous.backlog import LONG_BACKLOG, Backlog
 from activities.continuous.backup_keeper import BackupKeeper
 from activities.continuous.chain_recorder import ChainRecorder
 from activities.continuous.member_rotation import MemberRotation
+from activities.continuous.streamed_records import add_streamed_records
 from activities.continuous.tasks import run_until_first_ends
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.backup_triggers import name_secret_key
 from quorate.continuous.changes import Change
-from quorate.continuous.continuation import Contradiction, KeyComparison, compare_head
+from quorate.continuous.continuation import Contradiction, KeyComparison, compare_head, judge_compacted_revision
 from quorate.continuous.head_readings import HeadReading
 from quorate.continuous.loop_pace import WatchRounds, align_due_time
 from quorate.continuous.read_pace import ReadPace
 from quorate.continuous.watch import ClusterHead, WatchAnswer, WatchedMember
-from quorate.errors import Corrupt, Denied, NoSpace, QuorateError, Unreachable
+from quorate.errors import Corrupt, Denied, NearQuota, NoAnswer, NoSpace, QuorateError, Unreachable
 from quorate.etcd.members import EtcdTarget
 
 BUSY_READ_S, IDLE_READ_S = 1.0, 2.0
@@ -75,8 +77,12 @@ class MemberWatch:
         if await self.member.has_revision(last):
             return await self._compare_last_revision(last)
         changes = await self._read_changes(last + 1, COMPACTED_WAIT_S)
-        if not changes or not await self._compare_keys(last + 1, changes):
+        if not changes:
             return Contradiction("compacted", f"etcd has compacted revisions after {last} before they were read")
+        if contradiction := judge_compacted_revision(
+            last + 1, keys_match=await self._compare_keys(last + 1, changes)
+        ):
+            return contradiction
         self.recorder.add_revision(last + 1, changes)
         return None
 
@@ -91,8 +97,7 @@ class MemberWatch:
         if self.recorder.is_last_revision(changes):
             return None
         if not is_whole:
-            reason = f"etcd has compacted revision {last}, and the log cannot be shown to have the same keys"
-            return None if await self._compare_keys(last) else Contradiction("compacted", reason)
+            return judge_compacted_revision(last, keys_match=await self._compare_keys(last))
         if not changes:
             self.recorder.silent_watches += 1
             raise Unreachable(f"the watch has not delivered revision {last}")
@@ -125,28 +130,47 @@ class MemberWatch:
                         return dict(answer.revisions[:1]).get(revision, ())
         return ()
 
-    async def _compare_keys(self, revision: int, next_changes: tuple[Change, ...] = ()) -> bool | None:
-        """Tell whether the live keys at a revision are those of backup and log; None if the log cannot tell."""
+    async def _compare_keys(self, revision: int, next_changes: tuple[Change, ...] = ()) -> bool | NoAnswer:
+        """Tell whether the live keys at a revision are those of backup and log, or why they cannot be compared."""
         backup = self.keeper.base.backup
         if not backup or backup.revision != self.recorder.revision:
             await self.keeper.read_base()
             backup = self.keeper.base.backup
         if not backup or "" not in backup.keys:
-            return None
+            return NoAnswer("the chain has no full backup with a count of keys")
         try:
             comparison = await asyncio.to_thread(self._read_log, backup)
-            if not self.backlog:
-                await self.fetch_backlog(revision)
-        except (Corrupt, Denied, NoSpace):  # no identity opens the log, a segment is damaged, or the disk is full
-            return None
-        if not self.backlog:
-            return None
+        except (Corrupt, Denied) as error:  # a segment is damaged, or no identity opens it
+            return NoAnswer(f"the log cannot be read: {error}")
         comparison.add_changes(revision, next_changes)
+        try:
+            is_whole = await self._add_records(comparison, revision)
+        except Denied as error:
+            return NoAnswer(f"{self.target.name} refuses a snapshot, which needs etcd's role root: {error}")
+        except (Corrupt, NearQuota, NoSpace) as error:
+            return NoAnswer(f"the snapshot of {self.target.name} cannot be read: {error}")
+        if not is_whole:
+            return NoAnswer("etcd has compacted further revisions meanwhile")
+        return await asyncio.to_thread(lambda: comparison.is_equal)
+
+    async def _add_records(self, comparison: KeyComparison, revision: int) -> bool:
+        """Add the records of a snapshot. False if a compaction has passed the revision meanwhile.
+
+        A file is the first choice, because it also serves as the backlog.
+        """
+        if not self.backlog:
+            try:
+                await self.fetch_backlog(revision)
+            except NoSpace:
+                await add_streamed_records(comparison, self.member, revision)
+                return await self.member.has_revision(revision)
+        if not self.backlog:
+            return False
         async for answer in self.backlog.read_answers(1):
             for each, records in answer.revisions:
                 if each <= revision:
                     comparison.add_records(each, records)
-        return await asyncio.to_thread(lambda: comparison.is_equal)
+        return True
 
     def _read_log(self, backup: Manifest) -> KeyComparison:
         comparison, end = KeyComparison(backup.revision, backup.keys[""]), self.recorder.sealed

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from quorate.continuous.changes import Change
 from quorate.continuous.follower_state import GapCause
 from quorate.continuous.watch import ClusterHead
+from quorate.errors import NoAnswer
 
 MINORITY_WAIT_S = 20.0
 HASH_GROUPS = 251  # a prime, so that all groups are used
@@ -30,6 +31,14 @@ def compare_head(head: ClusterHead, *, cluster_id: str, revision: int) -> Contra
         reason = f"the cluster is back at revision {head.revision} after {revision}: its data was wiped or replaced"
         return Contradiction("lower-revision", reason)
     return None
+
+
+def judge_compacted_revision(revision: int, *, keys_match: bool | NoAnswer) -> Contradiction | None:
+    """End the chain at a compacted revision, unless the member has the keys of backup and log."""
+    compacted = f"etcd has compacted revision {revision}"
+    if isinstance(keys_match, NoAnswer):
+        return Contradiction("compacted", f"{compacted}, and the keys cannot be compared: {keys_match.reason}")
+    return None if keys_match else Contradiction("compacted", f"{compacted}, and its keys differ from the log's")
 
 
 def choose_new_history(heads: Mapping[str, ClusterHead], *, members: int, waited_s: float) -> str:
@@ -61,25 +70,29 @@ class KeyComparison:
 
     backup_revision: int
     expected_count: int
-    written: dict[bytes, int] = field(default_factory=dict)  # the revision of each key's last put; 0 if deleted
-    recorded: dict[bytes, int] = field(default_factory=dict)  # the same by the cluster, of keys written since
+    written: dict[int, int] = field(default_factory=dict)  # by the key's hash, its last put; 0 if it is deleted
+    recorded: dict[int, int] = field(default_factory=dict)  # the same by the cluster, of keys written since
     # For each record the hash of its key, whose last bit marks a deletion. A set of the keys would fill the memory.
     key_hashes: list["array[int]"] = field(default_factory=lambda: [array("q") for _ in range(HASH_GROUPS)])
 
     def add_changes(self, revision: int, changes: tuple[Change, ...]) -> None:
         for change in changes:
-            self.written[change.key] = 0 if change.is_deletion else revision
+            self.written[hash(change.key)] = 0 if change.is_deletion else revision
             self.expected_count += (change.version == 1) - change.is_deletion
 
     def add_records(self, revision: int, records: tuple[Change, ...]) -> None:
         """Add what the cluster's database has of a revision, after all changes and in the order of revisions."""
         for record in records:
-            key_hash = hash(record.key) & ~1
-            self.key_hashes[key_hash % HASH_GROUPS].append(key_hash | record.is_deletion)
-            if record.is_deletion:
-                self.recorded.pop(record.key, None)
-            elif revision > self.backup_revision or record.key in self.written:
-                self.recorded[record.key] = revision
+            self.add_record(revision, hash(record.key), is_deletion=record.is_deletion)
+
+    def add_record(self, revision: int, key_hash: int, *, is_deletion: bool) -> None:
+        """Add one record, of which only `hash(key)` is known."""
+        even_hash = key_hash & ~1
+        self.key_hashes[even_hash % HASH_GROUPS].append(even_hash | is_deletion)
+        if is_deletion:
+            self.recorded.pop(key_hash, None)
+        elif revision > self.backup_revision or key_hash in self.written:
+            self.recorded[key_hash] = revision
 
     @property
     def is_equal(self) -> bool:

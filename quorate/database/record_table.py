@@ -4,7 +4,7 @@ import struct
 from array import array
 from bisect import bisect
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from hashlib import sha256
 
 from google_crc32c import extend as extend_crc
@@ -114,6 +114,13 @@ class RecordTable:
 
     def count_keys(self, usage: PageUsage) -> KeyCounts | str:
         """Count and hash the keys at the last revision, or say why that is not possible."""
+        read_rows = self.sort_rows(usage)
+        if isinstance(read_rows, str):
+            return read_rows
+        return count_live_keys(read_rows, usage.compaction, list(self._prefixes))
+
+    def sort_rows(self, usage: PageUsage) -> Callable[[int], Iterator[RecordRow]] | str:
+        """Return a reader of the rows in use, as `count_live_keys` takes it, or say why there is none."""
         if (records := len(self._record_prefixes)) > ROWS_MAX:
             return f"the file has {records} records with those on free pages, and the limit is {ROWS_MAX}"
         # A number sorts like the name, and takes less memory than a tuple.
@@ -132,7 +139,7 @@ class RecordTable:
                 spans = [(each >> 16 & 0xFFFFFFFF, each & 0xFFFF) for each in leaves[batch : batch + LEAVES_AT_ONCE]]
                 yield from ROW.iter_unpack(b"".join([rows[ROW.size * at : ROW.size * (at + n)] for at, n in spans]))
 
-        return count_live_keys(read_rows, usage.compaction, list(self._prefixes))
+        return read_rows
 
     def _add_inline_bucket(self, number: int, bucket: bytes) -> None:
         """Add the records of a bucket `key` that is small enough to be stored inside the page of all buckets."""

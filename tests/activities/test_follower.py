@@ -14,14 +14,15 @@ from pathlib import Path
 import grpc
 import pytest
 
-from activities.adapters.etcd.watch import LAST_EVENTS_S, GrpcWatchedMembers
+from activities.adapters.etcd.watch import LAST_EVENTS_S, GrpcWatchedMember, GrpcWatchedMembers
 from activities.adapters.local.local_secrets import LocalSecrets
-from activities.continuous import backup_keeper, follower, member_watch, outbox
+from activities.continuous import backup_keeper, fold_file, follower, member_watch, outbox
 from activities.continuous.spool import Spool
 from quorate.continuous import continuation
 from quorate.continuous.backup_triggers import NEW_KEY, NO_BACKUP, UNKNOWN_KEY
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.moment_choice import MomentChoice
+from quorate.errors import Denied, NearQuota
 from quorate.ports import KeySigner
 from tests.support.etcd_processes import ETCD_CLIENTS, EtcdCluster, EtcdProcess, make_programs, prepare_etcd, run_etcd
 from tests.support.etcd_writer import EtcdWriter, encode_field
@@ -159,6 +160,31 @@ def test_compaction_at_the_end_of_the_log_is_no_gap(
     with followed.follow():
         followed.wait_until_stored(writer.write_keys(2))
     assert_log_is_whole(followed, writer)
+
+
+@pytest.mark.parametrize("refusal", [None, Denied("permission denied"), NearQuota("the quota is near")])
+def test_compacted_end_of_the_log_is_proved_without_a_file_or_the_gap_says_why_not(
+    followed: FollowedCluster, writer: EtcdWriter, monkeypatch: pytest.MonkeyPatch, refusal: Exception | None
+) -> None:
+    def refuse_snapshot(_: object) -> Iterator[bytes]:
+        assert refusal
+        raise refusal
+
+    writer.write({b"/old": b"", b"/kept": b""})
+    before = dict(writer.journal)
+    log_some_writes(followed, writer)
+    writer.compact(writer.write({b"/new": b"", b"/kept": b"changed"}))
+    head = writer.write({b"/old": None})
+    if refusal:
+        monkeypatch.setattr(GrpcWatchedMember, "read_snapshot", refuse_snapshot)
+    else:
+        monkeypatch.setattr(fold_file, "RESERVE_BYTES", 1 << 60)
+    with followed.follow():
+        followed.wait_until_stored(head)
+    if refusal:
+        assert followed.state.gaps[0].reason.endswith(str(refusal))
+    else:
+        assert (followed.state.gaps, before | followed.read_journal()) == ((), writer.journal)
 
 
 @long
