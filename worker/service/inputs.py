@@ -5,7 +5,7 @@ import time
 
 from quorate.errors import BadInput
 from quorate.operation_ids import format_operation_id
-from quorate.text.actor_names import NAME_PLACEHOLDER, is_remedy
+from quorate.text.actor_names import NAME_PLACEHOLDER
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.released_strings import mentions_proof
 
@@ -19,8 +19,6 @@ def get_actor(option: str) -> str:
         raise BadInput(f"--as {show_on_one_line(name)}: a name has no line breaks or control characters")
     if mentions_proof(name):
         raise BadInput(f"--as {name}: give only the name; Quorate adds how it was proved")
-    if is_remedy(name):
-        raise BadInput(f"--as {name}: only the daemon's remedies have such a name")
     if name == NAME_PLACEHOLDER:
         raise BadInput(f"--as {name}: write your own name in place of {name}")
     return name
