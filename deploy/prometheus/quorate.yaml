@@ -348,7 +348,7 @@ groups:
           severity: warning
         annotations:
           summary: "The store {{ $labels.store }} lacks the newest backup of {{ $labels.cluster }}"
-          description: "For 1 hour, the copies of {{ $labels.cluster }} in {{ $labels.store }} have been behind the first store."
+          description: "For 1 hour, the copies of {{ $labels.cluster }} in {{ $labels.store }} have been behind another store."
           runbook: runbooks/alerts/QuorateCopyLagging.md
       - alert: QuorateNoticesWaiting
         expr: >-

@@ -564,6 +564,8 @@ def find_restore_source(
     if survey := seen.restore.moment_survey:
         return None, survey.origin, moments.build_moment_snapshot_ref(survey, request.settings)
     unread = seen.store_error
+    if unread and (copies := request.settings.backup.copies):  # a slow store can use up the time of all
+        unread += f"; to restore from a copy, add {' or '.join(f'--store {each}' for each in copies)}"
     if request.options.moment:
         raise Unreachable(f"the change log cannot be read: {unread}", next=advise("doctor", request.cluster))
     manifest = find_backup(
