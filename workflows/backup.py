@@ -23,6 +23,7 @@ with workflow.unsafe.imports_passed_through():
     )
     from workflows.linear import STEP_ATTEMPTS, LinearOperation
     from workflows.timeouts import describe_failure
+    from workflows.uncancellable import is_abandoned
 
 FAILOVER_PATCH = "a backup goes to any store that works"
 NEXT_STORE_S = 1.0  # a backup is named after its second, and a failed one may have left an object under that name
@@ -73,7 +74,8 @@ class Backup(LinearOperation):
             self.task = replace(self.task, result=result)
             return await self.run_next_step(BackupResult)
         finally:
-            self.task = replace(self.task, request=request)  # the record belongs into the first store
+            if not is_abandoned():
+                self.task = replace(self.task, request=request)  # the record belongs into the first store
 
     async def store_anywhere(self, started_at: float) -> BackupResult:
         """Store the backup in the first store that takes it. Each gets one attempt before any gets more."""
