@@ -473,7 +473,8 @@ class ClusterSurveyor:
     def _read_stores(self, name: str, cluster: Cluster, first: Store) -> tuple[BackupListing, tuple[Lineage, ...]]:
         """Read all stores of the cluster, or only the copy that a request names. Raise if none answers."""
         stores = self.separate_stores.list_stores(name, first) if self.separate_stores else {"": first}
-        answers, errors = ask_stores(stores, lambda each: self._read_store(name, cluster, each))
+        open_store = self.separate_stores.open_alone if self.separate_stores and len(stores) > 1 else self.stores.at
+        answers, errors = ask_stores(stores, lambda each: self._read_store(name, cluster, each, open_store))
         found = list(answers.values())
         index = merge_indexes([each.compared.index for each in found])
         listing = replace(
@@ -485,9 +486,10 @@ class ClusterSurveyor:
         )
         return listing, tuple(dict.fromkeys(link for each in found for link in each.lineages))
 
-    def _read_store(self, name: str, cluster: Cluster, settings: Store) -> StoreContents:
+    def _read_store(
+        self, name: str, cluster: Cluster, settings: Store, open_store: Callable[[Store], ObjectStore]
+    ) -> StoreContents:
         cache = self.open_backup_index(settings, name)
-        open_store = self.separate_stores.open_alone if self.separate_stores else self.stores.at
         if self.within_s and (cached := cache.read_cached_index(self.within_s, MANIFESTS_READ)):
             untrusted = self._find_untrusted(cache, cached.index, cluster)
             if any(each.counts for each in cached.index.sound(untrusted)):

@@ -141,27 +141,27 @@ class Upload:
 
 @dataclass(frozen=True, slots=True)
 class WatchedStore(StoreWrapper):
-    """Raises Unreachable while the store is silent and one of `others` works. The call goes on in its thread."""
+    """Raises Unreachable while the store is silent and another one works. The call goes on in its thread."""
 
     probe: StoreProbe
-    others: tuple[StoreProbe, ...]
+    find_others: Callable[[str], tuple[StoreProbe, ...]]  # by key or prefix; none for a cluster without copies
 
     def put(self, key: str, chunks: Iterable[bytes], tick: Heartbeat) -> StoredObject:
         upload = Upload(iter(chunks))
-        self._refuse_known_silence()
+        self._refuse_known_silence(key)
         try:
             with self.probe.note_transfer():
-                return self._await(lambda: self.store.put(key, upload.pass_chunks(), tick), upload)
+                return self._await(key, lambda: self.store.put(key, upload.pass_chunks(), tick), upload)
         finally:
             upload.is_given_up = True
 
     def get(self, key: str) -> Iterator[bytes]:
-        chunks = self._call(lambda: iter(self.store.get(key)))
+        chunks = self._call(key, lambda: iter(self.store.get(key)))
 
         def pass_chunks() -> Iterator[bytes]:
             while True:
                 with self.probe.note_transfer():
-                    chunk = self._await(partial(next, chunks, None))
+                    chunk = self._await(key, partial(next, chunks, None))
                 if chunk is None:
                     return
                 yield chunk
@@ -169,55 +169,57 @@ class WatchedStore(StoreWrapper):
         return pass_chunks()
 
     def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
-        return self._call(lambda: self.store.ls(prefix, skip=skip))
+        return self._call(prefix, lambda: self.store.ls(prefix, skip=skip))
 
     def list_unfinished_uploads(self, prefix: str) -> tuple[IncompleteUpload, ...]:
-        return self._call(lambda: self.store.list_unfinished_uploads(prefix))
+        return self._call(prefix, lambda: self.store.list_unfinished_uploads(prefix))
 
     def abandon(self, upload: IncompleteUpload) -> None:
-        self._call(lambda: self.store.abandon(upload))
+        self._call(upload.key, lambda: self.store.abandon(upload))
 
     def remove(self, key: str) -> None:
-        self._call(lambda: self.store.remove(key))
+        self._call(key, lambda: self.store.remove(key))
 
     def remove_many(self, keys: Collection[str]) -> None:
-        self._call(lambda: self.store.remove_many(keys))
+        self._call(next(iter(keys), ""), lambda: self.store.remove_many(keys))
 
     def lock(self, key: str, until: datetime, mode: LockMode) -> None:
-        self._call(lambda: self.store.lock(key, until, mode))
+        self._call(key, lambda: self.store.lock(key, until, mode))
 
     def describe_lock(self, key: str) -> str:
-        return self._call(lambda: self.store.describe_lock(key))
+        return self._call(key, lambda: self.store.describe_lock(key))
 
     def list_hidden_keys(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
-        return self._call(lambda: self.store.list_hidden_keys(prefix, skip=skip))
+        return self._call(prefix, lambda: self.store.list_hidden_keys(prefix, skip=skip))
 
     def check(self) -> None:
-        self._call(self.store.check)
+        self._call("", self.store.check)
 
-    def _call(self, work: Callable[[], T]) -> T:
-        self._refuse_known_silence()
-        return self._await(work)
+    def _call(self, key: str, work: Callable[[], T]) -> T:
+        self._refuse_known_silence(key)
+        return self._await(key, work)
 
-    def _refuse_known_silence(self) -> None:
+    def _refuse_known_silence(self, key: str) -> None:
         """Send nothing more to a store that is known to be silent, since each call would leave a thread behind."""
-        while self.probe.is_doubtful:
-            self._raise_if_silent()
-            if all(each.is_refusing or each.describe_silence() for each in self.others):
+        while self.probe.is_doubtful and (others := self.find_others(key)):
+            self._raise_if_silent(others)
+            if all(each.is_refusing or each.describe_silence() for each in others):
                 return
             time.sleep(POLL_S)
 
-    def _await(self, work: Callable[[], T], upload: Upload | None = None) -> T:
+    def _await(self, key: str, work: Callable[[], T], upload: Upload | None = None) -> T:
+        if not (others := self.find_others(key)):
+            return work()
         call, began_at = start_call(work), time.monotonic()
         while not wait([call], POLL_S).done:
             if time.monotonic() - (upload.idle_since if upload else began_at) > IDLE_S:
-                self._raise_if_silent()
+                self._raise_if_silent(others)
         return call.result()
 
-    def _raise_if_silent(self) -> None:
+    def _raise_if_silent(self, others: tuple[StoreProbe, ...]) -> None:
         self.probe.start()
         if silence := self.probe.describe_silence():
-            for each in self.others:
+            for each in others:
                 each.start()
-            if any(each.is_working for each in self.others):
+            if any(each.is_working for each in others):
                 raise Unreachable(silence, late=True)

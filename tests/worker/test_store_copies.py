@@ -1,12 +1,12 @@
 """Every store is a real copy: what one could not take is delivered later, and readers use all that answer."""
 
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from hashlib import sha256
 from pathlib import Path
-from threading import Event
+from threading import Event, Timer
 from typing import Any
 
 import pytest
@@ -32,8 +32,9 @@ from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.change_log import append_log, make_transactions, write_log
 from tests.support.clock import ManualClock
-from tests.support.edited_inventory import format_inventory
+from tests.support.edited_inventory import PROTECTED_CLUSTER, format_inventory, merge_fields
 from tests.support.manifests import BACKUP_TIME, STORED_BYTES, prod_manifest, store_with
+from tests.support.rolling_states import entry
 from tests.support.signing import FOREIGN_KEY
 from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
@@ -46,6 +47,7 @@ from worker.service.records.record_lookup import find_stored_record
 from workflows.backup import get_store_failure
 
 HOUR_S = 3600.0
+SINGLE_CLUSTER = {"backup": {"copies": []}, "members": [entry("d")]}  # it shares the store `here`
 
 
 @dataclass(frozen=True)
@@ -86,13 +88,14 @@ class Daemon:
 
     def restart(self, copies: tuple[str, ...] = ("second",)) -> None:
         stores = {name: {"directory": str(self.folder / name)} for name in self.stores}
-        top = {"state_dir": str(self.folder / "state"), "stores": stores}
+        top: dict[str, Any] = {"state_dir": str(self.folder / "state"), "stores": stores}
         backup = {
             "continuous": True,
             "copies": list(copies),
             "recipients": [self.key.recipient],
             "identities": [self.key.reference],
         }
+        top["clusters"] = {"single": merge_fields(PROTECTED_CLUSTER, SINGLE_CLUSTER)}
         (self.folder / "quorate.yaml").write_text(format_inventory(top, "prod", backup=backup))
         self.wiring = Wiring(load_settings(self.folder / "quorate.yaml"), "daemon")
         self.wiring.stores = replace(self.wiring.stores, open_adapter=lambda each: self.stores[Path(each.url).name])
@@ -309,6 +312,42 @@ class TestReading:
         backup = daemon.add_backup("here")
         daemon.memory["here"].gives_back = answer_slowly
         assert find_snapshot(daemon.wiring, "prod/latest", "", warn=pytest.fail) == backup
+
+    @pytest.mark.parametrize(
+        ("slow", "read"),
+        [
+            ("here", lambda wiring: find_snapshot(wiring, "prod/latest", "here", warn=print)),
+            (
+                "here",
+                lambda wiring: BackupReader(wiring.settings, "here", ReadMode.COMPARE, wiring).read_cluster(
+                    "prod", limit=0
+                ),
+            ),
+            ("second", lambda wiring: wiring.read_joined_index(wiring.settings.get_store("prod", "second"), "prod")),
+            (
+                "second",
+                lambda wiring: wiring.joined_stores.at(wiring.settings.get_store("prod", "second")).ls("prod/"),
+            ),
+            ("here", lambda wiring: wiring.stores.at(wiring.settings.get_store("single")).ls("single/")),
+            ("here", lambda wiring: wiring.joined_stores.at(wiring.settings.get_store("single")).ls("single/")),
+        ],
+        ids=[
+            "lookup",
+            "listing",
+            "index of a restore",
+            "data of a restore",
+            "backup without copies",
+            "restore without copies",
+        ],
+    )
+    def test_slow_store_is_waited_for_if_no_other_can_be_used(
+        self, daemon: Daemon, slow: str, read: Callable[[Wiring], object]
+    ) -> None:
+        daemon.add_backup(slow)
+        daemon.stores[slow].awake.clear()
+        Timer(0.8, daemon.thaw).start()
+        read(daemon.wiring)
+        assert daemon.stores[slow].awake.is_set()
 
     def test_upload_that_freezes_half_way_is_given_up_and_stores_nothing(self, daemon: Daemon) -> None:
         def freeze(_key: str, _size_bytes: int) -> None:

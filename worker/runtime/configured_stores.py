@@ -1,25 +1,33 @@
 """Open the stores of the inventory, with their cache, their time limit and the objects that wait for them."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 from activities.adapters.stores.directory_store import DirectoryStore
 from activities.continuous.spool import SPOOL_FOLDER, StoreWithSpool
-from activities.engine.store_group import OpenStore, StoreGroup
+from activities.engine.store_group import OpenStore, StoreGroup, ask_stores
 from activities.engine.store_watch import StoreProbe, WatchedStore
 from activities.engine.store_wrappers import ANSWER_S, CacheInvalidatingStore, TimeLimitedStore, TrackedStore
 from activities.engine.unsent_objects import StoreWithUnsent, get_unsent_directory, send_objects
 from activities.links import MeasuredLinks
+from quorate.backup.merged_index import describe_unread_store
 from quorate.continuous.segment import LOG_FOLDER
 from quorate.inventory.models import Inventory
 from quorate.inventory.stores import Store
 from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.ports import ObjectStore, StoreCache
+from quorate.text.control_characters import show_on_one_line
 
+T = TypeVar("T")
 UNSENT_RESERVE_BYTES = 128 << 20  # for the audit trail and Temporal, which share the state disk
 PROBE_FOLDER = "probe/"  # beside the backups of a cluster; nothing is ever written there
+
+
+def get_key_cluster(key: str) -> str:
+    return key.removeprefix(LOG_FOLDER).partition("/")[0]
 
 
 @dataclass(slots=True)
@@ -47,13 +55,14 @@ class ConfiguredStores:
     hung_at: dict[str, float] = field(default_factory=dict)  # when a store last gave no answer, by place
     defers_writes: bool = False  # new objects wait in the state directory
     joins_copies: bool = False  # the first store of a cluster stands for all its stores
+    is_only_store: bool = False  # no other store can stand in, so a silent one is not given up
     links: MeasuredLinks = field(default_factory=MeasuredLinks)
     probes: dict[str, tuple[Store, StoreProbe]] = field(default_factory=dict)  # by place
     relations: StoreRelations = field(default_factory=StoreRelations)
 
     def at(self, settings: Store) -> ObjectStore:
         if len(self.list_stores("", settings)) == 1:
-            return self.open_alone(settings)
+            return self._open_one_of(settings, store_count=1)
         return StoreGroup(partial(self._find_stores, settings), self.defers_writes)
 
     def list_stores(self, cluster: str, settings: Store) -> dict[str, Store]:
@@ -66,6 +75,16 @@ class ConfiguredStores:
         if not names:
             return {"": settings}
         return {name: inventory.stores[name] for name in names} | {names[0]: settings}
+
+    def ask_each(
+        self, cluster: str, settings: Store, ask: Callable[[ObjectStore, Store], T], warn: Callable[[str], None]
+    ) -> list[T]:
+        """Ask each store that `settings` stands for, and warn of those that fail. Raise if none answers."""
+        stores = self.list_stores(cluster, settings)
+        answers, errors = ask_stores(stores, lambda each: ask(self._open_one_of(each, len(stores)), each))
+        for name, error in errors.items():
+            warn(f"warning: {show_on_one_line(describe_unread_store(name, str(error)))}")
+        return list(answers.values())
 
     def open_alone(self, settings: Store) -> ObjectStore:
         return StoreWithSpool(self.open_without_spool(settings), self.state / SPOOL_FOLDER)
@@ -85,8 +104,13 @@ class ConfiguredStores:
         return send_objects(unsent, lambda: TrackedStore(self._open_store(settings)))
 
     def _find_stores(self, settings: Store, key: str) -> dict[str, OpenStore]:
-        cluster = key.removeprefix(LOG_FOLDER).partition("/")[0]
-        return {name: partial(self.open_alone, each) for name, each in self.list_stores(cluster, settings).items()}
+        stores = self.list_stores(get_key_cluster(key), settings)
+        return {name: partial(self._open_one_of, each, len(stores)) for name, each in stores.items()}
+
+    def _open_one_of(self, settings: Store, store_count: int) -> ObjectStore:
+        """Open a store. If a reader of all stores has only this one, a person has named it or it has no copy."""
+        is_only_store = self.joins_copies and store_count == 1
+        return (replace(self, is_only_store=True) if is_only_store else self).open_alone(settings)
 
     def _open_store(self, settings: Store) -> ObjectStore:
         store = self._watch_store(self.open_adapter(settings), settings)
@@ -98,6 +122,8 @@ class ConfiguredStores:
 
     def _watch_store(self, store: ObjectStore, settings: Store) -> ObjectStore:
         """Watch a store for which another one can stand in."""
+        if self.is_only_store:
+            return store
         inventory = self.get_inventory()
         probes = {
             inventory.stores[name].place: self._find_probe(inventory.stores[name], cluster)
@@ -106,7 +132,14 @@ class ConfiguredStores:
             for name in names
         }
         own = probes.pop(settings.place, None)
-        return WatchedStore(store, own, tuple(probes.values())) if own and probes else store
+
+        def find_others(key: str) -> tuple[StoreProbe, ...]:
+            if (entry := inventory.clusters.get(get_key_cluster(key))) is None:
+                return tuple(probes.values())
+            places = [inventory.stores[name].place for name in entry.backup.stores]
+            return tuple(probes[each] for each in places if each in probes) if settings.place in places else ()
+
+        return WatchedStore(store, own, find_others) if own and probes else store
 
     def _find_probe(self, settings: Store, cluster: str) -> StoreProbe:
         known = self.probes.get(settings.place)

@@ -73,6 +73,11 @@ class StoreWiring:
         """The stores for all who look for data: the first store of a cluster stands for all that answer."""
         return replace(self.stores, joins_copies=True)
 
+    @property
+    def named_stores(self) -> ConfiguredStores:
+        """The stores for a command that can use only one of them, such as that of `--store`."""
+        return replace(self.stores, is_only_store=True)
+
     @cached_property
     def store_cache(self) -> StoreCache:
         return open_store_cache(self.settings)

@@ -31,12 +31,11 @@ from activities.cluster.tunnels import ForwardedDisks, ForwardedEtcds, forwardin
 from activities.engine.audited import AuditWriter
 from activities.engine.services import DEFAULT_FOLD_DIRECTORY, Services, build_services
 from activities.engine.step_tracker import track_nothing
-from activities.engine.store_group import ask_stores
 from activities.engine.undelivered_files import UndeliveredFiles
 from activities.engine.unsent_objects import UnsentSender
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.mark_signatures import MarkCheck
-from quorate.backup.merged_index import describe_unread_store, merge_indexes
+from quorate.backup.merged_index import merge_indexes
 from quorate.cluster.late_answers import LONGER_LOOK_S
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.restored_state import RestoredState
@@ -45,7 +44,6 @@ from quorate.inventory.stores import Store as StoreSettings
 from quorate.ports import ObjectStore, SecretResolver
 from quorate.remote.command import Node, Ticket, has_proxy_command
 from quorate.restore.untried_distributions import list_tried_distributions
-from quorate.text.control_characters import show_on_one_line
 from worker.runtime.configured_stores import ConfiguredStores
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.runtime.own_outcome import seal_outcome
@@ -177,15 +175,12 @@ class Wiring(StoreWiring):
         self, settings: StoreSettings, cluster: str, warn: Callable[[str], None] = ignore_message
     ) -> BackupIndex:
         """List the backups in all stores that answer, if `settings` is the first store of the cluster."""
-        stores = self.joined_stores.list_stores(cluster, settings)
-        indexes, errors = ask_stores(stores, lambda each: self.read_backup_index(self.stores.at(each), each, cluster))
-        for name, error in errors.items():
-            warn(f"warning: {show_on_one_line(describe_unread_store(name, str(error)))}")
-        return merge_indexes(list(indexes.values()))
+        read_index = partial(self.read_backup_index, cluster=cluster)
+        return merge_indexes(self.joined_stores.ask_each(cluster, settings, read_index, warn))
 
     def choose_stores(self, store: str) -> ConfiguredStores:
         """Choose how a command reads: only the store that it names, or else all that answer."""
-        return self.stores if store else self.joined_stores
+        return self.named_stores if store else self.joined_stores
 
     def list_stores(self, cluster: str) -> dict[str, StoreSettings]:
         entry = self.settings.inventory.clusters.get(cluster)
@@ -655,7 +650,8 @@ class Wiring(StoreWiring):
 
     def open_audited_store(self, cluster: str, store: str, ticket: Ticket) -> ObjectStore:
         """Open a store of the cluster, and record every change to it as an action of this operation."""
-        return self.services.stores.at(self.settings.get_store(cluster, store), ticket)
+        stores = replace(self.services.stores, stores=self.named_stores)
+        return stores.at(self.settings.get_store(cluster, store), ticket)
 
     def record_action(self, ticket: Ticket, place: str, argv: tuple[str, ...], act: Callable[[], T]) -> T:
         """Run and record an action of a command in its own process."""

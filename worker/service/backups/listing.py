@@ -140,7 +140,8 @@ class BackupReader:
         comparison = cache.read_cached_index(last=limit) if self.mode is ReadMode.CACHE else None
         if comparison is None:
             cache.marks = MarkCheck(lambda: self.wiring.find_signers(cluster))
-            index = cache.compare_with_store(self.wiring.stores.at(self.settings.get_store(cluster, store)))
+            stores = self.wiring.named_stores if self.store else self.wiring.stores
+            index = cache.compare_with_store(stores.at(self.settings.get_store(cluster, store)))
             older_count = max(0, len(index.manifests) - limit) if limit else 0
             comparison = ComparedIndex(replace(index, manifests=index.manifests[older_count:]), 0.0, older_count)
         trust = self.settings.get_cluster(cluster).trust

@@ -74,7 +74,7 @@ def read_backup_index(
     store_settings = wiring.settings.get_store(cluster, store)
     if not store:
         return wiring.read_joined_index(store_settings, cluster, warn)
-    return wiring.read_backup_index(wiring.stores.at(store_settings), store_settings, cluster)
+    return wiring.read_backup_index(wiring.named_stores.at(store_settings), store_settings, cluster)
 
 
 def list_holding_stores(wiring: Wiring, manifest: Manifest, store: str) -> tuple[list[str], dict[str, QuorateError]]:

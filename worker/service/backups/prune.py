@@ -39,7 +39,7 @@ def preview_prune(wiring: Wiring, cluster: str, actor: str, *, store: str = "") 
         wiring.settings.inventory, cluster, make_operation_id("prune"), actor, store=store_settings
     )
     request = replace(request, shown=())
-    decisions, strays, hidden_keys = wiring.prune_activities.look(wiring.stores.at(store_settings), request)
+    decisions, strays, hidden_keys = wiring.prune_activities.look(wiring.named_stores.at(store_settings), request)
     findings = (*list_retention_findings(decisions), *describe_hidden_objects(hidden_keys))
     removable_ids = tuple(each.manifest.id for each in decisions if not each.stays)
     return PrunePreview(replace(request, shown=removable_ids), decisions, strays, findings)
