@@ -31,6 +31,7 @@ FAILED_SILENT_S = 0.5  # the same if the last probe has failed
 SLOW_FACTOR = 3  # a store gets at least this many times as long as its last answer took
 ANSWER_VALID_S, FAILURE_VALID_S, FAILURE_PAUSE_S = 2.0, 30.0, 0.5
 POLL_S = 0.05
+REPEAT_S = 900.0  # a silent store is probed without a pause until nobody has asked for it for so long
 
 
 def start_call(work: Callable[[], T]) -> "Future[T]":
@@ -56,6 +57,7 @@ class StoreProbe:
     extend_wait: Callable[[float], float] = float  # for a distant link
     began_at: float | None = None  # of the probe that is under way
     ended_at: float = -math.inf
+    wanted_at: float = -math.inf  # when a user of the store last asked for a probe
     answer_s: float = 0.0
     failure: str = ""  # why the last probe got no answer
     is_refusing: bool = False  # it has answered with a refusal
@@ -75,7 +77,8 @@ class StoreProbe:
     def start(self) -> None:
         """Begin a probe, unless one is under way or has just ended."""
         with self.lock:
-            age_s = time.monotonic() - self.ended_at
+            self.wanted_at = time.monotonic()
+            age_s = self.wanted_at - self.ended_at
             if self.began_at is None and age_s >= (FAILURE_PAUSE_S if self.failure else ANSWER_VALID_S):
                 self.began_at, self.failure = time.monotonic(), self.failure if age_s < FAILURE_VALID_S else ""
                 start_call(self._probe)
@@ -101,7 +104,7 @@ class StoreProbe:
     def _probe(self) -> None:
         failure, is_refusing = "", False
         try:
-            answer_s = self._time_answer()
+            answer_s = self._outlast_silence()
             # A store that has just come back is told from a slow one by a second answer.
             self.answer_s = min(answer_s, self._time_answer()) if answer_s > IDLE_S else answer_s
         except QuorateError as error:
@@ -111,6 +114,18 @@ class StoreProbe:
             with self.lock:
                 self.failure, self.is_refusing = failure, is_refusing
                 self.began_at, self.ended_at = None, time.monotonic()
+
+    def _outlast_silence(self) -> float:
+        """Repeat a probe that has timed out, so that no later step has to find the same silence again."""
+        while True:
+            began_at = time.monotonic()
+            try:
+                return self._time_answer()
+            except Unreachable as error:
+                now = time.monotonic()
+                if not error.retryable or now - began_at < SILENT_S or now - self.wanted_at > REPEAT_S:
+                    raise
+                self.failure = str(error)
 
     def _time_answer(self) -> float:
         began_at = time.monotonic()

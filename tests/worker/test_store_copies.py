@@ -304,6 +304,23 @@ class TestReading:
         stores = daemon.wiring.joined_stores.at(daemon.wiring.settings.get_store("prod"))
         assert b"".join(stores.get(backup.key)) == STORED_BYTES
 
+    def test_silence_stays_known_after_a_probe_has_timed_out(
+        self, daemon: Daemon, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        def time_out() -> None:
+            if not is_back.wait(0.25):
+                raise Unreachable("timed out")
+
+        monkeypatch.setattr(store_watch, "FAILURE_VALID_S", 0.0)
+        is_back, probe = Event(), store_watch.StoreProbe("s3://first", time_out)
+        probe.start()
+        wait_until(lambda: probe.failure, 10)
+        time.sleep(0.55)
+        probe.start()
+        assert (probe.is_doubtful, probe.describe_silence()) == (True, "timed out")
+        is_back.set()
+        wait_until(lambda: probe.is_working, 10)
+
     def test_slow_store_that_answers_its_probe_is_waited_for(self, daemon: Daemon) -> None:
         def answer_slowly(_key: str, data: bytes) -> bytes:
             time.sleep(0.6)

@@ -4,15 +4,17 @@ Commands that only read records or list backups use it alone, so they load nothi
 """
 
 import os
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from activities.adapters.crypto.signature_check import SshSignatures
 from activities.adapters.crypto.signing_key import Ed25519SigningKey, find_public_key, load_signing_key
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.stores.kinds import StoreAdapters
+from activities.engine.store_watch import StoreProbe
 from activities.links import LINKS_FILE, MeasuredLinks
 from quorate.backup.signers import TrustedSigners
+from quorate.inventory.stores import Store
 from quorate.ports import SecretResolver, StoreCache
 from worker.inventory_file import Settings
 from worker.runtime.azure_extra import load_azure_stores
@@ -29,6 +31,7 @@ class StoreWiring:
 
     settings: Settings
     chain: str
+    store_probes: dict[str, tuple[Store, StoreProbe]] = field(default_factory=dict, kw_only=True)  # by place
 
     @cached_property
     def secrets(self) -> SecretResolver:
@@ -66,6 +69,7 @@ class StoreWiring:
             get_inventory=lambda: self.settings.inventory,
             is_interactive=self.chain == CLI_CHAIN,
             links=self.links,
+            probes=self.store_probes,
         )
 
     @cached_property

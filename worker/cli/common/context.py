@@ -3,7 +3,7 @@
 import re
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -20,6 +20,8 @@ from worker.service.operations.sandbox_advice import complete_advice
 from worker.service.settings import open_settings, read_settings
 
 if TYPE_CHECKING:
+    from activities.engine.store_watch import StoreProbe
+    from quorate.inventory.stores import Store
     from worker.inventory_file import Settings
     from worker.runtime.store_wiring import StoreWiring
     from worker.runtime.wiring import Wiring
@@ -37,6 +39,7 @@ class CliContext:
     is_verbose: bool = False
     settings: "Settings | None" = None  # once the command has read them
     is_inventory_valid: bool = False  # although it is not read yet; advice reads it if that is needed
+    store_probes: "dict[str, tuple[Store, StoreProbe]]" = field(default_factory=dict)  # shared by its wirings
 
     def open_settings(self) -> "Settings":
         """The settings, for commands that use the state directory. Denied if another account owns it."""
@@ -63,8 +66,11 @@ class CliContext:
                 begins_operation=True,
                 timeout_s=self.timeout_s,
                 report_progress=print_warning,
+                store_probes=self.store_probes,
             )
-        return Wiring(settings or self.open_settings(), chain="cli", timeout_s=self.timeout_s)
+        return Wiring(
+            settings or self.open_settings(), chain="cli", timeout_s=self.timeout_s, store_probes=self.store_probes
+        )
 
     def format_advice(self, advice: Advice) -> str:
         """Format a command to run next, with the same inventory, store and `--timeout` as this one.
