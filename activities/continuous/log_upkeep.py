@@ -51,6 +51,7 @@ class UpkeepResult:
 class LogUpkeep:
     """The upkeep of one log. The follower writes to all stores, so the copies only need what the upkeep adds."""
 
+    find_used_elsewhere: Callable[[], Collection[str]] = tuple  # backups of open restores that a store may not know
     tidied_at: float | None = None
     tidy_findings: tuple[str, ...] = ()
     refused_pause_s: float = 0.0  # between two runs while the first store refuses to delete, and so only grows
@@ -65,7 +66,7 @@ class LogUpkeep:
         every_s = EAGER_TIDY_EVERY_S if copies or self.tidy_findings else TIDY_EVERY_S
         every_s = every_s if copies else max(every_s, self.refused_pause_s)
         if self.tidied_at is None or not 0 <= now - self.tidied_at < every_s:
-            tidy = LogTidying(result, keep_s, now)
+            tidy = LogTidying(result, keep_s, now, self.find_used_elsewhere)
             with tidy.report_failure("the change log was not merged or shortened"):
                 self._tidy_first_store(tidy, log, has_copies=bool(copies))
             copying = LogCopying(log, result, self.expired)
@@ -105,6 +106,7 @@ class LogTidying:
     result: UpkeepResult
     keep_s: float
     now: float
+    find_used_elsewhere: Callable[[], Collection[str]] = tuple
     findings: list[str] = field(default_factory=list)
     has_more_work: bool = False
     is_refused: bool = False  # a store has refused to delete
@@ -131,7 +133,7 @@ class LogTidying:
         limit = compute_keep_limit(backups, self.keep_s, self.now)
         segments = list(list_expired_segments(index, backups, limit))
         if segments:
-            used = find_used_snapshots(log.store, log.cluster)
+            used = {*find_used_snapshots(log.store, log.cluster), *self.find_used_elsewhere()}
             signed = [each for each in backups if log.signers.trust or not find_manifest_problem(each, log.signers)]
             released = set(list_expired_segments(index, signed, limit, used))
             segments = [each for each in list_expired_segments(index, backups, limit, used) if each in released]

@@ -1,5 +1,6 @@
 """Every store is a real copy: what one could not take is delivered later, and readers use all that answer."""
 
+import json
 import time
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
@@ -86,11 +87,11 @@ class Daemon:
         self.thaw()
         self.restart()
 
-    def restart(self, copies: tuple[str, ...] = ("second",)) -> None:
+    def restart(self, copies: tuple[str, ...] = ("second",), continuous: object = True) -> None:
         stores = {name: {"directory": str(self.folder / name)} for name in self.stores}
         top: dict[str, Any] = {"state_dir": str(self.folder / "state"), "stores": stores}
         backup = {
-            "continuous": True,
+            "continuous": continuous,
             "copies": list(copies),
             "recipients": [self.key.recipient],
             "identities": [self.key.reference],
@@ -282,6 +283,24 @@ class TestChangeLog:
         with pytest.raises(Denied):
             append_log(log, position, make_transactions(100, 1, start=time.time()))
         assert daemon.list_gaps() == []
+
+    @pytest.mark.parametrize("plan_place", ["here", "second", "state directory", "nowhere"])
+    def test_open_restore_keeps_its_segments_in_every_store(self, daemon: Daemon, plan_place: str) -> None:
+        used, _ = (daemon.add_backup("here", minutes) for minutes in (0, 3))
+        daemon.memory["second"].objects |= daemon.memory["here"].objects
+        written = make_transactions(100, 4, start=BACKUP_TIME.timestamp(), every_s=50)
+        write_log(daemon.open_writer(), used, written, per_segment=1)
+        daemon.wait_for_writes()
+        plan = json.dumps({"chosen": {"cluster": "prod", "snapshot": {"id": used.id}}})
+        if plan_place in daemon.memory:
+            daemon.memory[plan_place].objects["prod/operations/restore-1/plan.json"] = plan.encode()
+        elif plan_place == "state directory":
+            (record := daemon.wiring.settings.operations / "restore-1").mkdir(parents=True)
+            (record / "plan.json").write_text(plan)
+        daemon.restart(continuous={"keep": "1h"})
+        daemon.wiring.maintain_change_log("prod")
+        chains = (daemon.wiring.open_change_log("prod", each).read_index().chains[0] for each in daemon.stores)
+        assert [each.segments[0].first == 101 for each in chains] == [plan_place != "nowhere"] * 2
 
     def test_quarantine_in_one_store_counts_for_all(self, daemon: Daemon) -> None:
         end = write_log(daemon.open_writer(), prod_manifest(), make_transactions(100, 3, start=time.time()))

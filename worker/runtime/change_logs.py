@@ -11,6 +11,7 @@ from activities.continuous.log_upkeep import LogUpkeep, UpkeepResult
 from activities.engine.store_group import StoreGroup
 from activities.engine.undelivered_files import UndeliveredFiles
 from quorate.engine.operation import OperationRequest
+from quorate.engine.operation_records import find_used_snapshots
 from quorate.errors import QuorateError
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore
@@ -64,9 +65,19 @@ class ChangeLogs:
             copies = {name: self._open_stored_log(cluster, name) for name in others if leader == policy.store}
         except QuorateError as error:
             return UpkeepResult(findings=(f"the change log was not copied, merged or shortened: {error}",))
-        upkeep = self.upkeeps.setdefault((cluster, leader), LogUpkeep())
+        upkeep = self.upkeeps.setdefault((cluster, leader), LogUpkeep(partial(self._find_used_backups, cluster)))
         result = upkeep.maintain_log(log, copies, keep_s=policy.continuous.keep, now=time.time())
         return replace(result, findings=tuple(dict.fromkeys((*findings, *result.findings))))
+
+    def _find_used_backups(self, cluster: str) -> set[str]:
+        """Find the backups of open restores. A restore reads all stores, but its plan is in one, or only here."""
+        from activities.backup.backup_removal import find_snapshots_in_use
+
+        settings = self.get_settings()
+        if not settings.get_cluster(cluster).backup.copies:
+            return set()
+        stored = find_used_snapshots(self.open_log(cluster, "").store, cluster)
+        return {*stored, *find_snapshots_in_use(settings.operations, cluster)}
 
     def _list_mirrors(self, cluster: str) -> tuple[LogMirror, ...]:
         settings = self.get_settings()
