@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from activities.continuous.change_log import ChangeLog
-from activities.continuous.log_upkeep import LogCopying, LogPlace, UpkeepResult
+from activities.continuous.log_upkeep import LogCopying, LogPlace, UpkeepResult, require_answer
 from activities.engine.store_watch import start_call
 from activities.engine.undelivered_files import UndeliveredFiles
 from quorate.backup.undelivered import UndeliveredLog
@@ -21,6 +21,7 @@ from quorate.continuous.segment import EncodedSegment, parse_segment_key
 from quorate.errors import Failed, QuorateError, Unreachable
 
 WRITES_MAX = 8  # under way to one store; a store that is slower gets the rest later
+RETRY_PAUSES_S = (0.0, 120.0, 300.0, 900.0)  # after rounds in a row that have listed the log and then failed
 
 
 @dataclass(eq=False, slots=True)
@@ -35,6 +36,8 @@ class LogMirror:
     reached: LogPlace | None = None  # the end of the newest write that any store has taken
     pending: list[LogPlace] = field(default_factory=list)  # where the writes under way begin
     failure_count: int = 0
+    failed_rounds: int = 0
+    retry_at: float = 0.0  # by `time.monotonic()`
     since: float = 0.0
     error: str = ""
     saved: UndeliveredLog | None = None
@@ -78,27 +81,50 @@ class LogMirror:
         """Copy from the other stores what this one may lack. Return why some segments can never be copied."""
         with self.lock:
             owed, failure_count = self.owed, self.failure_count
-        findings, is_complete = list[str](), True
+        if owed and not self._is_ready():
+            return ()
+        findings, is_complete, unread_count, read_count = list[str](), True, 0, 0
         for source in sources if owed else ():
             assert owed
             try:
                 copying = LogCopying(log := source.open_log(), UpkeepResult(), (), log.read_index())
             except QuorateError:
-                is_complete = False
+                is_complete, unread_count = False, unread_count + 1
                 continue
+            read_count += 1
             try:
                 is_complete &= copying.copy_after(self.open_log(), self.store, owed)
             except QuorateError as error:
                 with self.lock:
                     if self.error or copying.has_found_gap:
                         self._note_error(str(error))
+                self._postpone_round()
                 return ()
             findings += copying.findings
+        if read_count and unread_count:
+            self._postpone_round()
+        else:
+            self.failed_rounds = 0
         with self.lock:
             if is_complete and failure_count == self.failure_count:
                 self.owed, self.since, self.error = None, 0.0, ""
             self._save_record()
         return tuple(findings)
+
+    def _is_ready(self) -> bool:
+        """Tell whether a round is worth its listings of the whole log."""
+        try:
+            require_answer(self.open_log())
+        except QuorateError as error:
+            with self.lock:
+                if self.error:
+                    self._note_error(str(error))
+            return False
+        return time.monotonic() >= self.retry_at
+
+    def _postpone_round(self) -> None:
+        self.retry_at = time.monotonic() + RETRY_PAUSES_S[min(self.failed_rounds, len(RETRY_PAUSES_S) - 1)]
+        self.failed_rounds += 1
 
     def _note_error(self, error: str) -> None:
         self.since, self.error = self.since or time.time(), error

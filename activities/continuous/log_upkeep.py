@@ -55,6 +55,7 @@ class LogUpkeep:
     tidied_at: float | None = None
     tidy_findings: tuple[str, ...] = ()
     refused_pause_s: float = 0.0  # between two runs while the first store refuses to delete, and so only grows
+    failed_copies: frozenset[str] = frozenset()  # the stores to which the last run could not copy
     expired: frozenset[str] = frozenset()  # keys that `keep` has released; they are not copied
     unmergeable: dict[SegmentName, str] = field(default_factory=dict)  # by first segment of a group, the finding
 
@@ -65,17 +66,19 @@ class LogUpkeep:
         result = UpkeepResult()
         every_s = EAGER_TIDY_EVERY_S if copies or self.tidy_findings else TIDY_EVERY_S
         every_s = every_s if copies else max(every_s, self.refused_pause_s)
-        if self.tidied_at is None or not 0 <= now - self.tidied_at < every_s:
+        is_due = self.tidied_at is None or not 0 <= now - self.tidied_at < every_s
+        if is_due or any(is_answering(copy) for name, copy in copies.items() if name in self.failed_copies):
             tidy = LogTidying(result, keep_s, now, self.find_used_elsewhere)
             with tidy.report_failure("the change log was not merged or shortened"):
                 self._tidy_first_store(tidy, log, has_copies=bool(copies))
             copying = LogCopying(log, result, self.expired)
             for name, copy in copies.items():
-                tidy.has_more_work |= not copying.copy_log(copy, name)
+                tidy.has_more_work |= not copying.copy_log(copy, name) and name not in copying.failed_copies
                 if copying.index:
                     with tidy.report_failure(f"the change log in {name} was not shortened"):
                         tidy.tidy_copy(copy, spared=copying.list_wanted_keys())
             self.tidy_findings = (*copying.findings, *tidy.findings, *filter(None, self.unmergeable.values()))
+            self.failed_copies = frozenset(copying.failed_copies)
             self.tidied_at = None if tidy.has_more_work else now
         result.findings = self.tidy_findings
         return result
@@ -224,6 +227,7 @@ class LogCopying:
     index: LogIndex | None = None
     findings: list[str] = field(default_factory=list)
     has_found_gap: bool = False
+    failed_copies: set[str] = field(default_factory=set)
 
     def copy_log(self, copy: ChangeLog, name: str) -> bool:
         """Copy all that has not expired, such as merged segments and quarantines. Tell whether nothing is left."""
@@ -231,6 +235,7 @@ class LogCopying:
             return self.copy_after(copy, name, ("", 0))
         except QuorateError as error:
             self.findings.append(f"the change log was not copied to {name}: {error}")
+            self.failed_copies.add(name)
             return False
 
     def copy_after(self, copy: ChangeLog, name: str, place: LogPlace) -> bool:
@@ -318,6 +323,18 @@ def find_damage(log: ChangeLog, index: LogIndex, group: Sequence[SegmentName]) -
     except Denied:
         return ""
     return ""
+
+
+def require_answer(log: ChangeLog) -> None:
+    """Raise if the store cannot be listed. That costs one request, however long the log is."""
+    log.store.ls(format_log_prefix(log.cluster) + DELETE_TEST_FILE)
+
+
+def is_answering(log: ChangeLog) -> bool:
+    with suppress(QuorateError):
+        require_answer(log)
+        return True
+    return False
 
 
 def may_delete(log: ChangeLog) -> bool:

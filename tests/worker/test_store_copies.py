@@ -24,6 +24,7 @@ from quorate.backup.marks import Mark, MarkKind, MarkState, write_mark
 from quorate.backup.merged_index import merge_indexes
 from quorate.backup.request import build_backup_request
 from quorate.cluster.state import ClusterState
+from quorate.continuous.segment import format_log_prefix
 from quorate.continuous.stored_log import StoredLog
 from quorate.converge import Heartbeat
 from quorate.engine.operation_records import RecordFile
@@ -57,6 +58,7 @@ class FailingStore(StoreWrapper):
 
     awake: Event = field(default_factory=Event)
     refusing: Event = field(default_factory=Event)
+    listed: list[str] = field(default_factory=list)
 
     def put(self, key: str, chunks: Iterable[bytes], tick: Heartbeat) -> StoredObject:
         self._answer()
@@ -68,6 +70,7 @@ class FailingStore(StoreWrapper):
 
     def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
         self._answer()
+        self.listed.append(prefix)
         return self.store.ls(prefix, skip=skip)
 
     def _answer(self) -> None:
@@ -301,6 +304,23 @@ class TestChangeLog:
         daemon.wiring.maintain_change_log("prod")
         chains = (daemon.wiring.open_change_log("prod", each).read_index().chains[0] for each in daemon.stores)
         assert [each.segments[0].first == 101 for each in chains] == [plan_place != "nowhere"] * 2
+
+    @pytest.mark.parametrize("fault", ["refuses all", "refuses all while nothing is written", "is full"])
+    def test_log_is_not_listed_in_every_round_while_a_store(self, daemon: Daemon, fault: str) -> None:
+        log, written = daemon.open_writer(), make_transactions(100, 2, start=time.time())
+        position = write_log(log, prod_manifest(), written[:1])
+        daemon.wait_for_writes()
+        if fault == "is full":
+            daemon.memory["second"].refuses = lambda _key, _size_bytes: Unreachable("the disk is full")
+        else:
+            daemon.stores["second"].refusing.set()
+        if fault != "refuses all while nothing is written":
+            append_log(log, position, written[1:])
+            daemon.wait_for_writes()
+        for _ in range(3):
+            daemon.stores["here"].listed.clear()
+            daemon.wiring.maintain_change_log("prod")
+        assert format_log_prefix("prod") not in daemon.stores["here"].listed
 
     def test_quarantine_in_one_store_counts_for_all(self, daemon: Daemon) -> None:
         end = write_log(daemon.open_writer(), prod_manifest(), make_transactions(100, 3, start=time.time()))
