@@ -6,14 +6,14 @@ from dataclasses import replace
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.advice import advise
+    from quorate.advice import advise, decode_advice
     from quorate.engine.approved_plan import Step
     from quorate.engine.operation import OperationError, OperationRequest, OperationResult
     from quorate.engine.options import RestoreOptions
     from quorate.engine.plan import Plan
     from quorate.engine.runbook import Outcome
     from quorate.engine.step_results import Delivery, KeyListing, Leftover, TakenSnapshot
-    from quorate.errors import NotApproved
+    from quorate.errors import Corrupt, NotApproved
     from quorate.restore.data_locations import describe_data_locations
     from quorate.restore.estimates import SENDING_STEPS
     from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
@@ -85,6 +85,9 @@ class Restore(PlannedOperation):
             leftovers = (each.left for each in Leftover.read_each(receipts) if each.left)
             findings = tuple(dict.fromkeys((*result.findings, *leftovers)))
             result = replace(result, moment=plan.chosen.moment.moment, findings=findings)
+        copies, error = self.request.settings.backup.copies, result.error
+        if copies and outcome == Outcome.UNDONE and error and error.kind == Corrupt.kind and not plan.chosen.source:
+            return replace(result, error=replace(error, next=advise_copy(plan, copies, error.next)))
         if plan.chosen.shares[0].site and outcome == Outcome.UNDONE and result.error and not result.error.next:
             return replace(result, error=replace(result.error, next=advise_planning_again(plan)))
         if outcome != self.runbook.success:
@@ -124,10 +127,22 @@ class Restore(PlannedOperation):
         return describe_data_locations(plan, self.all_steps)
 
 
+def advise_copy(plan: Plan, copies: tuple[str, ...], otherwise: str) -> str:
+    """Advise the same restore from a copy. The data of a snapshot is known to be damaged only after it was sent."""
+    others = "".join(f", or use --store {each}" for each in copies[1:])
+    advice = advise("restore", plan.chosen.cluster, *list_plan_options(plan), "--store", copies[0])
+    then = decode_advice(otherwise) if otherwise else advise("snapshots ls", plan.chosen.cluster)
+    return str(advice.with_comment(f"reads only this copy{others}; if no copy is sound", then))
+
+
 def advise_planning_again(plan: Plan) -> str:
+    return str(advise("plan restore", plan.chosen.cluster, *list_plan_options(plan)))
+
+
+def list_plan_options(plan: Plan) -> tuple[str, ...]:
     options = [word for name in plan.chosen.without for word in ("--without", name)]
     if site := plan.chosen.shares[0].site:
         options += ("--endpoint", "=".join(site.endpoint)) if site.endpoint else ()
     elif plan.chosen.bundle:
         options.append("--with-old-token")
-    return str(advise("plan restore", plan.chosen.cluster, *plan.list_source_options(), *options))
+    return (*plan.list_source_options(), *options)

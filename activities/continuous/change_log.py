@@ -42,6 +42,7 @@ from quorate.continuous.log_records import (
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.restored_state import RestoredState
 from quorate.continuous.segment import (
+    SEGMENT_BYTES_MAX,
     EncodedSegment,
     LogPosition,
     SegmentHeader,
@@ -57,7 +58,6 @@ from quorate.inventory.stores import Store
 from quorate.ports import Cipher, KeySigner, ObjectStore, StoredObject
 from quorate.remote.command import Ticket
 
-SEGMENT_BYTES_MAX = 256 << 20
 RECENT_KEYS_MAX = 256
 INFERRING_SEGMENTS_MAX = 10
 UNUSABLE = (Corrupt, Missing, Archived)  # errors of one object, after which another object may do

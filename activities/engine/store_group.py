@@ -9,11 +9,13 @@ from typing import TypeVar
 from activities.attempt import AttemptThreads
 from quorate.backup.catalogue import MANIFEST_FILE, find_snapshot_directory, parse_manifest, read_small_object
 from quorate.backup.marks import UNMARKED, read_mark_states
+from quorate.continuous.segment import SEGMENT_BYTES_MAX, parse_segment_key, split_segment
 from quorate.converge import Heartbeat
 from quorate.errors import Corrupt, Missing, QuorateError, Unreachable
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.ports import ObjectStore, StoredObject
+from quorate.size_limits import join_chunks
 
 S = TypeVar("S")
 T = TypeVar("T")
@@ -130,5 +132,9 @@ def open_object(store: ObjectStore, key: str) -> Iterator[bytes]:
     """Begin to read an object, so that its errors show while another store can still be asked."""
     if key.endswith(f"/{MANIFEST_FILE}") and find_snapshot_directory(key):
         return iter((parse_manifest(read_small_object(store, key), key).encode(),))
+    if parse_segment_key(key):
+        data = join_chunks(store.get(key), SEGMENT_BYTES_MAX, key, Corrupt)
+        split_segment(data, key)  # it compares the sha256
+        return iter((data,))
     chunks = iter(store.get(key))
     return chain(tuple(islice(chunks, 1)), chunks)

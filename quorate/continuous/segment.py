@@ -34,6 +34,7 @@ SEGMENT_KEY = re.compile(
     rf"{LOG_FOLDER}([^/]+)/({CHAIN_PATTERN})/([0-9]{{12,19}})-([0-9]{{12,19}})-([0-9]{{1,14}})-([0-9]{{1,14}})\.seg"
 )
 SIGNATURE_END = f"{ARMOR_END}\n".encode()
+SEGMENT_BYTES_MAX = 256 << 20
 HEAD_BYTES_MAX = 1 << 14  # header and signature
 
 RECORD_HEAD = struct.Struct(">ddII")  # not_before, not_after, number of leases, bytes of the changes

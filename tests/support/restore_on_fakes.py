@@ -189,6 +189,7 @@ class RestoreOnFakes:
     skippable: str = ""
     before: dict[str, str] = field(default_factory=dict)  # the state of a node's etcd that the survey saw
     replays: bool = False
+    copies: tuple[str, ...] = ()  # further stores in the policy of the cluster
     closed: list[OperationResult] = field(default_factory=list)
     workflows: tuple[type, ...] = ()  # beside those of operations on nodes
     store: ReadOnlyStore = field(default_factory=lambda: ReadOnlyStore({snapshot_ref().key: COMPRESSED_SNAPSHOT}))
@@ -297,7 +298,8 @@ class RestoreOnFakes:
     async def begin(self, *, approved: str | None = None, **more: Any) -> "WorkflowHandle[Restore, OperationResult]":
         whole = inventory(self.root)
         policy = whole.clusters["demo"].approval.model_copy(update={"expires": self.expires_s})
-        settings = whole.clusters["demo"].model_copy(update={"approval": policy})
+        backup = whole.clusters["demo"].backup.model_copy(update={"copies": self.copies})
+        settings = whole.clusters["demo"].model_copy(update={"approval": policy, "backup": backup})
         digest = self.plan.chosen.digest() if approved is None else approved
         request = OperationRequest(
             self.operation, "demo", settings, whole.stores["here"], "ann", RestoreOptions(), approved=digest, **more

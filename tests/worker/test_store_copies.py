@@ -289,10 +289,10 @@ class TestChangeLog:
 
     @pytest.mark.parametrize("plan_place", ["here", "second", "state directory", "nowhere"])
     def test_open_restore_keeps_its_segments_in_every_store(self, daemon: Daemon, plan_place: str) -> None:
-        used, _ = (daemon.add_backup("here", minutes) for minutes in (0, 3))
+        used, *_ = (daemon.add_backup("here", minutes) for minutes in (0, 30, 120))
         daemon.memory["second"].objects |= daemon.memory["here"].objects
-        written = make_transactions(100, 4, start=BACKUP_TIME.timestamp(), every_s=50)
-        write_log(daemon.open_writer(), used, written, per_segment=1)
+        written = make_transactions(100, 130, start=BACKUP_TIME.timestamp() - 1, every_s=60)
+        write_log(daemon.open_writer(), used, written, per_segment=30)
         daemon.wait_for_writes()
         plan = json.dumps({"chosen": {"cluster": "prod", "snapshot": {"id": used.id}}})
         if plan_place in daemon.memory:
@@ -321,6 +321,13 @@ class TestChangeLog:
             daemon.stores["here"].listed.clear()
             daemon.wiring.maintain_change_log("prod")
         assert format_log_prefix("prod") not in daemon.stores["here"].listed
+
+    def test_segment_that_is_damaged_in_the_first_store_is_read_from_the_copy(self, daemon: Daemon) -> None:
+        write_log(daemon.open_writer(), prod_manifest(), make_transactions(100, 3, start=time.time()), per_segment=1)
+        daemon.wait_for_writes()
+        key = daemon.wiring.open_change_log("prod").read_index().chains[0].segments[1].key
+        daemon.memory["here"].objects[key] = daemon.memory["here"].objects[key][:-4] + b"????"
+        assert daemon.read_revisions("") == [101, 102, 103]
 
     def test_quarantine_in_one_store_counts_for_all(self, daemon: Daemon) -> None:
         end = write_log(daemon.open_writer(), prod_manifest(), make_transactions(100, 3, start=time.time()))

@@ -180,6 +180,14 @@ async def test_changed_snapshot_fails_restore_without_changes(fakes: RestoreOnFa
     assert fakes.state == before
 
 
+async def test_changed_snapshot_names_the_restore_from_a_copy(fakes: RestoreOnFakes) -> None:
+    fakes.copies = ("second",)
+    fakes.store.objects = {key: data[:-1] + b"?" for key, data in fakes.store.objects.items()}
+    result = await fakes.restore()
+    assert result.error
+    assert result.error.next.startswith(f"quorate restore demo --snapshot {result.snapshot} --store second  # ")
+
+
 async def test_refused_snapshot_login_undoes_restore_without_leftovers(fakes: RestoreOnFakes) -> None:
     chosen = plan_with_authentication().chosen
     steps = tuple(replace(step, patience_s=fakes.patience_s) for step in chosen.steps)

@@ -6,9 +6,9 @@ from activities.adapters.etcd import connection, metrics
 from activities.adapters.local import release_files
 from activities.adapters.ssh import commands, config, config_files
 from activities.cluster.bundle_reader import BUNDLE_BYTES_MAX
-from activities.continuous.change_log import SEGMENT_BYTES_MAX
 from docs.tools.tables.markdown import REFERENCE, format_table
 from quorate.backup import bundle, catalogue
+from quorate.continuous.segment import SEGMENT_BYTES_MAX
 from quorate.database import bbolt, page_reader, record_table, wal
 from quorate.engine import operation, operation_records, record_files
 from quorate.kubernetes import stored_objects
