@@ -43,7 +43,7 @@ from quorate.backup.member_choice import choose_backup_member, list_member_probl
 from quorate.backup.request import build_backup_request
 from quorate.database.content_digest import DatabaseContent
 from quorate.database.snapshot_check import PIECE_BYTES, join_blobs
-from quorate.errors import BadInput, Corrupt, Denied, Failed, NoAnswer, QuorateError, Refusal, Unreachable
+from quorate.errors import BadInput, Corrupt, Denied, Failed, NearQuota, NoAnswer, QuorateError, Refusal, Unreachable
 from quorate.etcd.key_differences import LiveKeys
 from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember
 from quorate.node.facts.probe import NodeState, Probe
@@ -681,6 +681,25 @@ class TestWorkflow:
         assert [act for act in backup_run.notes.acts if "etcd snapshot" in act] == [
             "stream b: etcd snapshot -> ActRun"
         ] * 2
+
+    async def test_backup_that_the_quota_ends_in_the_second_store_is_near_quota(
+        self, temporal: WorkflowEnvironment
+    ) -> None:
+        def fail(_: Iterator[bytes]) -> Iterator[bytes]:
+            raise errors.pop(0)
+
+        errors, cluster = [Denied("wrong key"), NearQuota("the snapshot was ended")], filled_cluster()
+        cluster.sends = fail
+        backup_run = BackupRun(cluster)
+        request = replace(backup_run.request(), store_name="here", copies={"second": backup_run.request().store})
+        with workers(temporal, backup_run) as (flows, streams):
+            async with flows, streams:
+                with pytest.raises(WorkflowFailureError) as caught:
+                    await temporal.client.execute_workflow(
+                        Backup.run, request, id=f"quorate/{uuid4()}/backup", task_queue="backup-tests"
+                    )
+        assert isinstance(caught.value.cause, ApplicationError)
+        assert (caught.value.cause.type, errors) == (NearQuota.kind, [])
 
     async def begin(
         self, temporal: WorkflowEnvironment, backup_run: BackupRun
