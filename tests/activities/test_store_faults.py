@@ -104,6 +104,7 @@ def from_the(number: int, verb: str, *words: str, fault: Fault) -> FaultRule:
 
 AWAY = Fault(reset=True)
 BUSY = Fault(status=503, code="SlowDown")
+LONG_BUSY = pytest.param(BUSY, marks=pytest.mark.long)  # the client backs off for seconds before it gives up
 BROKEN = Fault(status=500, code="InternalError")
 EXPIRED = Fault(status=403, code="ExpiredToken")
 AMIDST = 700  # pieces of 32 KiB: the first parts are in the store by then
@@ -134,7 +135,7 @@ class TestRetriedFaults:
 
 
 class TestFailedBackups:
-    @pytest.mark.parametrize("fault", [AWAY, BUSY, BROKEN], ids=["away", "slow down", "internal error"])
+    @pytest.mark.parametrize("fault", [AWAY, LONG_BUSY, BROKEN], ids=["away", "slow down", "internal error"])
     def test_backup_fails_cleanly_when_store_fails_before_upload(
         self, faulty_store: FaultyStore, fault: Fault
     ) -> None:
@@ -142,7 +143,7 @@ class TestFailedBackups:
         assert faulty_store.direct_store.ls("") == ()
         faulty_store.assert_next_backup_succeeds()
 
-    @pytest.mark.parametrize("fault", [AWAY, BUSY], ids=["away", "slow down"])
+    @pytest.mark.parametrize("fault", [AWAY, LONG_BUSY], ids=["away", "slow down"])
     def test_backup_leaves_no_open_upload_when_store_fails_during_stream(
         self, faulty_store: FaultyStore, fault: Fault
     ) -> None:

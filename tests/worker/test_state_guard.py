@@ -46,7 +46,9 @@ def remove_database(state):
     next(state.glob("temporal-*.db")).unlink()
 
 
-@pytest.mark.parametrize("change", [remove_directory, replace_by_copy, remove_database])
+@pytest.mark.parametrize(
+    "change", [remove_directory, replace_by_copy, pytest.param(remove_database, marks=pytest.mark.long)]
+)
 def test_daemon_without_its_state_stops_says_why_and_cleans_up_no_file(tmp_path, change):
     with open_port(hangs=False) as port, run_webhook_server() as hook:
         settings = write_fleet_inventory(tmp_path, {"demo": port})
