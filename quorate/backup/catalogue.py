@@ -13,6 +13,7 @@ from quorate.advice import advise
 from quorate.audit import canonical_json
 from quorate.backup.marks import UNMARKED, MarkState, find_misdated_marks, is_notable_mark, read_mark_states
 from quorate.errors import Archived, BadInput, Corrupt, Unreachable
+from quorate.etcd.hash_comparison import list_outvoting_differences
 from quorate.etcd.heartbeats import count_heartbeats
 from quorate.ports import ObjectStore, StoredObject
 from quorate.text.released_strings import has_acceptance
@@ -207,6 +208,12 @@ class Manifest(StoredModel):
     def counts(self) -> bool:
         """Whether it counts as a backup for `latest` and for retention."""
         return self.outcome != "suspect"
+
+    @property
+    def outvoting_differences(self) -> tuple[str, ...]:
+        """The findings which show that no majority had the data of the source."""
+        voter_count = sum(not each.learner for each in self.members)
+        return list_outvoting_differences(self.source.name, self.findings, voter_count)
 
     @property
     def heartbeats(self) -> int | None:

@@ -19,7 +19,7 @@ from quorate.runbooks import find_runbook
 
 GATE_COMMENT = "this gate refuses {}; do what the page says, and then"
 # Beside those that refuse every source, these gates need nothing that only the survey of a plan reads.
-SOURCE_GATE_IDS = frozenset({"layout", "no-space", "quota", "no-bump"})
+SOURCE_GATE_IDS = frozenset({"layout", "suspect", "no-space", "quota", "no-bump"})
 MEMBER_GATE_IDS = frozenset(
     {"quorum-at-risk", "another-down", "learner", "node-unreachable", "second-manifest", "layout", "no-space"}
 )

@@ -45,6 +45,14 @@ def compare_member_hashes(source: str, mine: HashKV, others: Mapping[str, HashKV
     return MemberAgreement(tuple(findings), tuple(notes))
 
 
+def list_outvoting_differences(source: str, findings: Iterable[str], voter_count: int) -> tuple[str, ...]:
+    """List the differences among a backup's findings, unless a majority may hold the data of its source."""
+    differences = tuple(each for each in findings if DIFFERS_TEXT in each)
+    is_differing = any(each.startswith(f"{source} {DIFFERS_TEXT}") for each in differences)
+    agreeing_count = len(differences) if is_differing else voter_count - len(differences)
+    return () if 2 * agreeing_count > voter_count else differences
+
+
 def build_uncompared(why: str) -> MemberAgreement:
     return MemberAgreement(notes=(f"the members were not compared: {why}",))
 

@@ -92,7 +92,16 @@ def check_newcomer(case: RestoreCase) -> str:
 
 
 def check_suspect_backup(case: RestoreCase) -> str:
-    return "" if not isinstance(case.origin, Manifest) or case.origin.counts else "; ".join(case.origin.findings)
+    """Refuse a backup that has shrunk, and one of a member whose data no majority shares."""
+    if not isinstance(origin := case.origin, Manifest):
+        return ""
+    if not origin.counts:
+        return "; ".join(origin.findings)
+    if not (differences := origin.outvoting_differences):
+        return ""
+    others = (each for each in reversed(case.seen.counting) if not each.outvoting_differences)
+    instead = next((f"; the newest backup without this doubt is {each.id}" for each in others), "")
+    return f"it has the data of {origin.source.name}, which no majority shares: {'; '.join(differences)}{instead}"
 
 
 def check_manifest_signature(case: RestoreCase) -> str:

@@ -147,6 +147,19 @@ def test_restore_of_suspect_backup_needs_override(tmp_path: Path) -> None:
     assert "suspect" in {gate.id for gate in refused.refusals}
 
 
+@pytest.mark.parametrize(("odd_members", "is_refused"), [("a", False), ("ac", True)])
+def test_backup_whose_source_no_majority_agrees_with_needs_override(
+    tmp_path: Path, odd_members: str, is_refused: bool
+) -> None:
+    surveyed, cluster = SurveyedCluster(tmp_path), filled_cluster()
+    cluster.hashes |= dict.fromkeys(odd_members, 1)
+    later(surveyed.backup_run, cluster).carry_out()
+    good, newest = load_manifests(surveyed.store, "demo")
+    assert (newest.source.name, newest.outcome) == ("b", "degraded")
+    refusals = [gate for gate in surveyed.plan().refusals if gate.id == "suspect"]
+    assert [gate.evidence.endswith(good.id) for gate in refusals] == [True] * is_refused
+
+
 def test_shrink_threshold_comes_from_inventory(tmp_path: Path) -> None:
     made = build_backup_request(inventory(tmp_path), "demo", "backup-1", "ada", accepted="it is so")
     assert (made.shrink_percent, made.accepted) == (50, "it is so")
