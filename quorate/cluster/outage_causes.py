@@ -322,8 +322,11 @@ def find_outage_causes(settings: Cluster, seen: ClusterState, name: str = "CLUST
 def find_nospace_alarm(settings: Cluster, cluster: str, seen: ClusterState) -> Iterator[OutageCause]:
     """Find the alarm NOSPACE, under which writes fail as without a quorum.
 
-    A restore would bring it back, since the data is as large as before.
+    A restore would bring it back, since the data is as large as before. But only a majority can free space, so
+    without one the alarm waits, and the gate `quota` judges a restore.
     """
+    if len(seen.answering) < seen.quorum:
+        return
     names = {etcd.member_id: name for name, etcd in seen.answering.items()}
     raised = {member for etcd in seen.answering.values() for member, kind in etcd.alarms if kind == "NOSPACE"}
     for member in sorted(raised):

@@ -27,7 +27,7 @@ WITHOUT_WRITES = ("backup-late", "schedule-run", "log-stuck", "log-behind", "res
 WITHOUT_API = ("leader-stale", "api-unreachable")
 # By the id of a finding, the findings that follow from it.
 CONSEQUENCES = {
-    "quorum-lost": (*WITHOUT_WRITES, "timed-out", "node-unreachable", "no-backup", "no-daemon"),
+    "quorum-lost": (*WITHOUT_WRITES, "timed-out", "node-unreachable", "no-backup", "no-daemon", "nospace"),
     "majority-unreachable": WITHOUT_WRITES,
     "frozen": (*WITHOUT_WRITES, "quorum-lost", "control-plane"),
     "impostor": ("backup-suspect", "backup-other-id", "backup-late", "schedule-run", "log-gap", *WITHOUT_API),

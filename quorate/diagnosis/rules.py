@@ -71,7 +71,8 @@ def diagnose_alarms(case: DiagnosisContext) -> Iterator[Finding]:
             if advice := advise_quota_for_live_data(case):
                 evidence = f"raised by {', '.join(who)}: etcd refuses writes; {LIVE_DATA}"
             advice = advice or advise_freeing_space(case.settings, case.name)
-            yield Finding("nospace", "FAIL", "etcd is out of space (alarm NOSPACE); do NOT restore", evidence, advice)
+            warning = "; do NOT restore" if len(case.seen.answering) >= case.seen.quorum else ""
+            yield Finding("nospace", "FAIL", f"etcd is out of space (alarm NOSPACE){warning}", evidence, advice)
         else:
             evidence = f"raised by {', '.join(who)}"
             advice = advise("snapshots ls", case.name, comment="find one from before the alarm")

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.state import ClusterState
+from quorate.diagnosis.advisor import RUNNING_DAEMON, choose_next
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.member_polls import is_majority_stopped, list_refusing_majority
 from quorate.diagnosis.rules import Finding, collect_findings
@@ -72,6 +73,14 @@ def test_lost_quorum_finding_names_lost_members_and_data_loss(tmp_path: Path) ->
     assert "b: etcd.service is inactive, no database" in lost.evidence
     assert lost.ways[-1].command == "quorate restore demo"
     assert lost.ways[-1].loses.startswith("every write after 2026-11-21 10:45:00Z")
+
+
+def test_lost_quorum_comes_before_an_alarm_that_only_a_majority_can_end(tmp_path: Path) -> None:
+    full = replace(QUORUM_LOST.answering["a"], alarms=(("1", "NOSPACE"),))
+    findings = found(replace(QUORUM_LOST, etcd={**QUORUM_LOST.etcd, "a": full}), tmp_path)
+    assert str(choose_next(findings, RUNNING_DAEMON)) == "quorate restore demo --from-member a"
+    assert {each.id for each in findings} == {"quorum-lost", "nospace"}
+    assert not any("do NOT restore" in each.message for each in findings)
 
 
 def test_stopped_members_are_started_before_a_restore_is_advised(tmp_path: Path) -> None:

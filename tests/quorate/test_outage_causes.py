@@ -34,6 +34,7 @@ SOUND = NodeState(
 DOWN = build_state(
     nodes=dict.fromkeys("abc", SOUND), etcd=dict.fromkeys("abc", NoAnswer("refused")), manifests=(manifest(),)
 )
+FULL = etcd_status("2", leader="", alarms=(("2", "NOSPACE"),))
 GOOD = Certificate("CN=b", NOW - DAY, NOW + 100 * DAY)
 
 
@@ -126,7 +127,7 @@ def test_stopped_member_alone_has_no_outage_cause(tmp_path: Path) -> None:
         ),
         (with_b(LISTENS, dials=SILENT_PEER), "firewall", "it listens on 127.0.0.2:1, but a gets no answer"),
         (
-            replace(DOWN, etcd={**DOWN.etcd, "b": etcd_status("2", leader="", alarms=(("2", "NOSPACE"),))}),
+            replace(DOWN, etcd={**DOWN.etcd, "a": etcd_status("1", leader=""), "b": FULL}),
             "alarm",
             "NOSPACE",
         ),
