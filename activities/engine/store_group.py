@@ -1,12 +1,15 @@
 """Use the stores of a cluster as one. An object has the same key and the same bytes in each of them."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from concurrent.futures import FIRST_COMPLETED, Future, wait
 from dataclasses import dataclass
 from datetime import datetime
-from itertools import chain, islice
+from functools import partial
+from itertools import chain, groupby, islice
 from typing import TypeVar
 
 from activities.attempt import AttemptThreads
+from activities.engine.store_watch import start_call
 from quorate.backup.catalogue import MANIFEST_FILE, find_snapshot_directory, parse_manifest, read_small_object
 from quorate.backup.marks import UNMARKED, read_mark_states
 from quorate.continuous.segment import SEGMENT_BYTES_MAX, parse_segment_key, split_segment
@@ -20,6 +23,7 @@ from quorate.size_limits import join_chunks
 S = TypeVar("S")
 T = TypeVar("T")
 OpenStore = Callable[[], ObjectStore]  # it may raise, for example if a key cannot be read
+HEAD_START_S = 5.0  # for the first chunk of a backup
 
 
 def ask_stores(stores: Mapping[str, S], ask: Callable[[S], T]) -> tuple[dict[str, T], dict[str, QuorateError]]:
@@ -65,9 +69,9 @@ class StoreGroup:
 
     def get(self, key: str) -> Iterator[bytes]:
         errors: list[QuorateError] = []
-        for open_store in self._order_sources(key):
+        for get_chunks in chain.from_iterable(open_in_turn(each, key) for each in self._rank_sources(key)):
             try:
-                return open_object(open_store(), key)
+                return get_chunks()
             except (Unreachable, Missing, Corrupt) as error:
                 errors.append(error)
         missing = (each for each in errors if self.ignores_silent and isinstance(each, Missing))
@@ -107,21 +111,42 @@ class StoreGroup:
     def _ask(self, key: str, ask: Callable[[ObjectStore], T]) -> list[T]:
         return list(ask_stores(self.find_stores(key), lambda open_store: ask(open_store()))[0].values())
 
-    def _order_sources(self, key: str) -> list[OpenStore]:
-        """Order the stores. For the data of a backup, one in which it is quarantined or cut short comes later."""
+    def _rank_sources(self, key: str) -> list[list[OpenStore]]:
+        """Order the stores. Those with equally good data of a backup share a rank.
+
+        One in which that data is quarantined or cut short comes later.
+        """
         stores, directory = self.find_stores(key), find_snapshot_directory(key)
+        one_by_one = [[each] for each in stores.values()]
         if not directory or key.endswith(MANIFEST_FILE) or "/marks/" in key:
-            return list(stores.values())
+            return one_by_one
         try:
             listings, _ = ask_stores(stores, lambda open_store: open_store().ls(f"{directory}/"))
         except Unreachable:  # the backup may wait in the state directory
-            return list(stores.values())
+            return one_by_one
 
         def rank_store(name: str) -> tuple[bool, bool, int]:
             sizes = {each.key: each.size_bytes for each in listings.get(name, ())}
             return key not in sizes, is_quarantined(listings.get(name, ()), directory), -sizes.get(key, 0)
 
-        return [stores[name] for name in sorted(stores, key=rank_store)]
+        ranks = groupby(sorted(stores, key=rank_store), rank_store)
+        return [[stores[name] for name in names] for _, names in ranks]
+
+
+def open_in_turn(stores: list[OpenStore], key: str) -> Iterator[Callable[[], Iterator[bytes]]]:
+    """Yield a way to get the object from each store, in the order in which their first chunks or errors arrive.
+
+    Each store has a head start over the next one, so a second request is made only if the first is slow or fails.
+    """
+    waiting = [partial(lambda open_store: open_object(open_store(), key), each) for each in stores]
+    if len(waiting) == 1:
+        yield waiting.pop()
+    calls = set[Future[Iterator[bytes]]]()
+    while waiting or calls:
+        if waiting:
+            calls.add(start_call(waiting.pop(0)))
+        ended, calls = wait(calls, HEAD_START_S if waiting else None, FIRST_COMPLETED)
+        yield from (each.result for each in ended)
 
 
 def is_quarantined(listing: Iterable[StoredObject], directory: str) -> bool:

@@ -1,6 +1,6 @@
 """What the daemon has not delivered to a store yet. In a listing, a pruned backup would look the same."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 COPY_STEP_S = 600.0  # for this long, the backup itself is expected to make its copies
@@ -69,6 +69,12 @@ def list_store_gaps(
             snapshots = tuple(each.snapshot for each in own)
             gaps.append(StoreGap(store, snapshots, log.revision if log else None, min(map(get_time, records)), error))
     return tuple(gaps)
+
+
+def is_log_stranded(stores: Collection[str], unread_stores: Collection[str], gaps: Iterable[StoreGap]) -> bool:
+    """Tell whether only silent stores have the whole change log, so that no restore could reach its end now."""
+    incomplete = {each.store for each in gaps if each.log_revision is not None}
+    return bool(incomplete and unread_stores) and all(each in incomplete or each in unread_stores for each in stores)
 
 
 def get_time(record: UndeliveredBackup | UndeliveredLog) -> float:

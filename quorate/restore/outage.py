@@ -73,7 +73,7 @@ def describe_unsent_objects(receipts: Mapping[str, Sequence[Receipt]], store_ref
     if reason := store_refusal or delivery.unsent:
         yield (
             "what this operation could not store waits in the state directory, and the daemon sends it later; "
-            f"while the store takes no writes, new writes to the cluster have no backup: {reason}"
+            f"while no store takes writes, new writes to the cluster have no backup: {reason}"
         )
     elif Delivery.read(receipts.get("take", ())).local_copy and not delivery.uploaded:
         yield "the snapshot of the member waits in the state directory until the daemon has sent it to the store"

@@ -1,5 +1,7 @@
 """A real daemon with two real S3 servers, of which one is stopped, frozen, or refuses its key."""
 
+import time
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -70,3 +72,12 @@ def test_change_log_goes_on_while_either_store_is_silent(tmp_path: Path, tempora
             wait_until(lambda: stores.find_newest_revision() == revision, 60)
         wait_until(lambda: stores.find_newest_revision("--store", "second") == revision, DELIVERY_S)
         assert len(stores.list_ids("first")) == len(stores.list_ids("second")) == 1  # the chain was never broken
+        with ExitStack() as first_outage:
+            first_outage.enter_context(stores.first.stop())
+            revision, written_at = stores.write_key("only in the second"), time.monotonic()
+            wait_until(lambda: stores.find_newest_revision() == revision, 60)
+            with stores.second.stop():
+                first_outage.close()
+                unreachable_s = time.monotonic() - written_at
+                (cluster,) = stores.product.json("status", "--fresh", exit_code=3)["clusters"]
+                assert cluster["rpo_now"]["most_s"] >= unreachable_s

@@ -71,8 +71,8 @@ def test_manifest_deleted_by_name_is_reported_and_kept(s3_cluster: ClusterWithBu
     assert "a delete marker hides it" in answer["findings"][0]
     pruned = s3_cluster.json("snapshots", "prune", "demo", "--confirm", "demo", exit_code=3)
     assert (pruned["outcome"], pruned["removed"]) == ("incomplete", [])
-    assert s3_cluster.json("snapshots", "show", "demo/latest")["id"] == first["snapshot"]
-    assert s3_cluster.json("snapshots", "show", "demo/latest", "--store", "here")["id"] == second["snapshot"]
+    assert s3_cluster.json("snapshots", "verify", "demo")["newest"] == first["snapshot"]
+    assert s3_cluster.json("snapshots", "show", "demo/latest")["id"] == second["snapshot"]  # from the copy
 
 
 @pytest.mark.long

@@ -16,13 +16,14 @@ from temporalio.exceptions import ActivityError, ApplicationError
 from activities.backup.later_delivery import FORGET_S, HELD_RETRY_S, LaterDelivery
 from activities.backup.undelivered_backups import note_undelivered
 from activities.continuous.change_log import ChangeLog
-from activities.engine import store_watch
+from activities.engine import store_group, store_watch
 from activities.engine.store_wrappers import StoreWrapper
 from quorate.backup.catalogue import BackupIndex, Manifest, load_manifests
 from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.marks import Mark, MarkKind, MarkState, write_mark
 from quorate.backup.merged_index import merge_indexes
 from quorate.backup.request import build_backup_request
+from quorate.backup.undelivered import StoreGap, is_log_stranded
 from quorate.cluster.state import ClusterState
 from quorate.continuous.segment import format_log_prefix
 from quorate.continuous.stored_log import StoredLog
@@ -432,6 +433,27 @@ class TestReading:
         assert find_snapshot(daemon.wiring, "prod/latest", "", warn=print) == newer
         stores = daemon.wiring.joined_stores.at(daemon.wiring.settings.get_store("prod"))
         assert b"".join(stores.get(newer.key)) == STORED_BYTES
+
+    def test_snapshot_comes_from_the_copy_if_the_first_store_only_answers_small_requests(
+        self, daemon: Daemon, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        backup, released = daemon.add_backup("here"), Event()
+        daemon.add_backup("second")
+        monkeypatch.setattr(store_group, "HEAD_START_S", 0.1)
+        monkeypatch.setattr(daemon.memory["here"], "get", lambda _key: released.wait(30) and iter([b"late"]))
+        stores = daemon.wiring.joined_stores.at(daemon.wiring.settings.get_store("prod"))
+        assert b"".join(stores.get(backup.key)) == STORED_BYTES
+        released.set()
+
+    @pytest.mark.parametrize(
+        ("unread", "incomplete", "is_stranded"),
+        [(["second"], "here", True), (["second"], "second", False), ([], "here", False), (["here"], "", False)],
+    )
+    def test_log_counts_for_the_loss_only_if_its_end_can_be_reached(
+        self, unread: list[str], incomplete: str, is_stranded: bool
+    ) -> None:
+        gaps = [StoreGap(incomplete, (), 100, 1.0, "no answer")] if incomplete else []
+        assert is_log_stranded(("here", "second"), unread, gaps) is is_stranded
 
     def test_list_has_what_the_first_store_lacks_but_not_what_it_has_pruned(self, daemon: Daemon) -> None:
         daemon.add_backup("second")

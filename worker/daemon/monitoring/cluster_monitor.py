@@ -13,7 +13,7 @@ from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
 from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.manifest_signature import find_signature_problem
 from quorate.backup.merged_index import merge_distrust, merge_indexes
-from quorate.backup.undelivered import StoreGap
+from quorate.backup.undelivered import StoreGap, is_log_stranded
 from quorate.cluster.write_stop import is_stop_current
 from quorate.continuous.follower_state import FollowerState
 from quorate.diagnosis.change_log import estimate_least_loss, find_last_gap
@@ -75,6 +75,7 @@ class StoreMonitor:
     read_started_at: float | None = None  # of the read that is under way, by `time.monotonic()`
     last_read_s: float = READ_TIMEOUT_S  # duration of the last read; the first one fetches every manifest
     doubts: Mapping[str, str] = field(default_factory=dict)  # of `index`
+    gaps: tuple[StoreGap, ...] = ()  # of all stores of the cluster, at the last read of this one
     siblings: list["StoreMonitor"] = field(default_factory=list, repr=False, compare=False)  # all of the cluster
     samples: tuple[MetricSample, ...] = ()  # as they are published
     lock: threading.Lock = field(default_factory=threading.Lock, repr=False, compare=False)
@@ -139,7 +140,8 @@ class StoreMonitor:
             self.doubts = doubts
             joint = (each for each in self.samples if each.name not in STORE_METRICS)
             self._save_samples((*self._build_samples(index, doubts), *joint))
-            self._report_catalogue(index, self.wiring.read_store_gaps(self.name))
+            self.gaps = self.wiring.read_store_gaps(self.name)
+            self._report_catalogue(index, self.gaps)
         self.has_answered = True
         if not get_pacing(self.wiring.settings.inventory).keeps_manifests:
             self.index = self.cached_index.manifests_by_key = None
@@ -305,10 +307,16 @@ class ClusterMonitor:
         if (backup := self.measured_backup) and not backup.is_time_guessed:
             ticks = self.deciding_ticks | {tick for tick in new_ticks if tick.heard >= backup.created_at.timestamp()}
             self.deciding_ticks = select_deciding_samples(ticks, backup.cluster_id, backup.revision)
-            loss = estimate_least_loss(backup, self.deciding_ticks | self._recall_stop(now), follower, now)
+            log = None if self._is_log_stranded() else follower
+            loss = estimate_least_loss(backup, self.deciding_ticks | self._recall_stop(now), log, now)
             samples += sample_loss(self.name, loss)
         self.board.publish(f"clock of {self.name}", samples)
         return loss
+
+    def _is_log_stranded(self) -> bool:
+        unread = [each.store_name for each in self.stores if each.error]
+        gaps = (gap for each in self.stores if not each.error for gap in each.gaps)
+        return is_log_stranded(self.cluster.backup.stores, unread, gaps)
 
     def thin_clock(self) -> None:
         self.wiring.revision_samples.thin(self.name, time.time())

@@ -10,6 +10,7 @@ from activities.cluster.health_details import ask_api_servers
 from activities.cluster.queries import collect_answers
 from activities.cluster.survey import SurveyTimeouts
 from quorate.advice import advise
+from quorate.backup.undelivered import is_log_stranded
 from quorate.cluster.revision_loss import account_backup_loss
 from quorate.cluster.state import ClusterState
 from quorate.continuous.follower_state import STALE_S, FollowerState
@@ -384,4 +385,6 @@ def estimate_current_loss(
     now = context.now.timestamp()
     if stopped_at := account_backup_loss(context.seen, newest).ended_before:
         ticks += (RevisionSample(stopped_at, now, NO_QUORUM, 0),)
-    return estimate_least_loss(newest, ticks, log, now)
+    listing = context.seen.backups
+    is_stranded = is_log_stranded(context.settings.backup.stores, listing.unread_stores, listing.gaps)
+    return estimate_least_loss(newest, ticks, None if is_stranded else log, now)
