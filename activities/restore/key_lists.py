@@ -5,7 +5,7 @@ A failure here never fails the restore; it is described in the result.
 Only names are saved, because the values would be a second copy of every Secret.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
 from temporalio import activity
@@ -79,18 +79,18 @@ class KeyListActivities:
     def _keep(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
         target, seen = self._furthest(task, ticket)
         with self.services.etcds.at(target, ticket) as etcd:
-            keys = self._keys(etcd, seen.revision, tick)
+            key_count = count_listable_keys(etcd, seen.revision)
+            keys = self._list_keys(etcd, seen.revision, key_count, tick)
+            compressed = b"".join(compress_zstd(encode_key_listing(keys)))
 
         def store_list(services: Services) -> dict[str, str]:
             assert task.store, "a restore always has one"
-            listed = encrypt_stream(
-                services.cipher, compress_zstd(encode_key_listing(keys)), task.snapshot.recipients
-            )
+            listed = encrypt_stream(services.cipher, iter((compressed,)), task.snapshot.recipients)
             try:
                 services.stores.at(task.store, ticket).put(build_list_key(task), listed, tick)
             except AlreadyThere:
                 return {}
-            return KeyListing(listed=len(keys), listed_at=seen.revision).encode()
+            return KeyListing(listed=key_count, listed_at=seen.revision).encode()
 
         return self.services.store_or_defer(store_list)
 
@@ -102,8 +102,8 @@ class KeyListActivities:
         loss = self._account_by_clock(task).narrow(lost.account)
         if isinstance(saved, NoAnswer):
             return KeyListing(loss=loss, unlisted=saved.reason).encode()
-        former = {name: revision for name, revision in (saved | lost.late_keys).items() if revision}
-        differences = try_asking(self._compare_keys, task, ticket, former, tick)
+        saved |= lost.late_keys
+        differences = try_asking(self._compare_keys, task, ticket, saved, tick)
         if isinstance(differences, NoAnswer):
             return KeyListing(loss=loss, unlisted=differences.reason).encode()
         return KeyListing(loss=loss, differs=differences, listed_at=lost.last_revision).encode()
@@ -138,10 +138,16 @@ class KeyListActivities:
     def _compare_keys(
         self, task: ClusterStepInput, ticket: Ticket, former: dict[str, int], tick: Heartbeat
     ) -> tuple[KeyDifference, ...]:
+        """Compare with the former keys, of which the deleted ones have revision 0. Equal keys leave the memory."""
+        changed = {}
         with self.services.etcds.at(task.shares[0].target, ticket) as etcd:
-            restored = min(task.snapshot.revision + task.bump, etcd.linearizable_revision())
-            now = {each.name: each.revision for each in self._keys(etcd, 0 if task.mark else restored, tick)}
-        return limit_differences(compare_keys(former, now))
+            revision = 0 if task.mark else min(task.snapshot.revision + task.bump, etcd.linearizable_revision())
+            for each in self._list_keys(etcd, revision, count_listable_keys(etcd, revision), tick):
+                if former.get(each.name) == each.revision:
+                    del former[each.name]
+                else:
+                    changed[each.name] = each.revision
+        return limit_differences(compare_keys({name: last for name, last in former.items() if last}, changed))
 
     def _furthest(self, task: ClusterStepInput, ticket: Ticket) -> tuple[EtcdTarget, EtcdStatus]:
         """Return the member with the highest revision. Unreachable quotes all members if none answers."""
@@ -153,29 +159,33 @@ class KeyListActivities:
             raise Unreachable(STOPPED_BEFORE if stopped else f"no member answered before the restore: {errors}")
         return max(answers, key=lambda each: each[1].revision)
 
-    def _keys(self, etcd: EtcdClient, revision: int, tick: Heartbeat) -> list[KeyRecord]:
+    def _list_keys(self, etcd: EtcdClient, revision: int, key_count: int, tick: Heartbeat) -> Iterator[KeyRecord]:
         limit_s = self.services.links.extend_wait(LIST_S, SURVEY_ROUND_TRIPS)
-        found, limit = list[KeyRecord](), self.services.clock.monotonic() + limit_s
-        if (keys := etcd.count("", revision)) > KEYS_MAX:
-            raise Failed(f"more than {KEYS_MAX} keys are not listed")
+        listed_count, limit = 0, self.services.clock.monotonic() + limit_s
         # Before 3.7, etcd loads the values of a whole page, although it sends only the keys.
-        page_keys = choose_page_keys(keys, etcd.look().db_in_use_bytes)
+        page_keys = choose_page_keys(key_count, etcd.look().db_in_use_bytes)
         began = get_attempt().read_clock()
         for page in etcd.key_pages(revision, page_keys):
-            found += page
+            yield from page
+            listed_count += len(page)
             # The limit of the attempt would fail the restore, and the one below only leaves the keys unlisted.
-            get_attempt().note_position("keys", len(found) * LISTED_KEY_BYTES, began)
+            get_attempt().note_position("keys", listed_count * LISTED_KEY_BYTES, began)
             limit += self.services.links.extend_wait(0.0)  # each page is a request of its own
-            tick(f"{len(found)} keys listed")
-            if len(found) > KEYS_MAX:
+            tick(f"{listed_count} keys listed")
+            if listed_count > KEYS_MAX:
                 raise Failed(f"more than {KEYS_MAX} keys are not listed")
             if self.services.clock.monotonic() > limit:
-                raise Failed(f"{len(found)} keys took longer than {limit_s:.0f} s to list")
-        return found
+                raise Failed(f"{listed_count} keys took longer than {limit_s:.0f} s to list")
 
     def _store(self, task: ClusterStepInput, ticket: Ticket) -> ObjectStore:
         assert task.store, "a restore always has one"
         return self.services.stores.at(task.store, ticket)
+
+
+def count_listable_keys(etcd: EtcdClient, revision: int) -> int:
+    if (key_count := etcd.count("", revision)) > KEYS_MAX:
+        raise Failed(f"more than {KEYS_MAX} keys are not listed")
+    return key_count
 
 
 def build_list_key(task: ClusterStepInput) -> str:

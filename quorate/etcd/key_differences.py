@@ -1,5 +1,6 @@
 """Report which keys a restore has removed and brought back. Only names are stored, no values."""
 
+import io
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -103,4 +104,4 @@ def encode_key_listing(keys: Iterable[KeyRecord]) -> Iterator[bytes]:
 
 
 def parse_key_listing(text: bytes) -> dict[str, int]:
-    return {name: revision for revision, name in map(json.loads, text.splitlines())}
+    return {name: revision for revision, name in map(json.loads, io.BytesIO(text))}
