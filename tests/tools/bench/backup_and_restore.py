@@ -286,6 +286,7 @@ def mend_with_force(lab: Lab, shape: Shape, work: Path, say: Say) -> Mended:
         began = time.time()
         took_s, output = run_script(lab, "force_new_cluster", work)
         mended = Mended(probes.first_after(began), took_s)
+    run_script(lab, "restart_survivor", work)
     require_all_keys(lab, shape)
     say(f"bench: --force-new-cluster: {mended} ({describe_stages(output)})")
     return mended

@@ -5,6 +5,7 @@
 #   usual.sh restore   fetch, decrypt, unpack on all nodes, stop, move aside, restore, start, wait for health
 #   usual.sh restore_survivor   the same with a new snapshot of the last node
 #   usual.sh force_new_cluster  the last node becomes a cluster of one, and the others join it as learners (units only)
+#   usual.sh restart_survivor   afterwards, and not timed: its process loses the flag, which would refuse a restore
 # Given by the environment: NODES ("name=address ..."), ENDPOINTS, CA CERT KEY, SSH_KEY KNOWN_HOSTS, WORK,
 # NODE_TLS (the options of etcdctl on a node), ANSWER (the wait for a member),
 # ETCDCTL, AGE, RECIPIENTS and IDENTITY (a file), OBJECT, UPLOAD and DOWNLOAD (commands: FILE OBJECT, OBJECT FILE),
@@ -207,6 +208,11 @@ force_new_cluster() {
   wait_for_health
   everywhere "sudo rm $DROP_IN && sudo systemctl daemon-reload"
   say done
+}
+
+restart_survivor() {
+  on "${NODES##*=}" "sudo systemctl restart etcd"
+  wait_for_health
 }
 
 "$1"
