@@ -14,9 +14,7 @@ from functools import cache
 from pathlib import Path
 from threading import Lock
 
-from tests.support.repository import ROOT
-
-QUORATE = ROOT / ".venv/bin/quorate"
+QUORATE = Path(sys.executable).with_name("quorate")
 # An interpreter reads these when it starts, so a command with others has to have one of its own.
 READ_AT_START = ("PYTHONPATH", "PYTHONHOME", "LD_PRELOAD", "LD_LIBRARY_PATH", "GRPC_EXPERIMENTS")
 SENDING = Lock()

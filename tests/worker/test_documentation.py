@@ -29,7 +29,7 @@ FOR_USERS = [page for page in DOCS if "contributing" not in page.parts and page.
 PAGES = [ROOT / "README.md", *DOCS, *RUNBOOKS]
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 LOOKUP_FOLDERS = {"alerts", "steps", "gates", "findings", "checks"}
-FLAGS_OF_ETCD = {"--name", "--wal-dir"}
+FLAGS_OF_ETCD = {"--force-new-cluster", "--name", "--wal-dir"}
 COMMAND_BY_RUNBOOK = {
     "drill": "drill start",
     "prove": "snapshots verify",

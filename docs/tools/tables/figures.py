@@ -361,9 +361,10 @@ def build_readme_tables(folder: Path = RESULTS) -> dict[str, str]:
     figures = select_figures(README_FIGURES, folder)
     rows = ((each.label, *list_times(find_row(each, folder))) for each in figures)
     records = [find_record(each.result, folder) for each in figures]
-    machines = dict.fromkeys(f"{each.version} on {format_hardware(each.hardware)}" for each in records)
+    versions = " and ".join(sorted({each.version for each in records}))
+    machines = " and ".join(dict.fromkeys(format_hardware(each.hardware) for each in records))
     table = format_table(("", "Quorate", "a shell script"), rows)
-    return {"figures": f"{table}\n\nThese are medians of {', and of '.join(machines)}."}
+    return {"figures": f"{table}\n\nThese are medians of {versions} on {machines}."}
 
 
 def build_limit_tables(folder: Path = RESULTS) -> dict[str, str]:
