@@ -47,7 +47,7 @@ def check_signing_key(signer: "KeySigner", trust: tuple[str, ...]) -> str:
     if trust and key not in trust:
         raise Refusal(f"this machine signs backups with {key}, which is not in `trust`, so they are not trusted")
     return f"this machine signs backups with {key}" + (
-        "" if trust else "; `trust` is empty, so signatures are not checked"
+        "" if trust else "; `trust` is empty, so only the backups of this machine count"
     )
 
 

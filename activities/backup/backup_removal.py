@@ -22,7 +22,6 @@ from quorate.backup.catalogue import (
     strip_revision,
 )
 from quorate.backup.cluster_listing import list_hidden_objects
-from quorate.backup.manifest_signature import find_manifest_problem, find_untrusted_backups
 from quorate.backup.mark_signatures import find_mark_problem
 from quorate.backup.marks import Mark, MarkKind, list_mark_names, write_mark
 from quorate.backup.retention import RetentionContext, RetentionDecision
@@ -78,7 +77,7 @@ class PruneActivities:
         index = self.services.read_backup_index(store, request.store, request.cluster)
         hidden = self._list_hidden_keys(store, request.cluster)
         now = datetime.fromtimestamp(self.services.clock.time(), UTC)
-        doubted = find_untrusted_backups(index.manifests, request.trust, self.services.signatures)
+        doubted = self.services.find_untrusted(index.manifests, request.cluster, request.trust)
         around = RetentionContext(
             doubted=doubted,
             used=self._find_backups_in_use(store, request.cluster),
@@ -86,14 +85,9 @@ class PruneActivities:
             needed=self._find_backups_for_moments(store, request, index.sound(doubted)),
         )
         times = list_stray_times(index, now, attended=request.shown is not None)
-        signers = self.services.find_signers(request.cluster)
-
-        def is_signed(each: Manifest) -> bool:
-            return each.id not in around.doubted if request.trust else not find_manifest_problem(each, signers)
-
         known = find_published_snapshots(store, request.cluster, min(times) - DAY_S, max(times)) if times else {}
         return (
-            decide_signed_retention(index, request.retention, around, is_signed),
+            decide_signed_retention(index, request.retention, around),
             find_stray_directories(index, known, hidden, now, attended=request.shown is not None),
             hidden,
         )
@@ -123,20 +117,13 @@ class PruneActivities:
     def _find_backups_for_moments(
         self, store: ObjectStore, request: PruneRequest, sound: tuple[Manifest, ...]
     ) -> Mapping[str, str]:
-        """Say by id why the change log needs a backup. An added backup cannot release the signed one before it."""
+        """Say by id why the change log needs a backup."""
         if not request.keep_s:
             return {}
         signers = self.services.find_signers(request.cluster)
         index = ChangeLog(store, request.cluster, self.services.cipher, signers, self.services.load_key).read_index()
         counting = [each for each in sound if each.counts]
-        signed = (
-            counting if request.trust else [each for each in counting if not find_manifest_problem(each, signers)]
-        )
-        now = self.services.clock.time()
-        return {
-            **find_backups_for_moments(index, counting, request.keep_s, now),
-            **find_backups_for_moments(index, signed, request.keep_s, now),
-        }
+        return find_backups_for_moments(index, counting, request.keep_s, self.services.clock.time())
 
     def _list_hidden_keys(self, store: ObjectStore, cluster: str) -> tuple[str, ...]:
         """List keys with hidden versions; empty if the store lists no versions, which prevents no removal."""

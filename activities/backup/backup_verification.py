@@ -13,7 +13,6 @@ from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.streams.snapshot_reader import verify_snapshot
 from quorate.backup.catalogue import Manifest
-from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.backup.marks import Mark, MarkKind, date_after_overruled, write_mark
 from quorate.converge import Heartbeat
 from quorate.errors import Corrupt, QuorateError
@@ -112,7 +111,7 @@ class VerifyActivities:
         )
 
     def _find_untrusted(self, manifests: tuple[Manifest, ...], request: VerifyRequest) -> Mapping[str, str]:
-        return find_untrusted_backups(manifests, request.trust, self.services.signatures)
+        return self.services.find_untrusted(manifests, request.cluster, request.trust)
 
     def _mark(self, store: ObjectStore, manifest: Manifest, kind: MarkKind, ticket: Ticket, reason: str = "") -> None:
         at = datetime.fromtimestamp(self.services.clock.time(), UTC)

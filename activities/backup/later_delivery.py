@@ -10,7 +10,7 @@ from activities.engine.services import Services
 from activities.engine.store_group import ask_stores
 from activities.engine.undelivered_files import UndeliveredFiles
 from quorate.backup.catalogue import MANIFEST_FILE, BackupIndex, Manifest, join_key, read_small_object
-from quorate.backup.manifest_signature import find_manifest_problem
+from quorate.backup.manifest_signature import find_signature_problem
 from quorate.backup.marks import MarkKind, list_mark_names
 from quorate.backup.merged_index import merge_indexes
 from quorate.backup.signers import TrustedSigners
@@ -168,4 +168,4 @@ def find_hold_reason(
             return f"its manifest in {name} is not the one that was published"
     manifest = next(iter(holders.values()))
     quarantine = merge_indexes([indexes[name] for name in holders]).quarantined.get(manifest.id, "")
-    return quarantine or find_manifest_problem(manifest, signers)
+    return quarantine or find_signature_problem(manifest, (*signers.trust, signers.own), signers.verifier)

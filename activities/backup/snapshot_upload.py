@@ -6,7 +6,7 @@ under a compliance lock could not be removed for weeks.
 
 from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, wait
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
@@ -17,6 +17,7 @@ from activities.backup.image_program_upload import keep_sandbox_programs
 from activities.backup.member_comparison import MemberComparison
 from activities.backup.member_stream import open_member_stream
 from activities.backup.node_facts import NodeFactsReader
+from activities.backup.setback_check import SetbackCheck, prove_setback
 from activities.backup.snapshot_examination import SnapshotExamination
 from activities.backup.snapshot_read_back import CHUNKS_AHEAD, read_back_snapshot
 from activities.backup.throttle import find_defragmenting, note_unwatched_disk, read_disks
@@ -43,6 +44,7 @@ from quorate.backup.catalogue import (
     STATED_TIME,
     BackupIndex,
     Manifest,
+    Setback,
     format_snapshot_directory,
     join_key,
     list_time_corrections,
@@ -51,7 +53,9 @@ from quorate.backup.catalogue import (
 from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.member_choice import choose_backup_member, choose_least_damaged_member, list_member_problems
 from quorate.backup.merged_index import merge_indexes
+from quorate.cluster.records import ClusterRecords
 from quorate.converge import Heartbeat
+from quorate.engine.operation_records import load_lineages
 from quorate.errors import AlreadyThere, Failed, NoAnswer, QuorateError, Refusal, Unreachable
 from quorate.etcd.hash_comparison import order_hash_requests
 from quorate.etcd.members import EtcdStatus, EtcdTarget
@@ -99,6 +103,7 @@ class SnapshotActivities:
     link_surveyor: LinkSurveyor | None = None
     copy_compressed: StreamFilter = iter  # sees the snapshot before it is encrypted
     start_guard_threads: Callable[[], Executor] = AttemptThreads
+    setbacks: SetbackCheck = field(default_factory=SetbackCheck)
 
     @activity.defn(name="backup.choose", no_thread_cancel_exception=True)
     def choose(self, task: BackupStepInput) -> BackupSource:
@@ -107,7 +112,10 @@ class SnapshotActivities:
         steps = self._for_attempt(ticket)
         if self.link_surveyor:  # the stream is compressed only on a link that is known to need it
             self.link_surveyor.start_round_trips(task.request.nodes)
-        return steps.choose_source(task, ticket, self.services.tick)
+        choice = steps.choose_source(task, ticket, self.services.tick)
+        if not choice.alone:
+            self.setbacks.wait_for_follower(task.request.cluster, self.services.clock, self.services.tick)
+        return choice
 
     @activity.defn(name="snapshots.stream", no_thread_cancel_exception=True)
     def stream(self, task: BackupStepInput) -> StreamedSnapshot:
@@ -115,10 +123,10 @@ class SnapshotActivities:
 
         Nodes and the store are queried while the member sends.
         """
-        ticket, cluster, cluster_id = build_ticket(task), task.request.cluster, get_choice(task).cluster_id
+        ticket, cluster, choice = build_ticket(task), task.request.cluster, get_choice(task)
         asked = NodeFactsReader(self.services).begun(task.request)
 
-        def read_earlier_backups() -> tuple[BackupIndex, BackupBaseline | None]:
+        def read_earlier_backups() -> tuple[BackupIndex, BackupBaseline | None, Setback | None]:
             """Read all stores, since any may lack the newest. Thousands of manifests stay out of the audit trail."""
             stores = {task.request.store_name: task.request.store, **task.request.copies}
             open_store = self.services.stores.stores.at
@@ -127,14 +135,17 @@ class SnapshotActivities:
             )
             index = merge_indexes(list(indexes.values()))
             group = StoreGroup(lambda _key: {name: partial(open_store, stores[name]) for name in indexes})
-            return index, find_backup_baseline(group, index, cluster_id)
+            lineages = load_lineages(group, cluster)
+            records = self.setbacks.read_records(cluster, index, lineages, self.services.clock.time())
+            setback = prove_setback(records, choice, partial(self._linearizable_revision, task, ticket))
+            return index, find_backup_baseline(index, lineages, choice.cluster_id), setback
 
-        put, (index, before) = run_both(
+        put, (index, before, setback) = run_both(
             lambda: self._for_attempt(ticket).upload(task, ticket, self.services.tick), read_earlier_backups
         )
         nodes = asked.collect_answers()
         dating = list_time_corrections(index.manifests, put.started, nodes.clock_error_s)
-        return replace(put, nodes=nodes, before=before, unchecked=(*put.unchecked, *dating))
+        return replace(put, nodes=nodes, before=before, setback=setback, unchecked=(*put.unchecked, *dating))
 
     @activity.defn(name="snapshots.read_back", no_thread_cancel_exception=True)
     def read_back(self, task: BackupStepInput) -> ReadBackResult:
@@ -177,8 +188,13 @@ class SnapshotActivities:
             threads.shutdown(wait=False)
             streamed = self.upload(task, ticket, tick)
             wait([listing], LISTING_S)  # an outage does not wait for a silent store
-            dating = list_time_corrections(tuple(earlier), streamed.started, 0.0)
-            return replace(streamed, unchecked=(*streamed.unchecked, *dating))
+            known = tuple(earlier)
+            dating = list_time_corrections(known, streamed.started, 0.0)
+            suspects = ClusterRecords(known, tuple(each for each in known if each.counts)).suspects
+            setback = next(
+                (each.setback for each in suspects if each.cluster_id == get_choice(task).cluster_id), None
+            )
+            return replace(streamed, setback=setback, unchecked=(*streamed.unchecked, *dating))
 
         return self._store_and_read_back(task, put, self._proof, ticket, tick)
 

@@ -121,8 +121,6 @@ class CachedBackupIndex:
         self, index: BackupIndex, trusted: tuple[str, ...], why_not: Callable[[Manifest], str]
     ) -> Mapping[str, str]:
         """Return the same as `find_untrusted_backups`. The result for a manifest and these keys is cached."""
-        if not trusted:
-            return {}
         trust, known = digest_trusted_keys(trusted), self.manifests_by_key or {}
         said = {each.manifest_key: self._get_cached_verdict(each, trust) for each in index.manifests}
         new = {each.manifest_key: why_not(each) for each in index.manifests if said[each.manifest_key] is None}

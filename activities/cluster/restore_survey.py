@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
+from typing import Self
 from urllib.parse import urlsplit
 
 from activities.cluster.image_trial import add_image_problems
@@ -71,6 +72,7 @@ from quorate.restore.removed_members import (
     leave_out_removed,
     select_listed,
 )
+from quorate.restore.untrusted_sources import explain_newer_segment, require_no_newer_backup, wants_trusted_newest
 from quorate.runbooks import lay
 from quorate.runbooks.restore import RestoreContext, approve_restore_plan, build_restore_context, plan_restore
 
@@ -125,9 +127,22 @@ class RestoreSurveyor(ClusterSurveyor):
         if (still := tuple(each for each in removed if not has_rejoined(each, seen))) != removed:
             narrowed = leave_out_removed(request, still)
             seen = self._survey_until_settled(narrowed)
-        plan = self._plan_surveyed(narrowed, seen, file)
+        surveyor, seen = self.accept_named_signer(narrowed, seen)
+        plan = surveyor._plan_surveyed(narrowed, seen, file)  # noqa: SLF001 - it is a copy of this one
         notices = () if narrowed is request else tuple(map(describe_removed_member, still))
         return replace(plan, afterwards=(*notices, *plan.afterwards))
+
+    def accept_named_signer(
+        self, request: OperationRequest[RestoreOptions], seen: ClusterState
+    ) -> tuple[Self, ClusterState]:
+        """Plan with the log and the tool of the named backup's signer. The gate of that backup covers them."""
+        named = next((each for each in seen.manifests if each.id == request.options.snapshot), None)
+        if named is None or named.id not in seen.backups.untrusted:
+            return self, seen
+        surveyor = replace(self, named_signature=named.signature)
+        nodes = {name: replace(node, stored=None) for name, node in seen.reachable.items()}
+        seen = replace(seen, nodes={**seen.nodes, **nodes})
+        return surveyor, surveyor.add_restore_tools(request.cluster, request.settings, request.store, seen)
 
     def _read_file(self, request: OperationRequest[RestoreOptions]) -> SnapshotFile | None:
         """Check the file that the request names. After its import, return it as the command has shown it."""
@@ -166,7 +181,7 @@ class RestoreSurveyor(ClusterSurveyor):
         if not get_running_version(versioned):
             return seen, source
         return replace(
-            seen, nodes=self._add_restore_tools(request.cluster, request.settings, request.store, versioned).nodes
+            seen, nodes=self.add_restore_tools(request.cluster, request.settings, request.store, versioned).nodes
         ), source
 
     def _start_bulk_logins(self, request: OperationRequest[RestoreOptions]) -> None:
@@ -201,7 +216,11 @@ class RestoreSurveyor(ClusterSurveyor):
         self, request: OperationRequest[RestoreOptions], seen: ClusterState, file: SnapshotFile | None
     ) -> Plan:
         names_no_source = request.options.moment and request.options.moment.is_default
-        if names_no_source and seen.has_quorum and not find_impostor_evidence(seen):
+        if wants_trusted_newest(request):
+            require_no_newer_backup(request, seen)
+        if names_no_source and not request.settings.backup.continuous:
+            request = replace(request, options=replace(request.options, moment=None))
+        elif names_no_source and seen.has_quorum and not find_impostor_evidence(seen):
             raise BadInput(
                 f"{request.cluster} has a quorum, so its newest moment has the present data. Name the source with "
                 "--at TIME, --revision N or --snapshot ID; nothing was changed",
@@ -287,6 +306,8 @@ class RestoreSurveyor(ClusterSurveyor):
         index = log.read_index()
         if request.options.snapshot == LATEST:
             found = log.resolve_moment(choice, seen.backups.foldable, seen.related(), index)
+            if wants_trusted_newest(request) and (segment := log.find_untrusted_segment(index, found.moment))[0]:
+                raise explain_newer_segment(request.cluster, seen, *segment)
         else:
             backup = find_backup(seen.manifests, request.options.snapshot, request.cluster, ())
             found = log.resolve_moment(choice, (backup,), index=index)
@@ -410,7 +431,7 @@ class RestoreSurveyor(ClusterSurveyor):
         """Give each node whose image yields no restore tool that of the store, or else that of `etcd.programs`."""
         seen = add_image_problems(self.hosts, name, cluster, seen, seen.reachable)
         has_problem = any(node.image_problem for node in seen.reachable.values())
-        return self._add_restore_tools(name, cluster, store, seen) if has_problem else seen
+        return self.add_restore_tools(name, cluster, store, seen) if has_problem else seen
 
     def add_forwarding(self, name: str, cluster: Cluster, seen: ClusterState) -> ClusterState:
         """Add the nodes whose etcd is reachable neither through their sshd nor from this machine."""
@@ -472,7 +493,7 @@ class RestoreSurveyor(ClusterSurveyor):
         listing = replace(
             seen.backups,
             manifests=tuple(present if each is known else each for each in seen.manifests),
-            untrusted={**rest, **find_untrusted_backups((present,), request.settings.trust, self.signatures)},
+            untrusted={**rest, **find_untrusted_backups((present,), self.find_signers(request.settings))},
         )
         return replace(seen, listing=listing)
 
@@ -517,7 +538,7 @@ class RestoreSurveyor(ClusterSurveyor):
                 self.hosts, nodes[name], log=kept[name].wal, database=databases[name], is_distant=is_distant
             ),
         )
-        return replace(seen, outage=replace(seen.outage, disks=disks))
+        return replace(seen, outage=replace(seen.outage, disks=disks, is_kept=True))
 
     def _add_url_mentions(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
         """Add the files of API servers that name removed nodes."""

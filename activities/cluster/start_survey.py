@@ -26,7 +26,6 @@ from activities.continuous.fold_file import open_database_copy
 from activities.continuous.moment_snapshot import open_snapshot
 from activities.continuous.quota_guard import read_guarded_snapshot
 from quorate.backup.catalogue import Manifest
-from quorate.backup.signers import TrustedSigners
 from quorate.cluster.answers import NOT_ASKED, NotAsked
 from quorate.cluster.data_source import AssumedBackup
 from quorate.converge import Heartbeat
@@ -123,7 +122,7 @@ def open_planned_database(
             backup,
             settings.backup.identities,
             survey.moment if survey else None,
-            signers=TrustedSigners(surveyor.signatures, settings.trust, surveyor.read_own_key()),
+            signers=surveyor.find_signers(settings),
             directory=directory,
             tick=ignore_message,
         ) as snapshot:

@@ -27,11 +27,12 @@ from quorate.backup.restore_tools import choose_stored_tool
 from quorate.backup.signers import TrustedSigners
 from quorate.backup.undelivered import StoreGap
 from quorate.cluster.answers import NOT_ASKED, Answer, NotAsked
-from quorate.cluster.history import find_impostor_evidence, list_wipes
+from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.late_answers import LONGER_LOOK_S, list_undecided
 from quorate.cluster.left_out_members import LeftOutMember, drop_returned_members
 from quorate.cluster.outdated_answers import is_quorum_doubtful, list_doubtful_members, select_exited_members
-from quorate.cluster.state import BackupListing, ClusterState, Lineage, WriteStop
+from quorate.cluster.records import get_clock_start
+from quorate.cluster.state import BackupListing, ClusterState, LastWrites, Lineage, WriteStop
 from quorate.cluster.write_stop import find_write_stop
 from quorate.continuous.changes import Moment
 from quorate.continuous.follower_state import FollowerState
@@ -74,7 +75,7 @@ LATE_S = 10.0  # after that a waiting user is told which part is slow
 STORE_NAME = "the store"
 
 
-def no_revision_clock(_cluster: str) -> dict[str, int]:
+def no_revision_clock(_cluster: str, _since: float) -> dict[str, int]:
     """Return no samples: there is no revision clock."""
     return {}
 
@@ -158,7 +159,7 @@ class ClusterSurveyor:
     cipher: Cipher
     signatures: SignatureVerifier
     open_backup_index: Callable[[Store, str], CachedBackupIndex]
-    read_clock: Callable[[str], dict[str, int]] = no_revision_clock  # highest revision of each cluster id
+    read_clock: Callable[[str, float], dict[str, int]] = no_revision_clock  # highest revision of each cluster id
     left_out: Callable[[str], Mapping[str, LeftOutMember]] = (
         no_left_out_members  # members that restores have left out
     )
@@ -177,6 +178,7 @@ class ClusterSurveyor:
     links: MeasuredLinks = field(default_factory=MeasuredLinks)
     separate_stores: SeparateStores | None = None  # if `stores` joins the copies of a cluster with its first store
     read_store_gaps: Callable[[str], tuple[StoreGap, ...]] = lambda _cluster: ()
+    named_signature: str = ""  # of an untrusted backup that a person has named; its signer's log and tool count
 
     @property
     def limits(self) -> SurveyTimeouts:
@@ -214,6 +216,7 @@ class ClusterSurveyor:
     def _survey(self, name: str, cluster: Cluster, store: Store, asked: dict[str, "Future[Any]"]) -> ClusterState:
         """Run the queries, and add each pending one to `asked`."""
         began, asked_at = time.monotonic(), time.time()
+        follower = self.read_follower(name) if cluster.backup.continuous else None  # before the members are asked
         # Separate threads, because reads block without a leader.
         readers, pool = ThreadPoolExecutor(PARALLEL), ThreadPoolExecutor(PARALLEL)
         reads = {
@@ -246,7 +249,11 @@ class ClusterSurveyor:
             timeout_s=self.timeouts.timeout_s,
             listing=listing,
             lineages=lineages,
-            clock=try_asking(self.read_clock, name),
+            clock=try_asking(self.read_clock, name, 0.0),
+            writes=LastWrites(
+                follower=follower if follower and follower.wipes else NOT_ASKED,
+                log_head=follower.head if follower else None,
+            ),
             own_addresses=find_own_addresses(cluster)
             if is_relayed(cluster) and not cluster.is_forwarded
             else NOT_ASKED,
@@ -255,15 +262,14 @@ class ClusterSurveyor:
                 for member, each in drop_returned_members(self.left_out(name), cluster, statuses).items()
             },
         )
-        seen = replace_reads(seen, read)
-        if cluster.backup.continuous and (follower := self.read_follower(name)) and list_wipes(follower):
-            seen = replace(seen, writes=replace(seen.writes, follower=follower))
+        recent_clock = try_asking(self.read_clock, name, get_clock_start(seen.counting, asked_at))
+        seen = replace_reads(replace(seen, recent_clock=recent_clock), read)
         if may_be_electing(seen, read):
             seen = self._wait_for_election(cluster, seen)
         seen = self._renew_outdated_answers(cluster, seen)
         link = self.links.find_farthest(each.host for each in cluster.members if each.host)
         outage = OutageSurveyor(self.hosts, name, cluster, self.limits.outage_s, link.is_distant).survey(seen)
-        seen = self._add_restore_tools(name, cluster, store, replace(seen, outage=outage))
+        seen = self.add_restore_tools(name, cluster, store, replace(seen, outage=outage))
         if seen.has_quorum and not find_impostor_evidence(seen):
             self.keep_write_stop(name, None)
             return seen
@@ -348,8 +354,11 @@ class ClusterSurveyor:
             latest = moments[0]
         return replace(seen, writes=replace(seen.writes, latest_moment=latest, suspect_moment=suspect))
 
+    def find_signers(self, cluster: Cluster) -> TrustedSigners:
+        return TrustedSigners(self.signatures, cluster.trust, self.read_own_key())
+
     def open_change_log(self, name: str, cluster: Cluster, store: Store) -> ChangeLog:
-        signers = TrustedSigners(self.signatures, cluster.trust, self.read_own_key())
+        signers = self.find_signers(cluster).add_signer(self.named_signature)
         return open_log_for_reading(self.stores.at(store), name, self.cipher, signers, cluster.backup.identities)
 
     def _note_logins(
@@ -383,7 +392,7 @@ class ClusterSurveyor:
         needs_tool = lacks_restore_tool(cluster.etcd, seen.reachable.values()) and not cluster.backup.restore_from
         return self.read_etcd_version(name, cluster, seen) if needs_tool else get_running_version(seen)
 
-    def _add_restore_tools(self, name: str, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
+    def add_restore_tools(self, name: str, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
         """Give each node without a restore tool that of the store, or else that of `etcd.programs`."""
         version = self._choose_tool_version(name, cluster, seen)
         seen = self._add_stored_tools(cluster, store, seen, version)
@@ -412,7 +421,7 @@ class ClusterSurveyor:
         }
         if not nodes_without_tool or not version or seen.store_error:
             return seen
-        objects, signers = self.stores.at(store), TrustedSigners(self.signatures, cluster.trust, self.read_own_key())
+        objects, signers = self.stores.at(store), self.find_signers(cluster).add_signer(self.named_signature)
         architectures = {node.architecture for node in nodes_without_tool.values()}
         tools = ask_all(architectures, lambda each: choose_stored_tool(objects, version, each, signers))
         found = {
@@ -483,6 +492,7 @@ class ClusterSurveyor:
             older_count=max(each.compared.older for each in found),
             unread_stores={store: str(error) for store, error in errors.items()},
             gaps=self.read_store_gaps(name),
+            trusted_keys=self.find_signers(cluster).backup_keys,
         )
         return listing, tuple(dict.fromkeys(link for each in found for link in each.lineages))
 
@@ -507,7 +517,7 @@ class ClusterSurveyor:
         return load_lineages(store, name, name_record)
 
     def _find_untrusted(self, cache: CachedBackupIndex, index: BackupIndex, cluster: Cluster) -> Mapping[str, str]:
-        trust = cluster.trust
+        trust = self.find_signers(cluster).backup_keys
         return cache.find_distrust_reasons(
             index, trust, lambda each: find_signature_problem(each, trust, self.signatures)
         )

@@ -16,12 +16,13 @@ from activities.continuous.segment_codec import (
     decode_body,
     decrypt_body,
     encode_segment,
+    find_other_signer,
 )
 from activities.continuous.segment_prefetch import READERS, KeptSegments, OpenedSegment, open_segments_ahead
 from activities.engine.services import Services
 from quorate.advice import advise
 from quorate.backup.catalogue import BackupIndex, Manifest, load_backup_index, read_small_object
-from quorate.backup.manifest_signature import find_manifest_problem
+from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.backup.signers import TrustedSigners, sign_line
 from quorate.continuous.changes import KeyTotals, Moment, Transaction, TransactionReader
 from quorate.continuous.log_index import Chain, LogIndex, build_log_index, select_cover
@@ -67,10 +68,7 @@ KnownRecords = dict[str, tuple[object, LogRecord]]  # by key: the version that w
 
 @dataclass(frozen=True)
 class ChangeLog:
-    """Every method blocks, and may be called from several threads.
-
-    With `strict`, a signature of another machine counts only if `trust` lists it.
-    """
+    """Every method blocks, and may be called from several threads."""
 
     store: ObjectStore
     cluster: str
@@ -81,7 +79,6 @@ class ChangeLog:
     identities: tuple[str, ...] = ()
     lock: Lock | None = None
     read_backup_index: Callable[[ObjectStore, str], BackupIndex] = load_backup_index
-    strict: bool = False
     known_records: KnownRecords = field(default_factory=dict, repr=False)
     # What this object has written, and no listing has shown yet. Some stores list an object only after a while.
     recent_keys: deque[str] = field(default_factory=lambda: deque(maxlen=RECENT_KEYS_MAX), repr=False)
@@ -227,9 +224,20 @@ class ChangeLog:
 
     def read_backups(self) -> tuple[Manifest, ...]:
         """Read the backups that count: they are trusted, and neither quarantined nor suspect."""
-        counting = (each for each in self.read_backup_index(self.store, self.cluster).sound() if each.counts)
-        must_be_signed = bool(self.signers.trust)
-        return tuple(each for each in counting if not (must_be_signed and find_manifest_problem(each, self.signers)))
+        counting = [each for each in self.read_backup_index(self.store, self.cluster).sound() if each.counts]
+        untrusted = find_untrusted_backups(counting, self.signers)
+        return tuple(each for each in counting if each.id not in untrusted)
+
+    def find_untrusted_segment(self, index: LogIndex, moment: Moment) -> tuple[str, str]:
+        """Find a segment after a moment that only its signer keeps from counting. Return its key and that signer."""
+        own = (chain.cover[-1] for chain in index.chains if chain.id == moment.chain and chain.cover)
+        later = [each for each in own if each.last > moment.revision]
+        later += (each for each in index.untrusted_ends if each.not_after > moment.not_after)
+        for name in later:
+            with suppress(*UNUSABLE):
+                if signer := find_other_signer(self.fetch_object(name.key), name.key, self.signers):
+                    return name.key, signer
+        return "", ""
 
     def resolve_moment(
         self,
@@ -361,7 +369,7 @@ class ChangeLog:
 
     def fetch_segment(self, name: SegmentName) -> CheckedSegment:
         """Fetch a segment, and check its signature and its sha256."""
-        return check_segment(self.fetch_object(name.key), name.key, self.signers, strict=self.strict)
+        return check_segment(self.fetch_object(name.key), name.key, self.signers)
 
     def prove_segment(self, segment: CheckedSegment) -> None:
         """Decrypt a segment, and check all its records against the header."""
@@ -385,19 +393,19 @@ class ChangeLog:
     def _open_fetched(self, name: SegmentName, data: bytes) -> OpenedSegment:
         if kept := self.kept_segments.by_key.get(name.key):
             return kept
-        segment = check_segment(data, name.key, self.signers, strict=self.strict)
+        segment = check_segment(data, name.key, self.signers)
         return self.kept_segments.keep_segment(
             name, (segment.header, decrypt_body(segment, self.cipher, self.identities))
         )
 
     def _read_record(self, stored: StoredObject) -> LogRecord:
         """Read a record, unless it was already checked with the same keys."""
-        version = (stored.size_bytes, stored.etag, self.signers, self.strict)
+        version = (stored.size_bytes, stored.etag, self.signers)
         known = self.known_records.get(stored.key)
         if known and known[0] == version:
             return known[1]
         document = read_small_object(self.store, stored.key)
-        record = parse_log_record(document, stored.key, self.signers, strict=self.strict)
+        record = parse_log_record(document, stored.key, self.signers)
         self.known_records[stored.key] = version, record
         return record
 

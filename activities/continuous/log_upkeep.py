@@ -12,7 +12,6 @@ from typing import TypeVar
 
 from activities.continuous.change_log import UNUSABLE, ChangeLog
 from activities.continuous.segment_codec import check_segment
-from quorate.backup.manifest_signature import find_manifest_problem
 from quorate.continuous.listing_pace import compute_listing_pause_s
 from quorate.continuous.log_index import Chain, LogIndex
 from quorate.continuous.log_retention import (
@@ -131,15 +130,13 @@ class LogTidying:
             self.remove_superseded(copy, index)
 
     def find_expired_objects(self, log: ChangeLog, index: LogIndex) -> dict[str, float]:
-        """Find what `keep` releases: by key, when it was written. An added backup cannot release a segment."""
+        """Find what `keep` releases: by key, when it was written."""
         backups = log.read_backups()
         limit = compute_keep_limit(backups, self.keep_s, self.now)
         segments = list(list_expired_segments(index, backups, limit))
         if segments:
             used = {*find_used_snapshots(log.store, log.cluster), *self.find_used_elsewhere()}
-            signed = [each for each in backups if log.signers.trust or not find_manifest_problem(each, log.signers)]
-            released = set(list_expired_segments(index, signed, limit, used))
-            segments = [each for each in list_expired_segments(index, backups, limit, used) if each in released]
+            segments = list(list_expired_segments(index, backups, limit, used))
         return {
             **{each.key: each.not_after for each in segments},
             **{each.key: each.at for each in list_expired_records(index, limit)},
@@ -185,7 +182,7 @@ class LogTidying:
                     return
 
     def _read_back(self, log: ChangeLog, name: SegmentName) -> bool:
-        """Tell whether a segment is sound, and has a signature that counts also without `trust`."""
+        """Tell whether a segment is sound and trusted."""
         try:
             data = log.fetch_object(name.key)
             log.prove_segment(check_segment(data, name.key, log.signers))
@@ -194,10 +191,7 @@ class LogTidying:
         except UNUSABLE as error:
             self.findings.append(f"a merged segment is unusable, so the small ones stay: {error}")
             return False
-        with suppress(Corrupt):
-            check_segment(data, name.key, log.signers, strict=True)
-            return True
-        return False
+        return True
 
     def remove_objects(self, log: ChangeLog, written_at: Mapping[str, float]) -> bool:
         """Remove the objects whose lock has ended. Return False if the store refuses; that is its owner's choice."""
@@ -302,7 +296,7 @@ def merge_group(log: ChangeLog, index: LogIndex, group: Sequence[SegmentName]) -
     It gets this machine's signature, so only trusted segments go into it. If the inventory has no recipients any
     more, encrypted segments stay as they are.
     """
-    log = replace(log, strict=True, identities=log.identities if log.recipients else ())
+    log = replace(log, identities=log.identities if log.recipients else ())
     first = log.fetch_segment(group[0]).header
     start = first.start
     records = log.read_records(first.chain, start.revision, group[-1].last, index)

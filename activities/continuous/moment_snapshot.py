@@ -105,7 +105,7 @@ def open_snapshot(
         yield stored
         return
     check_fold_room(directory, backup.size_bytes)
-    log = open_log_for_reading(store, backup.cluster, cipher, signers, identities)
+    log = open_log_for_reading(store, backup.cluster, cipher, signers.add_signer(backup.signature), identities)
     read_transactions = log.build_reader(moment, backup.revision)
     with open_fold(stored.read_chunks(), read_transactions, moment.revision, directory=directory, tick=tick) as fold:
         yield FoldedSnapshot(backup, fold)

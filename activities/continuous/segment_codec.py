@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from activities.streams.compression import compress_zstd, decompress_zstd
 from activities.streams.encryption import encrypt_stream
-from quorate.backup.signers import TrustedSigners, sign_line
+from quorate.backup.signers import TrustedSigners, read_signer, sign_line
 from quorate.continuous.changes import Transaction
 from quorate.continuous.log_records import check_log_signature
 from quorate.continuous.segment import (
@@ -46,14 +46,22 @@ def encode_segment(
     return EncodedSegment(header.name.key, data, header.position)
 
 
-def check_segment(data: bytes, key: str, signers: TrustedSigners, *, strict: bool = False) -> CheckedSegment:
+def check_segment(data: bytes, key: str, signers: TrustedSigners) -> CheckedSegment:
     """Check a segment without decrypting it. If `key` is not empty, the segment has to be the one of that name."""
     what = key or "the segment"
     header, signed, body = split_segment(data, what)
-    check_log_signature(signed, SEGMENT_NAMESPACE, signers, what, strict=strict)
+    check_log_signature(signed, SEGMENT_NAMESPACE, signers, what)
     if key and header.name.key != key:
         raise Corrupt(f"{key} is a misplaced copy of {header.name.key}")
     return CheckedSegment(header, body)
+
+
+def find_other_signer(data: bytes, key: str, signers: TrustedSigners) -> str:
+    """Return the key that has signed a segment, if it is not trusted. Corrupt if the signature is false."""
+    signature = split_segment(data, key)[1].partition(b"\n")[2].decode(errors="replace")
+    check_segment(data, key, signers.add_signer(signature))
+    signer = read_signer(signature)
+    return "" if signer in {*signers.trust, signers.own} else signer
 
 
 def decrypt_body(segment: CheckedSegment, cipher: Cipher, identities: tuple[str, ...]) -> bytes:

@@ -14,7 +14,6 @@ from activities.engine.step_ticket import build_ticket
 from quorate.advice import advise
 from quorate.backup import bundle
 from quorate.backup.catalogue import LATEST, Manifest, find_backup
-from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.drill import targets
 from quorate.errors import BadInput, Refusal
 from quorate.node.facts.probe import NodeState, Probe
@@ -66,7 +65,7 @@ class RemovableFilesActivities:
         index = self.services.read_backup_index(
             self.services.stores.at(request.store, ticket), request.store, request.cluster
         )
-        doubts = find_untrusted_backups(index.manifests, request.settings.trust, self.services.signatures)
+        doubts = self.services.find_untrusted(index.manifests, request.cluster, request.settings.trust)
         holding = tuple(each for each in index.manifests if each.bundle)
         try:
             return find_backup(holding, LATEST, request.cluster, (), (*doubts, *index.quarantined))

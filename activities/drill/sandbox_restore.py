@@ -21,7 +21,6 @@ from activities.streams.snapshot_reader import check_pages, feed_examination
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, ManifestContent, parse_manifest, read_small_object
 from quorate.backup.image_programs import ETCD, RESTORE_TOOL
-from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.backup.marks import Mark, MarkKind, date_after_overruled, write_mark
 from quorate.backup.restore_tools import choose_stored_tool
 from quorate.converge import Decide, Heartbeat, converge, require_success
@@ -396,7 +395,7 @@ class SandboxActivities:
         return read_chosen_manifest(self.services.stores, task, ticket)
 
     def _find_untrusted(self, manifests: tuple[Manifest, ...], request: ProveRequest) -> Mapping[str, str]:
-        return find_untrusted_backups(manifests, request.trust, self.services.signatures)
+        return self.services.find_untrusted(manifests, request.cluster, request.trust)
 
     def _now(self) -> datetime:
         return datetime.fromtimestamp(self.services.clock.time(), UTC)

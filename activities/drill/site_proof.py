@@ -20,7 +20,7 @@ from activities.engine.step_ticket import build_ticket
 from activities.site.bundle_opening import BundleOpener
 from quorate.backup.catalogue import Manifest
 from quorate.backup.recovery_kit import KIT_FILES_FOLDER, KIT_INVENTORY_FILE, Kit
-from quorate.backup.signers import TrustedSigners
+from quorate.backup.signers import TrustedSigners, read_signer
 from quorate.converge import Heartbeat
 from quorate.drill import site_listeners, site_proof
 from quorate.drill.site_listeners import SiteListeners
@@ -43,7 +43,7 @@ from quorate.text.encoding import decode_file_text
 
 # Verifies a kit. Returns its list, and by name its inventory and the files that the inventory names.
 ReadKit = Callable[[Path], tuple[Kit, Mapping[str, bytes]]]
-NO_TRUST_FINDING = "the kit's inventory has no `trust`, so it accepts a backup from anybody who can store one"
+NO_TRUST_FINDING = "the kit's inventory has no `trust`, so no backup counts on a new machine: export a new kit"
 
 
 @dataclass(frozen=True)
@@ -106,6 +106,7 @@ class SiteProof:
         signers = TrustedSigners(self.services.signatures, kit.settings.trust)
         self.services = replace(self.services, find_signers=lambda _: signers, read_backup_index=read_uncached_index)
         manifest = self.choose_backup(kit)
+        signers = replace(signers, own=read_signer(manifest.signature))  # a kit without `trust` has a finding
         bundle = self.open_bundle(kit, manifest)
         request = site_proof.build_site_request(self.request, kit, manifest)
         self.serve_backup(request, *self.make_files(kit, manifest, bundle, request))

@@ -9,7 +9,8 @@ from pathlib import Path
 from activities.engine.audited import AuditedEtcds, AuditedHosts, AuditedStores, OpenJournal
 from activities.engine.undelivered_files import UndeliveredFiles
 from activities.links import MeasuredLinks
-from quorate.backup.catalogue import BackupIndex, load_backup_index
+from quorate.backup.catalogue import BackupIndex, Manifest, load_backup_index
+from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.backup.signers import TrustedSigners
 from quorate.converge import Clock, Heartbeat
 from quorate.engine.step_results import Delivery
@@ -62,6 +63,12 @@ class Services:
     links: MeasuredLinks = field(default_factory=MeasuredLinks)
     undelivered: UndeliveredFiles | None = None
     list_stores: Callable[[str], Mapping[str, Store]] = lambda _cluster: {}  # all stores of a cluster, by name
+
+    def find_untrusted(
+        self, manifests: Iterable[Manifest], cluster: str, trust: tuple[str, ...]
+    ) -> Mapping[str, str]:
+        """Say by id why a backup is not trusted. `trust` is that of a request."""
+        return find_untrusted_backups(manifests, replace(self.find_signers(cluster), trust=trust))
 
     def store_or_defer(self, work: Callable[["Services"], dict[str, str]]) -> dict[str, str]:
         """Run work that stores something, and return the facts of its receipt.

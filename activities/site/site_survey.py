@@ -46,7 +46,8 @@ class SiteSurveyor:
     def plan_restore(self, request: OperationRequest[RestoreOptions]) -> Plan:
         seen, manifest = self._survey_backup(request)
         plan.require_new_machines(request, seen, manifest)
-        seen = self._add_moment_survey(request, seen)
+        surveyor, seen = self.surveyor.accept_named_signer(rename_to_lost_cluster(request), seen)
+        seen = replace(self, surveyor=surveyor)._add_moment_survey(request, seen)  # noqa: SLF001 - a copy of this one
         if seen.restore.moment_survey:
             manifest = seen.restore.moment_survey.backup
             plan.require_new_machines(request, seen, manifest)

@@ -111,6 +111,7 @@ def build_backup_entry(spec: LabSpec, recipients: tuple[str, ...]) -> dict[str, 
     return {
         "store": "offsite",
         "every": "15m",
+        "default_source": "backup",
         "recipients": list(recipients),
         "identities": [format_file_reference(spec.folder, OURS)],
     }

@@ -28,6 +28,7 @@ UNKNOWN_CLUSTER_ID = "0"  # of an imported file, if nobody knows its cluster
 STATED_TIME = "time:stated"
 CLOCK_ERROR = re.compile(r"clock:([+-][0-9]{1,10})")
 FOLLOWS = re.compile(r"follows:([0-9]{1,12})\+([0-9]{1,12})")
+BEHIND = re.compile(r"behind:([0-9a-f]{1,16})@([0-9]{1,19})")
 SNAPSHOT_DIRECTORY = re.compile(r"^([^/]+/[0-9a-f]{1,16}/\d{8}T\d{6}Z-\d+)/")
 RESTORE_OUTCOME_KEY = re.compile(
     r"^[^/]+/operations/restore-[^/]+/outcome(-\d+)?\.json$"
@@ -36,6 +37,20 @@ RESTORE_OUTCOME_KEY = re.compile(
 HexId = Annotated[str, Field(pattern=r"^[0-9a-f]{1,16}$")]
 Sha256Hex = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 NonNegativeCount = Annotated[int, Field(ge=0)]
+
+
+@dataclass(frozen=True, slots=True)
+class Setback:
+    """The last recorded state of the true cluster, behind which the data of a later one has gone back."""
+
+    cluster_id: str
+    revision: int  # 0 if none is recorded
+
+    def encode(self) -> str:
+        return f"behind:{self.cluster_id}@{self.revision}"
+
+    def describe(self) -> str:
+        return (f"revision {self.revision} of " if self.revision else "") + f"cluster {self.cluster_id}"
 
 
 class StoredModel(BaseModel):
@@ -128,7 +143,8 @@ class Verification(StoredModel):
     `unchecked` also says what is known against the backup's time, because released versions refuse a new field.
     `clock:+S`: it is S seconds ahead of the clocks of all nodes. `follows:T+N`: it is the Nth backup after one that
     is dated T seconds after 1970, although its own time is not later. `time:stated`: a person has named the time of
-    an imported file; without that entry, its time is a guess.
+    an imported file; without that entry, its time is a guess. `behind:ID@N`: the cluster had gone back behind
+    revision N of the cluster ID.
     """
 
     trailer: Literal[True] = True
@@ -250,6 +266,16 @@ class Manifest(StoredModel):
     def accepted(self) -> bool:
         """Whether a person has accepted it although the cluster had shrunk or fallen back."""
         return has_acceptance(self.findings)
+
+    @property
+    def setback(self) -> Setback | None:
+        """The recorded state behind which its cluster had gone back; None if it had not."""
+        found = next(filter(None, map(BEHIND.fullmatch, self.verification.unchecked)), None)
+        return Setback(found[1], int(found[2])) if found else None
+
+    @property
+    def is_taken_by_restore(self) -> bool:
+        return self.operation.startswith("restore-")
 
     @property
     def directory(self) -> str:

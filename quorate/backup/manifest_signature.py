@@ -1,4 +1,4 @@
-"""Sign manifests with Quorate's own key, and check signatures against `trust` in the inventory."""
+"""Sign manifests with Quorate's own key, and check signatures against the trusted keys."""
 
 from collections.abc import Iterable, Mapping
 
@@ -14,19 +14,13 @@ def sign_manifest(manifest: Manifest, signing: KeySigner) -> Manifest:
     return manifest.model_copy(update={"signature": signing.sign(MANIFEST_NAMESPACE, manifest.encode())})
 
 
-def find_untrusted_backups(
-    manifests: Iterable[Manifest], trusted: tuple[str, ...], signatures: SignatureVerifier
-) -> Mapping[str, str]:
-    """By id, why no trusted key has signed a manifest; empty if the inventory has no `trust`."""
-    return {
-        each.id: why for each in manifests if trusted and (why := find_signature_problem(each, trusted, signatures))
-    }
+def find_untrusted_backups(manifests: Iterable[Manifest], signers: TrustedSigners) -> Mapping[str, str]:
+    """By id, why no trusted key has signed a manifest."""
+    keys, signatures = signers.backup_keys, signers.verifier
+    return {each.id: why for each in manifests if (why := find_signature_problem(each, keys, signatures))}
 
 
 def find_signature_problem(manifest: Manifest, trusted: tuple[str, ...], signatures: SignatureVerifier) -> str:
-    return find_manifest_problem(manifest, TrustedSigners(signatures, trusted))
-
-
-def find_manifest_problem(manifest: Manifest, signers: TrustedSigners) -> str:
     message = manifest.model_copy(update={"signature": ""}).encode()
+    signers = TrustedSigners(signatures, trusted)
     return signers.find_problem("its manifest", manifest.signature, MANIFEST_NAMESPACE, message)

@@ -40,7 +40,7 @@ class MarkCheck:
     known: dict[tuple[StoredObject, str, TrustedSigners], str] = field(default_factory=dict)
 
     def check(self, store: ObjectStore, listing: Sequence[StoredObject]) -> CheckedListing:
-        """Drop unsigned marks. An unsigned proof is dropped only with `trust`, as an unsigned manifest is."""
+        """Drop the unsigned marks that release a backup or claim a proof."""
         stored = {each.key: each for each in listing}
         names = list_mark_names(stored)
         before, self.known = self.known, {}
@@ -57,7 +57,7 @@ class MarkCheck:
 
         releases = {name.key for run in list_releasing_runs(names) for name in takewhile(is_unsigned, run)}
         proofs = {name.key for run in list_proof_runs(names) for name in takewhile(is_unsigned, run)}
-        dropped = releases | proofs if signers.trust else releases
+        dropped = releases | proofs
         return CheckedListing(tuple(each for each in listing if each.key not in dropped), unsigned)
 
 
@@ -69,7 +69,8 @@ def list_releasing_runs(names: Iterable[MarkName]) -> Iterator[list[MarkName]]:
     for marks in by_snapshot.values():
         yield [each for each in marks if each.kind is MarkKind.PRUNED]
         for keeping, ending in ENDED_BY.items():
-            last = max((index for index, each in enumerate(marks) if each.kind is keeping), default=len(marks))
+            unmarked = 0 if keeping is MarkKind.PROTECTED else len(marks)  # an import is kept without a mark
+            last = max((index for index, each in enumerate(marks) if each.kind is keeping), default=unmarked)
             yield [each for each in reversed(marks[last:]) if each.kind in ending]
 
 

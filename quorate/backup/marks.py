@@ -91,6 +91,7 @@ class MarkState:
     restored: datetime | None = None
     quarantined: datetime | None = None
     protected: bool = False
+    released: bool = False  # a person has ended its protection, which an import of unknown time has from the start
     pruned: bool = False
     archived: bool = False
 
@@ -103,7 +104,7 @@ class MarkState:
             case MarkKind.QUARANTINED:
                 return replace(self, quarantined=at)
             case MarkKind.PROTECTED | MarkKind.UNPROTECTED:
-                return replace(self, protected=kind is MarkKind.PROTECTED)
+                return replace(self, protected=kind is MarkKind.PROTECTED, released=kind is MarkKind.UNPROTECTED)
             case MarkKind.PRUNED:
                 return replace(self, pruned=True)
 

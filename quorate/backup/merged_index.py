@@ -55,6 +55,7 @@ def merge_marks(states: Sequence[MarkState]) -> MarkState:
         restored=max((each.restored for each in states if each.restored), default=None),
         quarantined=None if quarantined and verified and verified > quarantined else quarantined,
         protected=any(each.protected for each in states),
+        released=all(each.released for each in states),
         pruned=all(each.pruned for each in states),
         archived=all(each.archived for each in states),
     )

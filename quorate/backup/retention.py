@@ -7,7 +7,7 @@ wrong, no backup grows older. If the nodes have contradicted a backup's time, bo
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from itertools import groupby, pairwise
+from itertools import groupby, pairwise, takewhile
 
 from quorate.backup.catalogue import BackupIndex, Manifest, age, find_newest_backup
 from quorate.inventory.backup_policy import Retention
@@ -21,6 +21,7 @@ PERIOD_FORMATS: Mapping[str, str] = {  # ISO weeks, so that no week is split at 
 }
 
 CLOCK_AHEAD_MAX = timedelta(minutes=5)  # allowed difference between two clocks
+HELD_IMPORT_REASON = "it is imported, and its time is unknown: it is kept until `quorate snapshots unprotect`"
 MIXED_CLUSTERS_HOLD = timedelta(days=30)  # after the last backup of the other cluster
 
 
@@ -52,9 +53,12 @@ def decide_retention(
 ) -> tuple[RetentionDecision, ...]:
     """Decide on every backup, the newest first."""
     aside, ahead = index.quarantined, find_future_backups(index, around.now)
-    counting = [each for each in reversed(index.sound(around.doubted)) if each.counts and each.id not in ahead]
+    dated = [each for each in reversed(index.sound(around.doubted)) if each.id not in ahead]
+    dated = [each for each in dated if not is_held_import(each, index)]
+    counting, suspects = [each for each in dated if each.counts], list(takewhile(lambda each: not each.counts, dated))
     frozen = find_retention_block(index, counting)
-    kept = select_kept_backups(counting, policy) if policy else {}
+    kept = select_kept_backups(counting, policy) | apply_retention_rules(suspects, policy) if policy else {}
+    thinned = {each.id for each in suspects}
     proved = next((each.id for each in counting if index.standing(each).restored), "")
     oldest = min(map(age, (each for each in counting if kept.get(each.id))), default=None)
 
@@ -63,10 +67,10 @@ def decide_retention(
             *list_hard_reasons(each, index, aside, around),
             *([ahead[each.id]] if each.id in ahead else []),
             *([] if policy else ["the inventory has no backup.retention"]),
-            *([frozen] if frozen else []),
+            *([frozen] if frozen and each.id not in thinned else []),
             *kept.get(each.id, ()),
             *(["the newest backup that was proved by starting etcd"] if each.id == proved else []),
-            *list_evidence_reasons(each, oldest),
+            *(() if each.id in thinned else list_evidence_reasons(each, oldest)),
         )
 
     rows = tuple(RetentionDecision(each, stays(each), ahead.get(each.id, "")) for each in reversed(index.manifests))
@@ -116,13 +120,16 @@ def find_future_backups(index: BackupIndex, now: datetime | None) -> Mapping[str
 
 
 def find_retention_block(index: BackupIndex, counting: list[Manifest]) -> str:
-    """Return why no backup may be removed: the cluster may not be the one whose good backups are stored."""
-    if not index.manifests:
-        return ""
-    last = index.manifests[-1]
-    if not last.counts and (not counting or age(last) > age(counting[0])):
-        return f"{last.id} is suspect: nothing is removed until a newer backup counts"
+    """Return why no earlier backup may be removed: the cluster may not be the one whose good backups are stored."""
+    last = next((each for each in reversed(index.manifests) if not is_held_import(each, index)), None)
+    if last and not last.counts and (not counting or age(last) > age(counting[0])):
+        return f"{last.id} is suspect: nothing from before is removed until a newer backup counts"
     return ""
+
+
+def is_held_import(each: Manifest, index: BackupIndex) -> bool:
+    """Tell whether its date is a guess that no person has let decide. It then makes no other backup older either."""
+    return each.is_time_guessed and not index.standing(each).released
 
 
 def list_hard_reasons(
@@ -133,6 +140,7 @@ def list_hard_reasons(
         (around.used.get(each.id), f"{around.used.get(each.id)} uses it"),
         (each.id in around.needed, around.needed.get(each.id, "")),
         (index.standing(each).protected, "it is protected"),
+        (is_held_import(each, index), HELD_IMPORT_REASON),
         (each.id in aside, "it is quarantined: it is kept as evidence until a person removes it"),
         (each.id in around.doubted, "no trusted key has signed it: it is kept as evidence until a person removes it"),
     )
@@ -153,6 +161,10 @@ def select_kept_backups(counting: list[Manifest], policy: Retention) -> dict[str
         kept.setdefault(id_, tuple(f"{each}, by the clocks of the nodes" for each in reasons))
     if latest := find_newest_backup(counting, ()):
         kept.setdefault(latest.id, ("it is the one that a restore takes",))
+        own = [each for each in counting if each.cluster_id == latest.cluster_id]
+        accepted = next((each for each in own if each.accepted), None)
+        if accepted and any(each.revision > latest.revision for each in own):
+            kept.setdefault(accepted.id, ("it records that a person has accepted a lower revision",))
     return kept
 
 

@@ -1,6 +1,6 @@
 """The keys whose signatures count for what is in a store."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from quorate.errors import NotApproved
 from quorate.ports import KeySigner, SignatureVerifier
@@ -14,6 +14,16 @@ class TrustedSigners:
     verifier: SignatureVerifier
     trust: tuple[str, ...] = ()
     own: str = ""
+
+    @property
+    def backup_keys(self) -> tuple[str, ...]:
+        """The keys that make a backup usable: those of `trust`, or else that of this machine."""
+        return self.trust or tuple(filter(None, (self.own,)))
+
+    def add_signer(self, signature: str) -> "TrustedSigners":
+        """Add the signer of a backup that a person has named, which also covers its change log and its tool."""
+        key = read_signer(signature)
+        return replace(self, trust=(*self.backup_keys, key)) if key and key not in self.backup_keys else self
 
     def find_problem(self, subject: str, signature: str, namespace: str, message: bytes) -> str:
         """Say why the signature of `subject` does not count; "" if it does."""
@@ -34,6 +44,14 @@ class TrustedSigners:
         """Check a document that `sign_line` has written."""
         line, newline, signature = document.partition(b"\n")
         return self.find_problem(subject, signature.decode(errors="replace"), namespace, line + newline)
+
+
+def read_signer(signature: str) -> str:
+    """Return the public key that a signature names, without checking it; "" if it names none."""
+    try:
+        return parse_signature(signature).key
+    except NotApproved:
+        return ""
 
 
 def describe_unlisted_signer(key: str) -> str:

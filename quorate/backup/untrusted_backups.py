@@ -7,10 +7,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from quorate.backup.catalogue import Manifest, age
-from quorate.backup.signers import describe_unlisted_signer
-from quorate.errors import NotApproved
+from quorate.backup.signers import describe_unlisted_signer, read_signer
 from quorate.inventory.writer import format_scalar
-from quorate.ssh_signatures import parse_signature
 from quorate.text.age import format_age
 
 
@@ -22,11 +20,8 @@ class UntrustedBackup:
     @property
     def signer_key(self) -> str:
         """The public key that has signed it; "" if the signature is missing or false, so that `trust` cannot help."""
-        try:
-            key = parse_signature(self.manifest.signature).key
-        except NotApproved:
-            return ""
-        return key if self.reason.endswith(describe_unlisted_signer(key)) else ""
+        key = read_signer(self.manifest.signature)
+        return key if key and self.reason.endswith(describe_unlisted_signer(key)) else ""
 
     def describe(self, now: float) -> str:
         """Give the id, the age and the reason. If the time is unknown, `now` is 0."""
@@ -41,13 +36,8 @@ class UntrustedBackup:
 
     def format_trust_advice(self, trust: tuple[str, ...], separator: str = " ") -> str:
         """Give the signer's key and, after `separator`, the line to paste; "" if no key can be trusted."""
-        if not (key := self.signer_key):
-            return ""
-        return (
-            f"The public key of the signer is {key}. Anybody who can write to the store can add a backup, so check "
-            f"it first. If this was your machine, replace `trust` under clusters.{self.manifest.cluster} with this "
-            f"line:{separator}{format_trust_line(trust, key)}"
-        )
+        key = self.signer_key
+        return format_trust_advice(self.manifest.cluster, trust, key, separator) if key else ""
 
 
 def list_untrusted_backups(
@@ -64,6 +54,15 @@ def list_untrusted_backups(
         backup = UntrustedBackup(manifest, reasons[manifest.id])
         by_signer.setdefault(backup.signer_key, backup)
     return tuple(by_signer.values())
+
+
+def format_trust_advice(cluster: str, trust: tuple[str, ...], key: str, separator: str = " ") -> str:
+    """`trust` has the keys that count now. Without that line in the inventory, it is the key of this machine."""
+    return (
+        f"The public key of the signer is {key}. Anybody who can write to the store can add a backup, so check "
+        f"it first. If this was your machine, set `trust` under clusters.{cluster} to this "
+        f"line:{separator}{format_trust_line(trust, key)}"
+    )
 
 
 def format_trust_line(trust: tuple[str, ...], key: str) -> str:

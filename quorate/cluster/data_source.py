@@ -7,8 +7,8 @@ from typing import Protocol
 
 from quorate.advice import advise
 from quorate.cluster.answers import PASSED
-from quorate.cluster.history import collect_member_data, find_newcomers, read_disk_data
-from quorate.cluster.revision_loss import count_revisions_since, describe_lost_revisions
+from quorate.cluster.history import collect_member_data, find_newcomers, find_suspect_members, read_disk_data
+from quorate.cluster.revision_loss import count_revisions_since, describe_lost_revisions, describe_setback_loss
 from quorate.cluster.state import ClusterState
 from quorate.cluster.unreadable_members import LOGIN_REMEDY
 from quorate.database.wal import LogPosition
@@ -244,6 +244,7 @@ def describe_member_losses(source: MemberSource, holdings: MemberHoldings, seen:
 def describe_member_risks(source: MemberSource, seen: ClusterState) -> Iterator[str]:
     """Describe the writes that the member may lack although nobody has seen them."""
     name, reach = source.member, seen.log_positions.get(source.member)
+    yield from describe_setback_loss(seen, is_suspect=name in find_suspect_members(seen))
     if source.how == BARE:
         yield f"writes that only the log of {name} had: its database is written only every 100 ms or 10,000 entries"
     if isinstance(reach, LogPosition) and reach.uncommitted:

@@ -7,23 +7,17 @@ entry of its log has made.
 
 import math
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import cached_property
 from itertools import chain
 
-from quorate.backup.catalogue import Manifest, age
-from quorate.cluster.state import ClusterState, Lineage
-from quorate.continuous.follower_state import ChainEnd, FollowerState
+from quorate.backup.catalogue import Setback, age
+from quorate.cluster.answers import get_answer
+from quorate.cluster.records import ClusterRecords, is_far_ahead
+from quorate.cluster.state import ClusterState
+from quorate.continuous.follower_state import LogHead
 from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.database.wal import LogPosition
 from quorate.etcd.members import compute_quorum
-from quorate.operation_ids import parse_operation_time
-
-REVISION_FACTOR, REVISION_LAG = (
-    2,
-    100,
-)  # both limits: a member that was in the cluster lately never lags this much
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,72 +45,45 @@ class MemberData:
 
 
 @dataclass(frozen=True)
-class ClusterHistory:
-    """Backups, restores on record, and the revision clock's highest revision of each cluster id."""
+class ClusterHistory(ClusterRecords):
+    """The records of a cluster, and what a survey has seen of its majority."""
 
-    manifests: tuple[Manifest, ...] = ()
-    counting: tuple[Manifest, ...] = ()  # those that `latest` may choose
-    lineages: tuple[Lineage, ...] = ()
-    clock: Mapping[str, int] = field(default_factory=dict)
-    wipes: tuple[ChainEnd, ...] = ()  # that the change log has seen
     quorum: int = 1
-
-    @cached_property
-    def current(self) -> str:
-        """The cluster's last known id: from its newest backup, or from a later restore."""
-        newest = max(self.counting, key=age, default=None)
-        last = max(self.lineages, key=lambda each: each.operation, default=None)
-        if last and (newest is None or newest.created_at.timestamp() <= get_restore_time(last)):
-            return (*self.after(last.after), last.after)[0]
-        if newest:
-            return (*self.after(newest.cluster_id), newest.cluster_id)[0]
-        return max(self.clock, key=lambda each: self.clock[each], default="")
-
-    def after(self, cluster_id: str) -> tuple[str, ...]:
-        """Return the ids that restores have put in place of this one, the last first."""
-        links = {link.before: link.after for link in sorted(self.lineages, key=lambda each: each.operation)}
-        found, at = list[str](), cluster_id
-        while (at := links.get(at, "")) and at not in (*found, cluster_id):
-            found.insert(0, at)
-        return tuple(found)
-
-    def highest(self, cluster_id: str) -> int:
-        """Return the highest revision seen under this id; 0 if none is known."""
-        return max(
-            [
-                *(each.revision for each in self._backups(cluster_id)),
-                *(each.served_revision for each in self.lineages if each.after == cluster_id),
-                self.clock.get(cluster_id, 0),
-            ],
-            default=0,
-        )
+    majority_revisions: Mapping[str, int] = field(default_factory=dict)  # by cluster id; a majority has no higher one
+    is_claimed: bool = False  # an open restore has not recorded its new id yet
 
     def newcomer(self, data: MemberData, others: Iterable[MemberData] = ()) -> str:
-        """Return evidence that a member is younger than the cluster, or "".
-
-        The data of such a member is no loss: a backup has more of it, or an empty cluster wrote it.
-        """
+        """Return evidence that a member's data is younger than the cluster, or has gone back; else ""."""
         others = tuple(others)
-        return next(chain(self._signs(data, others), self._wipe_signs(data, others)), "") if data.revision else ""
+        signs = chain(self._signs(data, others), self._list_setback_signs(data, others))
+        return next(signs, "") if data.revision else ""
 
     def replaced(self, data: MemberData, others: Iterable[MemberData]) -> str:
         """Return evidence that a restore has replaced the member's cluster by another one, or ""."""
-        later = self.after(data.cluster_id)
+        later = self.list_successors(data.cluster_id, only_admitted=False)
         holders = sorted(each.member for each in others if each.cluster_id in later)
         newest = max(self.counting, key=age, default=None)
         where = ", ".join(holders) or (f"backup {newest.id}" if newest and newest.cluster_id in later else "")
-        if not where:
+        if not (where or self.list_successors(data.cluster_id)):
             return ""
         operation = next(link.operation for link in self.lineages if link.after == later[-1])
-        return f"{data.member} belongs to cluster {data.cluster_id}, which {operation} has replaced; see {where}"
+        evidence = f"{data.member} belongs to cluster {data.cluster_id}, which {operation} has replaced"
+        return f"{evidence}; see {where}" if where else evidence
 
     def compared(self, data: MemberData) -> bool:
         """Tell whether anything is known to compare the data with."""
         return bool(self.manifests) or data.cluster_id in self.clock
 
+    def find_present_setback(self, cluster_id: str) -> Setback | None:
+        """Find the setback of the cluster with this id, by the records and by the revision of its majority."""
+        if self.is_claimed and cluster_id != self.current:
+            return None
+        return self.find_setback(cluster_id, self.majority_revisions.get(cluster_id))
+
     def _signs(self, data: MemberData, others: Iterable[MemberData]) -> Iterator[str]:
         has = f"{data.member} is at revision {data.revision} of cluster {data.cluster_id}"
-        backup = max(self._backups(data.cluster_id), key=lambda each: each.revision, default=None)
+        backups = (each for each in self.list_backups(data.cluster_id) if each.counts or not each.setback)
+        backup = max(backups, key=lambda each: each.revision, default=None)
         if backup and data.revision < backup.revision:
             yield f"{has}, but backup {backup.id} of the same cluster has revision {backup.revision}"
         if is_far_ahead(seen := self.clock.get(data.cluster_id, 0), data.revision):
@@ -124,48 +91,31 @@ class ClusterHistory:
         for other in others:
             if other.cluster_id == data.cluster_id and is_far_ahead(other.revision, data.revision):
                 yield f"{has}, but {other.member} has revision {other.revision} of the same cluster"
-        strange = self.current not in {"", data.cluster_id} and not self.after(data.cluster_id)
-        if strange and data.began_empty and (highest := self.highest(self.current)) > data.revision:
+        strange = self.current not in {"", data.cluster_id} and not self.list_successors(data.cluster_id)
+        is_restored = self.is_just_restored(data.cluster_id)
+        highest = self.find_highest_revision(self.current)
+        if strange and not is_restored and data.began_empty and highest > data.revision:
             yield f"{has}, which started empty; the original cluster, {self.current}, was at revision {highest}"
 
-    def _wipe_signs(self, data: MemberData, others: Iterable[MemberData]) -> Iterator[str]:
-        """Remember a wipe after the new cluster has passed the old revision, until a later backup counts.
+    def _list_setback_signs(self, data: MemberData, others: Iterable[MemberData]) -> Iterator[str]:
+        """Remember a setback after the cluster has passed the old revision again.
 
-        A majority was wiped, so a member that does not share its term with a majority may have the old data. So may
-        one that has stayed near the old revision.
+        A member that has stayed nearer to the old revision than to that of the suspect cluster may have the old data.
         """
+        if self.list_successors(data.cluster_id) or not (setback := self.find_present_setback(data.cluster_id)):
+            return
         group = [each for each in (data, *others) if (each.cluster_id, each.term) == (data.cluster_id, data.term)]
-        lag = max(each.revision for each in group) - data.revision
-        for wipe in self.wipes if len(group) >= self.quorum else ():
-            is_settled = any(each.created_at.timestamp() > wipe.found_at for each in self.counting)
-            may_be_old = 0 <= data.revision - wipe.revision < lag
-            if get_chain_cluster_id(wipe.chain) == data.cluster_id and not (is_settled or may_be_old):
-                yield (
-                    f"{data.member} is at revision {data.revision} of cluster {data.cluster_id}, but the change log "
-                    f"has seen this cluster lose its data after revision {wipe.revision}"
-                )
-
-    def _backups(self, cluster_id: str) -> tuple[Manifest, ...]:
-        """Return the backups of a cluster id. Imports, and those before an accepted fall, prove nothing."""
-        own = [each for each in self.manifests if each.cluster_id == cluster_id and not each.is_imported]
-        since = max((age(each) for each in own if each.accepted), default=None)
-        return tuple(each for each in own if since is None or age(each) >= since)
-
-
-def list_wipes(follower: FollowerState) -> tuple[ChainEnd, ...]:
-    """List the ends of chains after which a cluster with the same id had other data."""
-    return tuple(each for each in follower.gaps if each.cause in {"lower-revision", "other-content"})
-
-
-def is_far_ahead(revision: int, of: int) -> bool:
-    return revision > REVISION_FACTOR * of and revision - of > REVISION_LAG
-
-
-def get_restore_time(link: Lineage) -> float:
-    """Return when the restore began; 0 if its id does not tell."""
-    with suppress(ValueError):
-        return parse_operation_time(link.operation)
-    return 0.0
+        majority = sorted((each.revision for each in group), reverse=True)[self.quorum - 1 : self.quorum]
+        backed_up = [each.revision for each in reversed(self.suspects) if each.cluster_id == data.cluster_id]
+        suspect_revision = next(chain(majority, backed_up), None)
+        if suspect_revision is None:
+            return
+        is_near = 0 <= data.revision - setback.revision < abs(data.revision - suspect_revision)
+        if not (is_near and data.cluster_id == setback.cluster_id):
+            yield (
+                f"{data.member} is at revision {data.revision} of cluster {data.cluster_id}, but its data has gone "
+                f"back behind {setback.describe()}, which Quorate has recorded"
+            )
 
 
 def build_cluster_history(seen: ClusterState) -> ClusterHistory:
@@ -175,9 +125,57 @@ def build_cluster_history(seen: ClusterState) -> ClusterHistory:
     """
     since, until = seen.asked_at or math.inf, seen.backups.listed_at or math.inf
     before = [each for each in seen.manifests if not since <= each.created_at.timestamp() <= until]
-    wipes = list_wipes(seen.writes.follower) if seen.writes.follower else ()
     quorum = compute_quorum(len(seen.etcd))
-    return ClusterHistory(tuple(before), seen.counting, seen.lineages, seen.clock_revisions, wipes, quorum)
+    return ClusterHistory(
+        manifests=tuple(before),
+        counting=seen.counting,
+        lineages=seen.lineages,
+        clock=get_answer(seen.recent_clock, seen.clock_revisions),
+        wipes=seen.writes.follower.wipes if seen.writes.follower else (),
+        log_head=find_log_head(seen),
+        quorum=quorum,
+        majority_revisions=find_majority_revisions(seen, quorum),
+        is_claimed=any(node.holder for node in seen.reachable.values()),
+    )
+
+
+def find_log_head(seen: ClusterState) -> LogHead | None:
+    """Return the end of the change log, if it was written before the members were asked."""
+    moment = get_answer(seen.writes.latest_moment, None)
+    if seen.writes.log_head or not moment or not moment.chain or moment.not_after >= seen.asked_at:
+        return seen.writes.log_head
+    return LogHead(get_chain_cluster_id(moment.chain), moment.revision, moment.not_after)
+
+
+def find_majority_revisions(seen: ClusterState, quorum: int) -> dict[str, int]:
+    """Return by cluster id the revision of a read through the quorum, or else one that a majority of disks ends at.
+
+    The revision that a running member reports proves nothing, because it may not have applied its log yet.
+    """
+    on_disk: dict[str, list[int]] = {}
+    for each in read_disk_data(seen).values():
+        if each.revision and each.member not in seen.outage.blank_members and not seen.outage.is_kept:
+            on_disk.setdefault(each.cluster_id, []).append(each.revision)
+    found = {id_: sorted(each)[quorum - 1] for id_, each in on_disk.items() if len(each) >= quorum}
+    reads = sorted((revision, name) for name, revision in seen.reads.items() if name in seen.answering)
+    return found | {seen.answering[name].cluster_id: revision for revision, name in reads}
+
+
+def find_cluster_setback(seen: ClusterState) -> Setback | None:
+    """Return the recorded state behind which the cluster has gone back, now or since its last usable backup."""
+    known = build_cluster_history(seen)
+    if not known.majority_revisions:
+        return known.open_setback
+    return next(filter(None, map(known.find_present_setback, sorted(known.majority_revisions))), None)
+
+
+def find_suspect_members(seen: ClusterState) -> dict[str, str]:
+    """Return the members whose data is that of a cluster that has gone back, each with the evidence."""
+    foreign, there = find_foreign_members(seen), collect_member_data(seen)
+    known = build_cluster_history(seen)
+    served = {*known.majority_revisions, *(each.cluster_id for each in known.suspects)}
+    suspect_ids = {each for each in served if known.find_present_setback(each)}
+    return {name: why for name, why in foreign.items() if there[name].cluster_id in suspect_ids}
 
 
 def collect_member_data(seen: ClusterState) -> dict[str, MemberData]:

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from quorate.backup.catalogue import UNKNOWN_CLUSTER_ID, Manifest
 from quorate.cluster.answers import get_answer
+from quorate.cluster.history import find_cluster_setback
 from quorate.cluster.state import ClusterState, Lineage
 from quorate.cluster.write_stop import find_write_stop
 from quorate.continuous.changes import Moment
@@ -17,7 +18,8 @@ from quorate.etcd.data_loss import LossAccount, account_loss
 
 def account_source_loss(seen: ClusterState, cluster_id: str, revision: int, since: float) -> LossAccount:
     """Account for data that lacks no write from before `since`. Only the survey tells whether the loss has ended."""
-    account = account_loss(get_answer(seen.writes.samples, ()), cluster_id, revision, since, seen.asked_at)
+    samples = () if find_cluster_setback(seen) else get_answer(seen.writes.samples, ())  # its revisions repeat
+    account = account_loss(samples, cluster_id, revision, since, seen.asked_at)
     stop = find_write_stop(seen, seen.writes.earlier_stop)
     account = account.end_at(stop.stopped_at if stop else 0.0)
     return replace(account, revisions=count_revisions_since(seen, cluster_id, revision))
@@ -98,3 +100,12 @@ def describe_lost_revisions(seen: ClusterState, cluster_id: str, revision: int) 
         return ""
     detail = f": the highest was {known}, the restored one is {revision}" if known - revision == lost else ""
     return f"at least {lost} revision{'' if lost == 1 else 's'}{detail}"
+
+
+def describe_setback_loss(seen: ClusterState, *, is_suspect: bool) -> tuple[str, ...]:
+    """Name the writes of the other history, which a source from before or after a setback gives up."""
+    if not (setback := find_cluster_setback(seen)):
+        return ()
+    if is_suspect:
+        return (f"every write up to {setback.describe()} that the cluster lost when its data went back",)
+    return (f"every write that the cluster has taken since its data went back behind {setback.describe()}",)

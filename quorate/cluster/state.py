@@ -9,7 +9,7 @@ from quorate.backup.undelivered import StoreGap
 from quorate.backup.untrusted_backups import UntrustedBackup, list_untrusted_backups
 from quorate.cluster.answers import NOT_ASKED, Answer, NotAsked, Passed, get_answer, get_failure
 from quorate.continuous.changes import Moment
-from quorate.continuous.follower_state import FollowerState
+from quorate.continuous.follower_state import FollowerState, LogHead
 from quorate.continuous.moment_survey import MomentSurvey
 from quorate.database.wal import LogPosition
 from quorate.distributions.start_checks import StartFindings
@@ -34,6 +34,8 @@ class Lineage:
     after: str
     served_revision: int
     restored_revision: int = 0  # of the data that was restored
+    is_admitted: bool = True  # clients were let into the new cluster, so the old id is replaced
+    ended_at: float = 0.0  # 0 if it is unknown
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +51,7 @@ class BackupListing:
     listed_at: float = field(default=0.0, compare=False)  # 0 if unknown
     unread_stores: dict[str, str] = field(default_factory=dict)  # by name, why it gave no answer
     gaps: tuple[StoreGap, ...] = ()  # as this machine has recorded them
+    trusted_keys: tuple[str, ...] = ()  # those of `trust`, or else the key of this machine
 
     @property
     def counting(self) -> tuple[Manifest, ...]:
@@ -75,6 +78,7 @@ class OutageDetails:
     dials: dict[str, dict[str, str] | NoAnswer] | NotAsked = NOT_ASKED  # by node and `host:port`
     snapshot_files: dict[str, tuple[FoundSnapshot, ...] | NoAnswer] | NotAsked = NOT_ASKED  # without a quorum
     blank_members: tuple[str, ...] = ()  # without a quorum: those whose only data is what a failed start has created
+    is_kept: bool = False  # `disks` describes the data that an operation has kept, and not the present data
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +99,7 @@ class LastWrites:
     samples: Answer[tuple[RevisionSample, ...]] = NOT_ASKED  # of the revision clock, since the newest backup
     follower: FollowerState | NotAsked | None = NOT_ASKED  # None: this machine knows no follower
     earlier_stop: WriteStop | None = None  # as an earlier look from this machine has seen it
+    log_head: LogHead | None = None  # as the follower had published it before the members were asked
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,6 +148,7 @@ class ClusterState:
     listing: Answer[BackupListing] = NOT_ASKED
     lineages: tuple[Lineage, ...] = ()  # read with `listing`, which tells whether that has failed
     clock: Answer[dict[str, int]] = NOT_ASKED  # by cluster id, the highest revision on the revision clock
+    recent_clock: Answer[dict[str, int]] = NOT_ASKED  # the same, since the newest backup that counts
     left_out_by: dict[str, str] = field(default_factory=dict)  # by member, the restore that left it out
     # Only some surveys ask.
     own_addresses: frozenset[str] | NotAsked = NOT_ASKED  # of this machine; asked if nodes see only a jump host

@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 from typing import Literal
 
+from quorate.continuous.log_records import get_chain_cluster_id
+
 STALE_S = 30.0  # the daemon publishes every few seconds, so an older state is that of a daemon that has ended
 
 GapCause = Literal[
@@ -21,6 +23,15 @@ class ChainEnd:
     found_at: float
     closed_at: float = 0.0  # when the next chain had its full backup; 0 while it has none
     complete_at: float = 0.0  # as in the follower's state, if the cluster still has the history of this chain
+
+
+@dataclass(frozen=True, slots=True)
+class LogHead:
+    """The newest revision that the change log has."""
+
+    cluster_id: str
+    revision: int
+    written_at: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +58,15 @@ class FollowerState:
     new_secret_keys: tuple[str, ...] = ()  # those that wait for a full backup
     followed_restore: str = ""  # the last restore at whose base a chain was begun
     unserved_since: float = 0.0  # no quorum has answered the follower since then
+
+    @property
+    def head(self) -> LogHead | None:
+        return LogHead(get_chain_cluster_id(self.chain), self.stored_revision, self.stored_at) if self.chain else None
+
+    @property
+    def wipes(self) -> tuple[ChainEnd, ...]:
+        """The ends of chains after which a cluster with the same id had other data."""
+        return tuple(each for each in self.gaps if each.cause in {"lower-revision", "other-content"})
 
     @property
     def behind_revisions(self) -> int:

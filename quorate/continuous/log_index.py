@@ -147,6 +147,7 @@ class LogIndex:
     cluster: str
     chains: tuple[Chain, ...] = ()
     problems: Mapping[str, str] = field(default_factory=dict)
+    untrusted_ends: tuple[SegmentName, ...] = ()  # the last segment of each chain that does not count
 
     @property
     def newest(self) -> SegmentName | None:
@@ -173,7 +174,7 @@ class LogIndex:
             replace(chain, segments=tuple(each for each in chain.segments if each.key not in problems))
             for chain in self.chains
         )
-        return LogIndex(self.cluster, chains, {**self.problems, **problems})
+        return replace(self, chains=chains, problems={**self.problems, **problems})
 
     def select_backups(self, chain: Chain, backups: Iterable[Manifest]) -> list[Manifest]:
         """Select the backups that count and have the history of the chain, by revision.
@@ -275,7 +276,7 @@ def build_log_index(
     by_chain: dict[str, list[SegmentName]] = {}
     for segment in sorted(segments, key=lambda each: (each.first, each.last)):
         by_chain.setdefault(segment.chain, []).append(segment)
-    chains, problems = [], dict(problems)
+    chains, untrusted_ends, problems = [], [], dict(problems)
     for chain_id in sorted(
         {*by_chain, *(each.chain for each in records)}, key=lambda id_: (get_chain_number(id_), id_)
     ):
@@ -291,7 +292,8 @@ def build_log_index(
         elif names:
             folder = names[0].key.rpartition("/")[0]
             problems[folder] = f"{folder} does not count: it has no trusted record of the beginning of its chain"
-    return LogIndex(cluster, tuple(chains), problems)
+            untrusted_ends.append(names[-1])
+    return LogIndex(cluster, tuple(chains), problems, tuple(untrusted_ends))
 
 
 def select_cover(segments: Sequence[SegmentName], after: int) -> tuple[SegmentName, ...]:

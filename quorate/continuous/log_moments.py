@@ -106,6 +106,15 @@ class MomentFinder:
             after = min((each for each in ranges if each.since > at), key=lambda each: each.since, default=None)
             raise self._explain_unreachable(format_log_time(at), before, after)
         chosen = min(places, key=lambda each: max(CLOSE_S, at - each.moment.not_after))
+        if (
+            len(close := sorted({each.moment.revision for each in places if at - each.moment.not_after <= CLOSE_S}))
+            > 1
+        ):
+            raise BadInput(
+                f"the daemon's clock has jumped, so the change log of {self.index.cluster} passes "
+                f"{format_log_time(at)} at the revisions {' and '.join(map(str, close))}. Name one with --revision",
+                next=advise_revision(self.index.cluster, close[-1], "the one with the most writes"),
+            )
         notes = tuple(
             f"The daemon's clock has jumped, so the change log passes {format_log_time(at)} more than once. "
             f"The other place is `--revision {found.moment.revision}`."

@@ -10,8 +10,7 @@ from quorate.audit import canonical_json
 from quorate.backup.catalogue import HexId, NonNegativeCount, StoredModel
 from quorate.backup.signers import TrustedSigners
 from quorate.continuous.segment import CHAIN_PATTERN, LOG_FOLDER, ChainId, SegmentName, format_log_prefix
-from quorate.errors import Corrupt, NotApproved
-from quorate.ssh_signatures import parse_signature
+from quorate.errors import Corrupt
 
 RecordKind = Literal["begin", "base", "end", "quarantine", "proof"]
 RECORD_NAMESPACE = "quorate-log-record"
@@ -82,26 +81,15 @@ def get_chain_cluster_id(chain: str) -> str:
     return chain.rpartition("-")[2]
 
 
-def check_log_signature(
-    document: bytes, namespace: str, signers: TrustedSigners, what: str, *, strict: bool = False
-) -> None:
-    """Raise Corrupt unless a trusted key has signed the first line.
-
-    Without `trust` every key counts, as for a manifest. With `strict` only this machine's key counts then.
-    """
-    if not signers.trust and not strict:
-        try:
-            key = parse_signature(document.partition(b"\n")[2].decode(errors="replace")).key
-        except NotApproved as error:
-            raise Corrupt(f"{what}: {error}") from error
-        signers = TrustedSigners(signers.verifier, own=key)
+def check_log_signature(document: bytes, namespace: str, signers: TrustedSigners, what: str) -> None:
+    """Raise Corrupt unless a trusted key has signed the first line."""
     if problem := signers.find_document_problem(what, document, namespace):
         raise Corrupt(problem)
 
 
-def parse_log_record(document: bytes, key: str, signers: TrustedSigners, *, strict: bool = False) -> LogRecord:
+def parse_log_record(document: bytes, key: str, signers: TrustedSigners) -> LogRecord:
     """Parse a record; Corrupt unless it is trusted and lies at its own key."""
-    check_log_signature(document, RECORD_NAMESPACE, signers, key, strict=strict)
+    check_log_signature(document, RECORD_NAMESPACE, signers, key)
     try:
         record = LogRecord.model_validate_json(document.partition(b"\n")[0])
     except ValidationError as error:

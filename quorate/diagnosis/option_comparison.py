@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from quorate.diagnosis.suspect_state import SUSPECT_OPTION
 from quorate.engine.plan import Plan
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.restore.moments import BEFORE_SHRINK_OPTION, MOMENT_OPTION
@@ -49,6 +50,8 @@ def judge_other_ways(plan: Plan) -> OtherWayVerdict | None:
         return judge_better_way(plan, way)
     if comparison.newer:
         return OtherWayVerdict("Yes", f"Another way has newer data: {comparison.newer[0].what}")
+    if suspect := next((way for way in comparison.others if way.id == SUSPECT_OPTION), None):
+        return OtherWayVerdict("Perhaps", f"Another way keeps the writes since the data went back: {suspect.what}")
     if comparison.is_best:
         return OtherWayVerdict("No", "Quorate has found no way that loses less")
     return judge_unranked_plan(plan)
@@ -80,7 +83,8 @@ def compare_recovery_options(plan: Plan) -> OptionComparison:
     better = tuple(way for way in (lossless if rank is None else plan.ways[:rank]) if is_alternative(plan, way))
     newer = list_newer_restores(plan) if rank is None else ()
     others = tuple(way for place, way in enumerate(plan.ways) if place != rank and way not in (*better, *newer))
-    is_best = not better and not find_later_file(plan) and (rank is not None or is_newest_file(plan))
+    is_undisputed = not better and all(way.id != SUSPECT_OPTION for way in others)
+    is_best = is_undisputed and not find_later_file(plan) and (rank is not None or is_newest_file(plan))
     return OptionComparison(better, others, is_best=is_best, newer=newer)
 
 
@@ -131,7 +135,8 @@ def get_restored_data(way: RecoveryOption) -> RestoredData:
 def is_planned_option(plan: Plan, way: RecoveryOption) -> bool:
     chosen, data = plan.chosen, get_restored_data(way)
     if chosen.source:
-        return (way.id, way.member) == ("from-member", chosen.source.member) and not chosen.source.operation
+        is_same_member = way.id in {"from-member", SUSPECT_OPTION} and way.member == chosen.source.member
+        return is_same_member and not chosen.source.operation
     if chosen.moment:
         return way.id in {MOMENT_OPTION, BEFORE_SHRINK_OPTION} and data.revision == chosen.moment.moment.revision
-    return way.id == "backup" and data.backup == chosen.snapshot.id
+    return way.id in {"backup", SUSPECT_OPTION} and data.backup == chosen.snapshot.id

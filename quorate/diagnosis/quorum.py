@@ -63,8 +63,11 @@ def diagnose_impostor(case: DiagnosisContext) -> Iterator[Finding]:
         advice = ways[0].advice if ways else advise("page", "impostor", comment="says how to choose the data to keep")
         yield Finding("impostor", "FAIL", message, reason, advice, ways)
     elif evidence := history.find_impostor_evidence(case.seen):
-        message = "this is not the original cluster: the serving members are younger, or were replaced by a restore"
-        meant = f"If you replaced the cluster on purpose: `quorate backup {case.name} --accept 'why'`"
+        message = "this is not the original cluster: its data has gone back, or a restore has replaced it"
+        meant = (
+            "If you have rebuilt the cluster, restored it by hand, or brought its own data back, run "
+            f"`quorate backup {case.name} --accept 'why'` instead"
+        )
         stop = f"{evidence}. {format_freeze_advice(case)}. {meant}"
         yield Finding("impostor", "FAIL", message, stop, advise("freeze", case.name))
 

@@ -20,12 +20,13 @@ from quorate.cluster.history import (
     MemberData,
     build_cluster_history,
     collect_member_data,
+    find_cluster_setback,
     find_foreign_members,
     find_furthest_data,
     find_impostor_evidence,
 )
 from quorate.cluster.late_answers import list_undecided
-from quorate.cluster.revision_loss import account_moment_loss, describe_lost_revisions
+from quorate.cluster.revision_loss import account_moment_loss, describe_lost_revisions, describe_setback_loss
 from quorate.cluster.state import ClusterState
 from quorate.cluster.unreadable_members import find_unreadable_members, is_member_hanging
 from quorate.continuous.log_records import get_chain_cluster_id
@@ -43,6 +44,7 @@ from quorate.diagnosis.member_data import (
 from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.diagnosis.snapshot_files import offer_snapshot_files
 from quorate.diagnosis.startup import START_WAIT_S, advise_waiting, is_member_starting, list_restarting_members
+from quorate.diagnosis.suspect_state import offer_suspect_state
 from quorate.diagnosis.timeouts import is_state_undecided, list_slow_members, offer_longer_look
 from quorate.engine.recovery_option import NO_LOSS, RecoveryOption, build_restore_option
 from quorate.errors import BadInput, NoAnswer
@@ -230,7 +232,7 @@ def offer_replacement(case: DiagnosisContext, name: str, why: str, *, loses: str
 def offer_restores(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     """Offer a member's own data and the change log, the higher revision first, and then the newest backup.
 
-    Without any of them, offer databases without logs. Snapshot files come last.
+    Without any of them, offer databases without logs. Suspect data follows, and snapshot files come last.
     """
     taken, backup = choose_restore_member(case), offer_backup_restore(case)
     member = offer_hanging_member(case, taken) or (
@@ -240,7 +242,7 @@ def offer_restores(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     newest = (moment, member) if member and is_change_log_ahead(case.seen, member.member) else (member, moment)
     found = tuple(way for way in (*newest, backup, *offer_uncompared_members(case)) if way)
     found = offer_moment_before_shrink(case.name, get_answer(case.seen.writes.suspect_moment, None), found)
-    found = found or offer_database_only(case)
+    found = (*(found or offer_database_only(case)), *filter(None, [offer_suspect_state(case)]))
     return (
         *found,
         *offer_snapshot_files(case.name, case.seen, has_other_source=bool(found or case.seen.store_error)),
@@ -260,11 +262,15 @@ def offer_latest_moment(case: DiagnosisContext) -> RecoveryOption | None:
     source = RestoreSource(
         "the change log",
         account.build_write_loss(f"after {describe_moment_in_utc(moment)}", case.now.timestamp()),
+        other_losses=describe_setback_loss(case.seen, is_suspect=False),
         revision=moment.revision,
         revisions_text=describe_lost_revisions(case.seen, get_chain_cluster_id(moment.chain), moment.revision),
     )
     what = f"restore the newest moment of the change log, revision {moment.revision}"
     advice = advise("restore", case.name, "--at", "latest")
+    if find_cluster_setback(case.seen):
+        what = f"restore revision {moment.revision}, the last one in the change log before the data went back"
+        advice = advise("restore", case.name, "--revision", str(moment.revision))
     return build_restore_option(MOMENT_OPTION, what, source, advice)
 
 
@@ -276,15 +282,22 @@ def is_change_log_ahead(seen: ClusterState, member: str) -> bool:
 
 
 def find_survivor_ahead(case: DiagnosisContext) -> str:
-    """Return the member that provably has more than the planned moment; "" if none has, or the moment is suspect."""
-    survey = case.seen.restore.moment_survey
-    if not survey or survey.suspicion or case.seen.has_quorum or not (chosen := choose_restore_member(case)):
+    """Return the member that provably has more than the planned moment, or else than the newest backup.
+
+    "" if none has, or if the moment is suspect.
+    """
+    seen, survey = case.seen, case.seen.restore.moment_survey or None
+    if (survey and survey.suspicion) or seen.has_quorum or seen.store_error:
         return ""
-    source, holdings = chosen
-    position = case.seen.log_positions.get(source.member)
+    if not (chosen := choose_restore_member(case)):
+        return ""
+    (source, holdings), origin = chosen, survey.origin if survey else case.newest
+    if origin is None or holdings.cluster_id in build_cluster_history(seen).list_successors(origin.cluster_id):
+        return source.member
+    position = seen.log_positions.get(source.member)
     on_disk = position.applied_revision if isinstance(position, LogPosition) else 0
-    is_ahead = max(holdings.revision, on_disk) > survey.moment.revision
-    return source.member if is_ahead and holdings.cluster_id == survey.origin.cluster_id else ""
+    is_ahead = max(holdings.revision, on_disk) > origin.revision
+    return source.member if is_ahead and holdings.cluster_id == origin.cluster_id else ""
 
 
 def offer_slow_member(case: DiagnosisContext) -> RecoveryOption | None:
@@ -414,7 +427,8 @@ def offer_backup_restore(case: DiagnosisContext) -> RecoveryOption | None:
     if newest.outcome != "verified":
         which = f"{which.replace('verified', 'usable')} ({newest.outcome})"
     what = f"restore {newest.id}, {which}, {age}" + ", from another cluster id" * case.is_newest_unlinked
-    name = newest.id if case.is_newest_unlinked else LATEST if case.settings.backup.restores_moment else ""
+    name = "" if case.settings.backup.default_source == "backup" else LATEST
+    name = newest.id if case.is_newest_unlinked or case.seen.list_passed_over(newest) else name
     by_name = ("--snapshot", name) if name else ()
     return build_restore_option(
         "backup",

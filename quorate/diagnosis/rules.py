@@ -7,6 +7,7 @@ from typing import Literal
 
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup.catalogue import LATEST, Manifest, format_cluster_id
+from quorate.cluster.history import build_cluster_history
 from quorate.cluster.late_answers import list_undecided
 from quorate.cluster.outage_causes import advise_freeing_space, advise_larger_quota, list_etcd_certificates
 from quorate.diagnosis import (
@@ -158,6 +159,13 @@ def diagnose_backup_age(newest: Manifest, now: datetime, allowed_s: float, take:
         yield Finding("backup-late", "WARN", "the newest backup is too old", evidence, take)
 
 
+def find_last_suspect_backup(case: DiagnosisContext) -> Manifest | None:
+    """Return the newest backup if it is suspect, unless a restore has ended its setback."""
+    last = next(reversed(case.seen.manifests), None)
+    is_ended = last and last.setback and last.setback.cluster_id != build_cluster_history(case.seen).current
+    return None if last is None or last.counts or is_ended else last
+
+
 def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
     if case.seen.store_error:
         message = "no backup store can be read" if case.settings.backup.copies else "the backup store cannot be read"
@@ -191,17 +199,18 @@ def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
     else:
         yield from diagnose_backup_age(newest, case.now, allowed_s, take)
     for untrusted in case.seen.list_passed_over(newest):
-        message = f"{untrusted.manifest.id} does not count: no signer listed in `trust` has signed it"
-        evidence = ". ".join(filter(None, (untrusted.reason, untrusted.format_trust_advice(case.settings.trust))))
+        message = f"{untrusted.manifest.id} does not count: no trusted key has signed it"
+        trust_advice = untrusted.format_trust_advice(case.settings.trust or case.seen.backups.trusted_keys)
+        evidence = ". ".join(filter(None, (untrusted.reason, trust_advice)))
         yield Finding("manifest-unsigned", "FAIL", message, evidence, advise("doctor", case.name))
     if case.seen.manifests and (why := case.seen.backups.quarantined.get(case.seen.manifests[-1].id)):
         good = f"; the newest that counts is {newest.id}" if newest else "; none counts"
         message = f"{case.seen.manifests[-1].id} does not count: it is quarantined"
         yield Finding("backup-quarantined", "FAIL", message, why + good, take)
-    if case.seen.manifests and not (last := case.seen.manifests[-1]).counts:
+    if last := find_last_suspect_backup(case):
         message = f"{last.id} does not count: it does not look like a backup of this cluster"
         accept = advise(f"backup {case.name} --accept 'why'")
-        look = advise("snapshots ls", case.name, comment="if the cluster shrank on purpose", then=accept)
+        look = advise("snapshots ls", case.name, comment="if the cluster has the right data", then=accept)
         yield Finding("backup-suspect", "FAIL", message, "; ".join(last.findings), look)
 
 

@@ -8,8 +8,8 @@ from quorate.inventory.stores import Store
 from quorate.inventory.writer import InventoryEntry, build_entry
 
 DEFAULT_STORE_NAME = "offsite"
-RETENTION_RULES = (InventoryEntry("hourly", 24), InventoryEntry("daily", 14), InventoryEntry("weekly", 8))
-RETENTION_TEXT = "one backup of each of the last 24 hours, 14 days and 8 weeks"
+RETENTION_RULES = (InventoryEntry("keep_within", "7d"), InventoryEntry("daily", 14), InventoryEntry("weekly", 8))
+RETENTION_TEXT = "the backups of 7 days, and one backup of each of the last 14 days and 8 weeks"
 SANDBOX_ENTRY = InventoryEntry(
     "sandbox",
     "member",
@@ -39,7 +39,6 @@ class Protection:
     recipient: str
     identities: tuple[str, ...]
     trust: tuple[str, ...]  # the key of this machine is the first
-    checks_signatures: bool = True  # False if unsigned backups have to count
     has_backups: bool = False  # the store had backups under this name before
     why_unscheduled: str = ""  # why a backup of the cluster as it is now must not become the newest one
     has_stored_tool: bool = False  # the store has a restore tool for every node
@@ -132,12 +131,5 @@ def build_retention_entry(*, is_written: bool) -> InventoryEntry:
 
 
 def build_trust_entries(protection: Protection | None) -> tuple[InventoryEntry, ...]:
-    """Build `trust`. It is a comment if it would keep unsigned backups from being restored."""
-    if protection is None:
-        return ()
-    comment = (
-        "Only backups that these keys have signed count. Add the key of every standby machine."
-        if protection.checks_signatures
-        else "With this line, the unsigned backups in the store no longer count."
-    )
-    return (InventoryEntry("trust", protection.trust, comment, commented_out=not protection.checks_signatures),)
+    comment = "Only backups that these keys have signed count. Add the key of every standby machine."
+    return (InventoryEntry("trust", protection.trust, comment),) if protection else ()

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
 from quorate.backup.catalogue import LATEST, BackupIndex, Manifest, find_backup
-from quorate.backup.manifest_signature import find_untrusted_backups
+from quorate.backup.manifest_signature import find_signature_problem
 from quorate.backup.recovery_kit import find_references
 from quorate.backup.site_loss import explain_missing_keys
 from quorate.engine.recovery_times import Check
@@ -64,7 +64,7 @@ def select_kit_cluster(inventory: Inventory, cluster: str) -> KitCluster:
 def choose_site_backup(index: BackupIndex, cluster: str, kit: KitCluster, signatures: SignatureVerifier) -> Manifest:
     """Return the newest backup. Refusal if the kit does not trust it: an older one would hide an outdated kit."""
     manifest = find_backup(index.manifests, LATEST, cluster, (), index.quarantined)
-    if reason := find_untrusted_backups((manifest,), kit.settings.trust, signatures).get(manifest.id):
+    if kit.settings.trust and (reason := find_signature_problem(manifest, kit.settings.trust, signatures)):
         raise Refusal(f"{manifest.id}: {reason} of the kit's inventory")
     return manifest
 

@@ -138,4 +138,13 @@ def _build_lineage(result: OperationResult) -> Lineage | None:
     if result.outcome not in {Outcome.RESTORED, Outcome.HELD} or not result.cluster_id:
         return None
     served_revision = result.served_revision or (result.revision if result.outcome == Outcome.RESTORED else 0)
-    return Lineage(result.operation, result.previous_cluster_id, result.cluster_id, served_revision, result.revision)
+    has_admitted = any(step.id == "admit" and step.state != "pending" for step in result.steps)
+    return Lineage(
+        result.operation,
+        result.previous_cluster_id,
+        result.cluster_id,
+        served_revision,
+        result.revision,
+        is_admitted=result.outcome == Outcome.RESTORED or has_admitted,
+        ended_at=max((step.started or 0.0 for step in result.steps), default=0.0),
+    )

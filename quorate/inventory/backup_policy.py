@@ -196,8 +196,9 @@ class Backup(StrictModel):
     """With `true`, the schedule takes [the first backup](docs/operate/schedules.md#the-first-backup) immediately if
     the store has none of this cluster."""
     default_source: Literal["moment", "backup"] | None = Field(default=None, exclude_if=is_unset)
-    """With `moment` and `continuous`, a restore that names no source takes [the newest
-    moment](runbooks/variants/restore-sources.md#a-restore-without-a-source). Otherwise it takes the newest backup."""
+    """With `moment`, which is the default, a restore that names no source takes [the newest
+    data](runbooks/variants/restore-sources.md#a-restore-without-a-source). With `backup`, it takes the newest
+    backup."""
     restore_from: ResourceName | None = Field(default=None, exclude_if=not_)
     """It names the lost cluster that this one replaces; `quorate init --from` writes it. While the machines are blank
     and the cluster has no backup of its own, `quorate`, `quorate inspect` and `quorate up --detach` advise [the
@@ -252,11 +253,6 @@ class Backup(StrictModel):
         if twice := list_repeated(self.stores):
             raise ValueError(f"a store is listed twice: {', '.join(twice)}")
         return self
-
-    @property
-    def restores_moment(self) -> bool:
-        """True if a restore without a source takes the newest moment."""
-        return self.default_source == "moment" and self.continuous is not None
 
     @property
     def stores(self) -> tuple[str, ...]:

@@ -127,7 +127,7 @@ class Cluster(StrictModel):
     """It says how many people must approve a change, and who they are."""
     trust: tuple[Annotated[str, AfterValidator(parse_trusted_key)], ...] = ()
     """It lists the SSH public keys whose [signature](docs/operate/security.md#signatures) makes a backup usable.
-    Without it, a backup needs no signature."""
+    Without it, only the key of this machine does."""
     lock_dir: AbsolutePath = "/var/lib/quorate"
     """Quorate keeps its claims and plans in this directory on each node."""
     keep: Period = 30 * 86400.0

@@ -297,8 +297,8 @@ METRICS = tuple(metric for metrics in METRICS_BY_TOPIC.values() for metric in me
 BACKUP_STATES = {
     "verified": "The backup has no findings.",
     "degraded": "The backup has findings, but it is usable.",
-    "suspect": "Its revision is lower than before, or too many keys are gone.",
+    "suspect": "The data of the cluster has gone back, or too many keys are gone.",
     "quarantined": "A later check has found it damaged.",
-    "doubted": "No key in `trust` has signed it.",
+    "doubted": "No trusted key has signed it.",
     "damaged": "Its manifest is not valid, or its snapshot is missing or has another size.",
 }

@@ -40,6 +40,7 @@ from quorate.restore.distribution_gates import SERVER_GATES
 from quorate.restore.file_source import describe_foreign_members
 from quorate.restore.former_members import compare_members
 from quorate.restore.login_rehearsal import list_login_doubts
+from quorate.restore.untrusted_sources import UNTRUSTED_GATE
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +106,14 @@ def check_suspect_backup(case: RestoreCase) -> str:
 
 
 def check_manifest_signature(case: RestoreCase) -> str:
-    return case.seen.backups.untrusted.get(case.origin.id, "") if isinstance(case.origin, Manifest) else ""
+    """Refuse an untrusted backup. If nobody has signed it, the same override covers a tool that nobody has signed."""
+    why = case.seen.backups.untrusted.get(case.origin.id, "") if isinstance(case.origin, Manifest) else ""
+    return "; ".join(filter(None, (why, describe_unsigned_tools(case)))) if is_unsigned_backup(case) else why
+
+
+def is_unsigned_backup(case: RestoreCase) -> bool:
+    origin = case.origin
+    return isinstance(origin, Manifest) and origin.id in case.seen.backups.untrusted and not origin.signature
 
 
 def check_quarantine(case: RestoreCase) -> str:
@@ -374,6 +382,10 @@ def check_restore_tools(case: RestoreCase) -> str:
 
 def check_tool_signatures(case: RestoreCase) -> str:
     """Refuse a tool of the store that no trusted key has signed: it would run as root on the nodes."""
+    return "" if is_unsigned_backup(case) else describe_unsigned_tools(case)
+
+
+def describe_unsigned_tools(case: RestoreCase) -> str:
     needing: dict[str, list[str]] = {}
     for name, node in sorted(case.seen.reachable.items()):
         if (tool := find_restore_tool(case.settings.etcd, node).stored) and tool.unsigned:
@@ -496,7 +508,7 @@ RESTORE_GATES: GateTable[RestoreCase] = (
     GateRule("layout", check_layout, Override.NEVER),
     GateRule("no-tool", check_restore_tools, Override.NEVER),
     GateRule(UNSIGNED_TOOL_GATE, check_tool_signatures, Override.ALLOWED),
-    GateRule("manifest-unsigned", check_manifest_signature, Override.ALLOWED),
+    GateRule(UNTRUSTED_GATE, check_manifest_signature, Override.ALLOWED),
     GateRule("suspect", check_suspect_backup, Override.ALLOWED),
     GateRule("quarantined", check_quarantine, Override.ALLOWED),
     GateRule("sealed", check_sealed_backup, Override.NEVER),

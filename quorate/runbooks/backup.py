@@ -18,6 +18,7 @@ from quorate.backup.catalogue import (
     ManifestHash,
     ManifestMember,
     PageCounts,
+    Setback,
     SnapshotSource,
     Verification,
     build_snapshot_id,
@@ -131,6 +132,7 @@ class StreamedSnapshot:
     before: BackupBaseline | None = None  # the backup that it is compared with
     unchecked: tuple[str, ...] = ()  # as in the manifest's `verification`
     walked: PageCheckResult | None = None  # None: streamed by a release that checked pages in the read-back
+    setback: Setback | None = None  # behind which the cluster has gone back
 
 
 @dataclass(frozen=True, slots=True)
@@ -277,6 +279,9 @@ def build_manifest(task: BackupStepInput) -> Manifest:
             streamed.before, streamed.revision, members.keys.get(""), request.shrink_percent, heartbeats
         )
     )
+    setbacks = (streamed.setback,) if streamed.setback else ()
+    why += tuple(f"the data of the cluster has gone back behind {each.describe()}" for each in setbacks)
+    unchecked = (*streamed.unchecked, *(each.encode() for each in setbacks))
     walked = streamed.walked or task.read_back.walked
     found = (
         *choice.findings,
@@ -304,7 +309,7 @@ def build_manifest(task: BackupStepInput) -> Manifest:
         stored_bytes=streamed.stored_bytes,
         stored_sha256=streamed.stored_sha256,
         encryption=Encryption(recipients=request.recipients) if request.recipients else None,
-        verification=Verification(decrypted=task.read_back.decrypted, unchecked=streamed.unchecked),
+        verification=Verification(decrypted=task.read_back.decrypted, unchecked=unchecked),
         source=SnapshotSource(name=choice.target.name, id=choice.member_id, version=choice.version),
         members=tuple(
             ManifestMember(name=m.name, id=m.id, peer_urls=m.peer_urls, learner=m.learner) for m in choice.members
@@ -425,7 +430,7 @@ RUNBOOK = Runbook(
             "suspect",
             3,
             Judgement.FAILED,
-            "The backup is stored but does not count: the cluster had shrunk or had an older revision.",
+            "The backup is stored but does not count: the cluster had shrunk, or its data had gone back.",
         ),
         FAILED_ENDING,
     ),

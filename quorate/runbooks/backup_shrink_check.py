@@ -6,15 +6,11 @@ restore would use it and retention would delete the good ones.
 Within one cluster id, the revision and the number of keys are compared. Across two ids, only the keys are.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from quorate.backup.catalogue import (
-    BackupIndex,
-    Manifest,
-)
-from quorate.engine.operation_records import load_lineages
-from quorate.ports import ObjectStore
+from quorate.backup.catalogue import BackupIndex, Manifest
+from quorate.cluster.state import Lineage
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +23,7 @@ class BackupBaseline:
     heartbeats: int | None = None  # among the keys; None if they were not counted
 
 
-def find_backup_baseline(store: ObjectStore, index: BackupIndex, cluster_id: str) -> BackupBaseline | None:
+def find_backup_baseline(index: BackupIndex, lineages: Iterable[Lineage], cluster_id: str) -> BackupBaseline | None:
     """Return the newest backup with this cluster id, else with this cluster name.
 
     None for the first backup, and for the first one after a restore.
@@ -35,7 +31,7 @@ def find_backup_baseline(store: ObjectStore, index: BackupIndex, cluster_id: str
     counting = [each for each in reversed(index.sound()) if each.counts and not each.is_imported and "" in each.keys]
     if same := next((each for each in counting if each.cluster_id == cluster_id), None):
         return BackupBaseline(same.id, get_key_total(same), same.revision, same.heartbeats)
-    if not counting or cluster_id in {link.after for link in load_lineages(store, counting[0].cluster)}:
+    if not counting or cluster_id in {link.after for link in lineages}:
         return None
     return BackupBaseline(counting[0].id, get_key_total(counting[0]), 0, counting[0].heartbeats)
 

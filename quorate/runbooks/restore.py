@@ -23,6 +23,7 @@ from quorate.cluster.revision_loss import (
     account_member_loss,
     account_moment_loss,
     describe_lost_revisions,
+    describe_setback_loss,
 )
 from quorate.cluster.state import Absences, ClusterState
 from quorate.comparison.announcements import Announcement
@@ -730,6 +731,7 @@ def build_backup_source(
     others = [
         f"the writes in a NEWER backup: {each.describe_with_hint(now)}" for each in seen.list_passed_over(manifest)
     ]
+    others += describe_setback_loss(seen, is_suspect=bool(manifest.setback) and not manifest.counts)
     if seen.has_quorum:
         others.insert(
             0, "every write from now until the restore stops etcd, because the cluster still accepts writes"

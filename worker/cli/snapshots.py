@@ -73,7 +73,7 @@ def show(
         return 0
     print_text(render_manifest(manifest, read_marks(wiring, manifest, store)))
     if untrusted_backup := find_distrust(wiring, manifest):
-        print_text(render_distrust(untrusted_backup, wiring.settings.get_cluster(manifest.cluster).trust))
+        print_text(render_distrust(untrusted_backup, wiring.find_signers(manifest.cluster).backup_keys))
     return 0
 
 

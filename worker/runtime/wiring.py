@@ -87,6 +87,7 @@ if TYPE_CHECKING:
     from activities.undelete.revert_activities import RevertActivities
     from activities.undelete.undelete_activities import UndeleteActivities
     from quorate.backup.undelivered import StoreGap
+    from quorate.continuous.follower_state import FollowerState
     from quorate.engine.operation import OperationRequest
     from quorate.engine.plan import Plan
     from worker.runtime.change_logs import ChangeLogs
@@ -263,7 +264,7 @@ class Wiring(StoreWiring):
             read_samples=self.revision_samples.since,
             read_write_stop=self.write_stops.read,
             keep_write_stop=self.write_stops.write,
-            read_follower=lambda name: read_follower_states(self.settings.state).get(name),
+            read_follower=self.read_follower,
             releases=self.releases,
             read_removed=self.removed_members.read,
             read_failed_restores=partial(read_failed_restores, self.settings.operations),
@@ -271,6 +272,9 @@ class Wiring(StoreWiring):
             fold_directory=self.fold_directory,
             files=SnapshotFiles(self.hosts, self.fold_directory) if self.chain == CLI_CHAIN else None,
         )
+
+    def read_follower(self, cluster: str) -> "FollowerState | None":
+        return read_follower_states(self.settings.state).get(cluster)
 
     @property
     def write_stops(self) -> WriteStopFiles:

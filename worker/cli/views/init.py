@@ -104,10 +104,8 @@ def describe_protection(plan: ProtectionPlan, protection: Protection) -> Iterato
     yield "trust", describe_trust(protection)
     if plan.has_backups:
         yield "retention", "none, because the store has backups; to remove old ones, turn on `retention` in the file"
-    elif protection.why_unscheduled:
+    else:
         yield "retention", RETENTION_TEXT
-    else:  # the change log keeps the backups from which its moments are made
-        yield "retention", f"the backups of 7 days, and {RETENTION_TEXT}"
     if plan.store.settings.takes_requests and not protection.why_unscheduled:
         yield from (("costs", each) for each in describe_month_costs())
 
@@ -128,8 +126,6 @@ def describe_lost_cluster(plan: ProtectionPlan, protection: Protection) -> Itera
 
 
 def describe_trust(protection: Protection) -> str:
-    if not protection.checks_signatures:
-        return "no signature is checked, so that the unsigned backups count"
     return ", ".join(("this machine", *map(format_fingerprint, protection.trust[1:])))
 
 

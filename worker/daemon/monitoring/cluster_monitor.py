@@ -135,7 +135,10 @@ class StoreMonitor:
 
     def _publish_catalogue(self) -> None:
         self.index = index = self.cached_index.compare_with_store(self.object_store)
-        doubts = self.cached_index.find_distrust_reasons(index, self.cluster.trust, self._find_signature_problem)
+        keys = self.wiring.find_signers(self.name).backup_keys
+        doubts = self.cached_index.find_distrust_reasons(
+            index, keys, lambda each: find_signature_problem(each, keys, self.wiring.signatures)
+        )
         with self.siblings[0].lock:
             self.doubts = doubts
             joint = (each for each in self.samples if each.name not in STORE_METRICS)
@@ -153,7 +156,10 @@ class StoreMonitor:
         if readable[0] is self or readable[0].index:
             errors = {each.store_name: str(each.error) for each in self.siblings if each.error and each is not self}
             merged = merge_indexes([each for each, _ in judged])
-            self.fleet.record_catalogue(self.name, merged, merge_distrust(judged), unread_stores=errors, gaps=gaps)
+            keys = self.wiring.find_signers(self.name).backup_keys
+            self.fleet.record_catalogue(
+                self.name, merged, merge_distrust(judged), unread_stores=errors, gaps=gaps, trusted_keys=keys
+            )
             # A store that has stopped answering counts as it was last read, so that its proofs stay in the metrics.
             known = [(kept, each.doubts) for each in self.siblings if (kept := index if each is self else each.index)]
             merged = merged if len(known) == len(judged) else merge_indexes([each for each, _ in known])
@@ -188,9 +194,6 @@ class StoreMonitor:
         count = len(list_hidden_objects(self.object_store, self.name))
         sample = MetricSample("quorate_hidden_objects", (self.name, self.store_name), count)
         self.board.publish(f"hidden of {self.label}", (sample,))
-
-    def _find_signature_problem(self, manifest: Manifest) -> str:
-        return find_signature_problem(manifest, self.cluster.trust, self.wiring.signatures)
 
 
 @dataclass(eq=False, slots=True)

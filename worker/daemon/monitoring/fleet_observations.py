@@ -113,7 +113,7 @@ def reduce_listing(listing: BackupListing, listed_at: float) -> BackupListing:
 
     The newest one without a trusted signature stands for all of them.
     """
-    newest = {each.cluster_id: each for each in listing.counting}
+    newest = {(each.cluster_id, each.is_taken_by_restore): each for each in listing.counting}
     untrusted = [each for each in listing.manifests if each.id in listing.untrusted]
     ids = {each.id for each in (*newest.values(), *untrusted[-1:], *listing.manifests[-1:])}
     return BackupListing(
@@ -123,6 +123,7 @@ def reduce_listing(listing: BackupListing, listed_at: float) -> BackupListing:
         proved_at=listing.proved_at,
         compared_at=listed_at,
         unread_stores=listing.unread_stores,
+        trusted_keys=listing.trusted_keys,
         gaps=listing.gaps,
     )
 

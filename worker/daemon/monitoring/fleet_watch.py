@@ -165,10 +165,10 @@ class FleetWatch:
         *,
         unread_stores: Mapping[str, str] | None = None,
         gaps: tuple[StoreGap, ...] = (),
+        trusted_keys: tuple[str, ...] = (),
     ) -> None:
-        catalogue = replace(
-            reduce_catalogue(index, doubts, time.time()), unread_stores=dict(unread_stores or {}), gaps=gaps
-        )
+        catalogue = reduce_catalogue(index, doubts, time.time())
+        catalogue = replace(catalogue, unread_stores=dict(unread_stores or {}), gaps=gaps, trusted_keys=trusted_keys)
         self._update_cluster(name, catalogue=catalogue, store_error="")
 
     def record_store_error(self, name: str, error: QuorateError) -> None:

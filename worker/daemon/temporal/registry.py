@@ -4,6 +4,7 @@ import importlib
 
 from activities.backup.bundle_upload import BundleActivities
 from activities.backup.preflight import PreflightActivities
+from activities.backup.setback_check import SetbackCheck
 from activities.backup.snapshot_copy import CopyActivities
 from activities.backup.snapshot_upload import SnapshotActivities
 from activities.cluster.before_and_after import ComparisonActivities
@@ -149,7 +150,13 @@ def list_stream_activities(wiring: Wiring) -> Activities:
     disks = ForwardedDisks(wiring.etcd_metrics, wiring.hosts)
     return collect_activities(
         SnapshotActivities(
-            services, wiring.signing_key, wiring.uploads, disks, wiring.patient_clients.etcds, wiring.link_surveyor
+            services,
+            wiring.signing_key,
+            wiring.uploads,
+            disks,
+            wiring.patient_clients.etcds,
+            wiring.link_surveyor,
+            setbacks=SetbackCheck(wiring.read_follower, wiring.revision_samples.heights),
         ),
         BundleActivities(services),
         CopyActivities(services, wiring.uploads),

@@ -144,7 +144,7 @@ class BackupReader:
             index = cache.compare_with_store(stores.at(self.settings.get_store(cluster, store)))
             older_count = max(0, len(index.manifests) - limit) if limit else 0
             comparison = ComparedIndex(replace(index, manifests=index.manifests[older_count:]), 0.0, older_count)
-        trust = self.settings.get_cluster(cluster).trust
+        trust = self.wiring.find_signers(cluster).backup_keys
         distrust_reasons = cache.find_distrust_reasons(
             comparison.index, trust, lambda each: self._explain_distrust(each, trust)
         )

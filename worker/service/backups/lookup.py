@@ -45,14 +45,12 @@ def find_discount_reasons(wiring: Wiring, cluster: str, index: BackupIndex) -> M
 
     Manifests that themselves say they do not count are left out.
     """
-    trust = wiring.settings.get_cluster(cluster).trust
-    return {**index.quarantined, **find_untrusted_backups(index.manifests, trust, wiring.signatures)}
+    return {**index.quarantined, **find_untrusted_backups(index.manifests, wiring.find_signers(cluster))}
 
 
 def find_distrust(wiring: Wiring, manifest: Manifest) -> UntrustedBackup | None:
     """Return why the signature of a backup does not count; None if it counts."""
-    trust = wiring.settings.get_cluster(manifest.cluster).trust
-    reason = find_untrusted_backups((manifest,), trust, wiring.signatures).get(manifest.id)
+    reason = find_untrusted_backups((manifest,), wiring.find_signers(manifest.cluster)).get(manifest.id)
     return UntrustedBackup(manifest, reason) if reason else None
 
 

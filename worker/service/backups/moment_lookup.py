@@ -29,6 +29,8 @@ def find_snapshot_at(
     log = wiring.open_change_log(cluster, store)
     log = replace(log, read_backup_index=lambda _objects, _cluster: read_backup_index(wiring, cluster, store, warn))
     backups = (find_snapshot(wiring, snapshot, store, warn=warn),) if slash and name != LATEST else log.read_backups()
+    if slash and name != LATEST:
+        log = replace(log, signers=log.signers.add_signer(backups[0].signature))
     found = log.resolve_moment(choice, backups)
     survey = read_moment_survey(log, found, wiring.settings.get_cluster(cluster).backup.shrink_percent)
     for line in filter(None, (*survey.notes, survey.suspicion)):

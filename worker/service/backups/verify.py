@@ -7,13 +7,13 @@ from activities.continuous.moment_snapshot import FoldedSnapshot
 from activities.streams.checksums import drain_stream
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
-from quorate.backup.manifest_signature import find_signature_problem
 from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.errors import Corrupt, Failed, Refusal
 from quorate.remote.command import Ticket
+from quorate.text.control_characters import show_on_one_line
 from worker.runtime.wiring import Wiring
-from worker.service.backups.lookup import list_holding_stores
+from worker.service.backups.lookup import find_distrust, list_holding_stores
 from worker.service.backups.moment_lookup import find_snapshot_at, open_snapshot_at
 from worker.service.inputs import make_operation_id
 from worker.service.records.record_lookup import record_outcome
@@ -70,12 +70,13 @@ def find_trusted_snapshot(
     fields: dict[str, Any],
     warn: Callable[[str], None],
 ) -> tuple[Manifest, Moment | None]:
-    """Find a backup, and the moment if one is chosen. Refusal if the backup's signature is not trusted."""
+    """Find a backup, and the moment if one is chosen. Refusal if a written `trust` lacks the backup's signer."""
     manifest, moment = find_snapshot_at(wiring, snapshot, choice, store, warn=warn)
     fields.update(snapshot=manifest.id, ok=False, encrypted=manifest.encryption is not None)
-    trust = wiring.settings.get_cluster(manifest.cluster).trust
-    if trust and (problem := find_signature_problem(manifest, trust, wiring.signatures)):
-        raise Refusal(f"{manifest.id}: {problem}", next=advise("snapshots ls", manifest.cluster))
+    if untrusted := find_distrust(wiring, manifest):
+        if wiring.settings.get_cluster(manifest.cluster).trust:
+            raise Refusal(f"{manifest.id}: {untrusted.reason}", next=advise("snapshots ls", manifest.cluster))
+        warn(f"warning: {show_on_one_line(untrusted.describe_with_hint(0))}.")
     return manifest, moment
 
 

@@ -177,9 +177,9 @@ def check_other_signers(name: str, cluster: Cluster, survey: ClusterState) -> It
 
     The line for `trust` is not among the lines to add, because a forger may own that key.
     """
-    newer = survey.list_passed_over(None)
+    newer, trust = survey.list_passed_over(None), cluster.trust or survey.backups.trusted_keys
     for each in list_untrusted_backups(survey.manifests, survey.backups.untrusted):
-        message = ". ".join(filter(None, (each.describe(survey.now), each.format_trust_advice(cluster.trust))))
+        message = ". ".join(filter(None, (each.describe(survey.now), each.format_trust_advice(trust))))
         if each in newer:
             yield build_warning("trust", name, f"the newer backup {message}")
         elif each.signer_key:

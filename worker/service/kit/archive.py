@@ -100,9 +100,8 @@ def export_kit(wiring: "Wiring", target: Path, now: datetime) -> ExportedKit:
 
 def collect_local_files(wiring: "Wiring") -> tuple[dict[str, bytes], list[str]]:
     """Collect the files that are available on this machine."""
-    contents = {
-        KIT_INVENTORY_FILE: check_no_private_key(str(wiring.settings.path), read_whole_inventory(wiring.settings))
-    }
+    inventory = read_whole_inventory(wiring.settings, wiring.read_own_key())
+    contents = {KIT_INVENTORY_FILE: check_no_private_key(str(wiring.settings.path), inventory)}
     findings = []
     for path in list_kit_files(wiring.settings.inventory):
         try:
@@ -125,12 +124,20 @@ def collect_local_files(wiring: "Wiring") -> tuple[dict[str, bytes], list[str]]:
     return contents, findings
 
 
-def read_whole_inventory(settings: Settings) -> bytes:
-    """Return the inventory as one file, since the paths of `include` do not exist on a blank machine."""
-    if not settings.include:
+def read_whole_inventory(settings: Settings, own_key: str) -> bytes:
+    """Return the inventory as one file, since the paths of `include` do not exist on a blank machine.
+
+    That machine has another key, so a cluster without `trust` gets the key of this one.
+    """
+    clusters = settings.inventory.clusters
+    trusting = {
+        name: each.model_copy(update={"trust": (own_key,)}) for name, each in clusters.items() if not each.trust
+    }
+    if not settings.include and not (trusting and own_key):
         return read_user_file(settings.path)
-    comment = "# The main file and its included files are put together here. Each cluster has its defaults.\n"
-    return (comment + dump_inventory(settings.inventory)).encode()
+    whole = settings.inventory.model_copy(update={"clusters": {**clusters, **(trusting if own_key else {})}})
+    comment = "# This is the whole inventory. Each cluster has its defaults, and `trust` has the keys that count.\n"
+    return (comment + dump_inventory(whole)).encode()
 
 
 def list_distinct_readers(wiring: "Wiring") -> Iterable[str]:

@@ -241,4 +241,4 @@ def parse_authority(cert: str, key: str) -> Authority | None:
 
 def choose_default_moment(settings: Settings, cluster: str) -> MomentChoice | None:
     """Return the moment of a restore that names no source; None if that takes the newest backup."""
-    return MomentChoice(is_default=True) if settings.get_cluster(cluster).backup.restores_moment else None
+    return None if settings.get_cluster(cluster).backup.default_source == "backup" else MomentChoice(is_default=True)

@@ -262,7 +262,6 @@ def build_protection(plan: ProtectionPlan, pki: Path, nodes: tuple[VisitedNode, 
         recipient=plan.keys[0].recipients[0],
         identities=tuple(key.reference for key in plan.keys),
         trust=tuple(each.key for each in plan.trusted_signers if each.key),
-        checks_signatures=plan.checks_signatures,
         has_backups=plan.has_backups,
         has_stored_tool=bool(newest and has_stored_tool([each.key for each in plan.store.listing], newest, nodes)),
         why_unscheduled=explain_lost_data(newest, nodes, plan.store.list_restored_ids(plan.cluster))

@@ -43,14 +43,8 @@ class ProtectionPlan:
         return bool(self.earlier.manifests or self.earlier.damaged or self.earlier.archived)
 
     @property
-    def checks_signatures(self) -> bool:
-        return all(each.key for each in self.trusted_signers)
-
-    @property
     def trusted_backups(self) -> tuple[Manifest, ...]:
-        """The earlier backups whose signatures are accepted."""
-        if not self.checks_signatures:
-            return self.earlier.manifests
+        """The earlier backups that a person has accepted. The restore of an unsigned one needs an override."""
         return tuple(backup for signer in self.trusted_signers for backup in signer.backups)
 
     @property
@@ -188,8 +182,8 @@ class ProtectionQuestions:
         names = [each.name for each in others if is_named_by_key_file(each, keys)]
         names = names or [TRUST_NOBODY if own else SIGNER_PLACEHOLDER]
         instruction = (
-            "Name each key of your own machines with --trust, or use --trust none. With --trust unsigned, no "
-            "signature is checked."
+            "Name each key of your own machines with --trust, or use --trust none. With --trust unsigned, "
+            "`init` also reads a backup that nobody has signed."
         )
         suggested = [backup for each in signers if each in own or each.name in names for backup in each.backups]
         if suggested:
@@ -258,7 +252,7 @@ def is_named_by_key_file(signer: Signer, keys: tuple[AgeKey, ...]) -> bool:
 def format_trust_question(signer: Signer) -> str:
     if signer.key:
         return f"Is {signer.name} the key of one of your machines?"
-    return "Let the unsigned backups count? Then no signature is checked until you add `trust`."
+    return "Are the unsigned backups yours? A restore takes one only by its id, and with an override."
 
 
 def check_decryptable(backup: Manifest, keys: tuple[AgeKey, ...]) -> None:

@@ -1,0 +1,56 @@
+"""Compare the cluster of a backup with all that Quorate has recorded of it."""
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+
+from quorate.backup.catalogue import BackupIndex, Setback, prefer_own_backups
+from quorate.cluster.records import ClusterRecords, get_clock_start
+from quorate.cluster.state import Lineage
+from quorate.continuous.follower_state import FollowerState
+from quorate.converge import Clock, Heartbeat
+from quorate.errors import QuorateError
+from quorate.runbooks.backup import BackupSource
+
+FOLLOWER_WAIT_S, FOLLOWER_POLL_S = 10.0, 0.1
+
+
+@dataclass(frozen=True)
+class SetbackCheck:
+    """Reads what this machine has recorded. `read_follower` gives None for a cluster without a change log."""
+
+    read_follower: Callable[[str], FollowerState | None] = lambda _cluster: None
+    read_clock: Callable[[str, float], Mapping[str, int]] = lambda _cluster, _since: {}
+
+    def wait_for_follower(self, cluster: str, clock: Clock, tick: Heartbeat) -> None:
+        """Wait until a follower that has just connected has compared the cluster with its log.
+
+        Only it notices other data under a revision that the cluster has reached again.
+        """
+        limit = clock.monotonic() + FOLLOWER_WAIT_S
+        while clock.monotonic() < limit and (follower := self.read_follower(cluster)):
+            if follower.member or follower.is_stale(clock.time()):
+                return
+            tick("waiting for the change log")
+            clock.sleep(FOLLOWER_POLL_S)
+
+    def read_records(
+        self, cluster: str, index: BackupIndex, lineages: tuple[Lineage, ...], now: float
+    ) -> ClusterRecords:
+        counting = prefer_own_backups([each for each in index.sound() if each.counts])
+        follower, heights = self.read_follower(cluster) or FollowerState(cluster), dict[str, int]()
+        with suppress(QuorateError):  # a damaged clock prevents no backup
+            heights.update(self.read_clock(cluster, get_clock_start(counting, now)))
+        return ClusterRecords(index.manifests, counting, lineages, heights, follower.wipes, follower.head)
+
+
+def prove_setback(records: ClusterRecords, choice: BackupSource, read_revision: Callable[[], int]) -> Setback | None:
+    """Find the setback of the chosen member's cluster. `read_revision` reads through the quorum.
+
+    The records may have grown since the member was chosen. So a lower revision counts only if it is read again.
+    """
+    if recorded := records.find_setback(choice.cluster_id):
+        return recorded
+    if choice.alone or not records.find_setback(choice.cluster_id, choice.revision):
+        return None
+    return records.find_setback(choice.cluster_id, read_revision())
