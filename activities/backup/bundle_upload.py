@@ -23,10 +23,12 @@ from quorate.converge import Heartbeat
 from quorate.errors import Corrupt, NoAnswer, QuorateError, Unreachable
 from quorate.link import STEP_ROUND_TRIPS
 from quorate.node.facts.probe import NodeState
+from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.flags.flag_comparison import mask_flag_value
 from quorate.node.tar_archive import PackedFile, build_tar_command, unpack_tar
 from quorate.remote.command import Command, Node, Ticket
 from quorate.remote.disk_sync import get_parent
+from quorate.remote.sudo_log import build_sudo_log_refusal
 from quorate.runbooks.backup import BackupStepInput
 
 NODES_AT_ONCE = 4  # each with at most NODE_BYTES_MAX in memory
@@ -57,18 +59,27 @@ class BundleActivities:
         except QuorateError as error:
             return StoredBundle(findings=(f"no bundle was stored: {error}",))
         found = tuple(f"the bundle has no files of {each}" for each in silent)
+        found += (bundle.UNLISTED_API_SERVERS,) if get_bundle_request(task).has_unlisted_api_servers else ()
         return replace(stored, findings=(*found, *(why for each in nodes for why in each.findings)))
 
     def _nodes(self, task: BackupStepInput, ticket: Ticket) -> tuple[tuple[NodeBundle, ...], tuple[str, ...]]:
         """Return the files of nodes that answered, and the errors of the others."""
-        gathering = NodeFileReader(self.services, get_bundle_request(task), ticket)
+        wanted = get_bundle_request(task)
+        if wanted.has_default_ca_keys and task.streamed:
+            wanted = replace(wanted, ca_keys=task.streamed.allows_ca_keys)
+        nodes = (*task.request.nodes, *(each.node for each in wanted.api_machines))
+        api_requests = {each.node.name: wanted.narrow_to_api_server(each.process) for each in wanted.api_machines}
+
+        def read_node(node: Node) -> NodeBundle:
+            return NodeFileReader(self.services, api_requests.get(node.name, wanted), ticket).of(node)
+
         with AttemptThreads(NODES_AT_ONCE, "bundle") as pool:
-            answers = tuple(pool.map(partial(try_asking, gathering.of), task.request.nodes))
+            answers = tuple(pool.map(partial(try_asking, read_node), nodes))
         return (
             tuple(each for each in answers if isinstance(each, NodeBundle)),
             tuple(
                 f"{node.name}: {each}"
-                for node, each in zip(task.request.nodes, answers, strict=True)
+                for node, each in zip(nodes, answers, strict=True)
                 if isinstance(each, NoAnswer)
             ),
         )
@@ -120,6 +131,8 @@ class NodeFileReader:
             return self.services.hosts.read_output(node, command, self.ticket, 4 * NODE_BYTES_MAX)
 
         seen = self.services.hosts.survey(node, self.wanted.look)
+        if seen.is_sudo_logged:
+            raise build_sudo_log_refusal(node.name)
         units = bundle.parse_unit_blocks(printed(bundle.build_unit_query(self.wanted, seen)).decode(errors="replace"))
         return self._fetch_node_bundle(node, seen, units, printed)
 
@@ -208,6 +221,8 @@ class NodeFileReader:
         found = [f"the bundle lacks files of {node.name} that are too large: {', '.join(large)}"] if large else []
         if self.wanted.token and self.wanted.token not in {each.path for each in packed}:
             found.append(f"the bundle lacks the token of {node.name}: {self.wanted.token} does not exist")
+        if not (self.wanted.etcd or self.wanted.token or API_SERVER_PROGRAM in flags):
+            found.append(f"the bundle may lack files of {node.name}: the flags of its API server are unknown")
         pods = {*self.wanted.manifests, *(each.path for each in seen.programs.manifests)}
         lays = build_bundle_script(node.name, about, packed, self.wanted.directories, pods)
         return NodeBundle(node.name, about, packed, lays, tuple(found))

@@ -10,7 +10,8 @@ from activities.backup.snapshot_upload import SnapshotActivities, SnapshotToImpo
 from activities.cluster.snapshot_files import OpenedFile
 from activities.engine.step_tracker import StepTracker
 from activities.streams.checksums import StreamChecksum, check_before_last
-from quorate.backup.catalogue import Manifest
+from quorate.backup.catalogue import BackupIndex, Manifest
+from quorate.backup.encryption_consent import needs_earlier_backups, refuse_first_unencrypted
 from quorate.backup.request import BackupRequest
 from quorate.backup.snapshot_file import SnapshotFile
 from quorate.converge import Heartbeat
@@ -40,9 +41,16 @@ class SnapshotImport:
     ) -> Manifest:
         """Store the file that was checked. If it has changed since, nothing is stored."""
         services, taken_at = self.snapshots.services, int(origin.taken_at)
+
+        def read_index() -> BackupIndex:
+            return services.read_backup_index(
+                services.stores.stores.at(request.store), request.store, request.cluster
+            )
+
+        if needs_earlier_backups(request):
+            refuse_first_unencrypted(request.cluster, read_index().manifests)
         if not origin.is_time_stated:  # a second import of the file, or another file of that second, needs an id too
-            store = services.stores.stores.at(request.store)
-            taken_at = find_free_second(services.read_backup_index(store, request.store, request.cluster), taken_at)
+            taken_at = find_free_second(read_index(), taken_at)
         source = SnapshotToImport(
             lambda: read_unchanged(opened, origin.file), taken_at, origin.file.revision, origin.is_time_stated
         )

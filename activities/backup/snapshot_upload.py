@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, wait
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
-from functools import partial
+from functools import cache, partial
 
 from temporalio import activity
 
@@ -48,9 +48,11 @@ from quorate.backup.catalogue import (
     list_time_corrections,
     read_small_object,
 )
+from quorate.backup.encryption_consent import needs_earlier_backups, refuse_first_unencrypted
 from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.member_choice import choose_backup_member, choose_least_damaged_member, list_member_problems
 from quorate.backup.merged_index import merge_indexes
+from quorate.backup.site_loss import lacked_ca_keys
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, Failed, NoAnswer, QuorateError, Refusal, Unreachable
 from quorate.etcd.hash_comparison import order_hash_requests
@@ -118,6 +120,9 @@ class SnapshotActivities:
         ticket, cluster, cluster_id = build_ticket(task), task.request.cluster, get_choice(task).cluster_id
         asked = NodeFactsReader(self.services).begun(task.request)
 
+        unread_stores: set[str] = set()
+
+        @cache
         def read_earlier_backups() -> tuple[BackupIndex, BackupBaseline | None]:
             """Read all stores, since any may lack the newest. Thousands of manifests stay out of the audit trail."""
             stores = {task.request.store_name: task.request.store, **task.request.copies}
@@ -125,15 +130,19 @@ class SnapshotActivities:
             indexes, _ = ask_stores(
                 stores, lambda each: self.services.read_backup_index(open_store(each), each, cluster)
             )
+            unread_stores.update(stores.keys() - indexes.keys())
             index = merge_indexes(list(indexes.values()))
             group = StoreGroup(lambda _key: {name: partial(open_store, stores[name]) for name in indexes})
             return index, find_backup_baseline(group, index, cluster_id)
 
+        if needs_earlier_backups(task.request):
+            refuse_first_unencrypted(cluster, read_earlier_backups()[0].manifests)
         put, (index, before) = run_both(
             lambda: self._for_attempt(ticket).upload(task, ticket, self.services.tick), read_earlier_backups
         )
         nodes = asked.collect_answers()
         dating = list_time_corrections(index.manifests, put.started, nodes.clock_error_s)
+        put = replace(put, allows_ca_keys=not lacked_ca_keys(index.manifests, is_partial=bool(unread_stores)))
         return replace(put, nodes=nodes, before=before, unchecked=(*put.unchecked, *dating))
 
     @activity.defn(name="snapshots.read_back", no_thread_cancel_exception=True)

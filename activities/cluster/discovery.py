@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
 
 from activities.cluster.outage_survey import build_file_reader
-from activities.cluster.queries import PARALLEL, try_asking
+from activities.cluster.queries import PARALLEL, read_secret, try_asking
 from activities.cluster.tunnels import Tunnels, tunnel_or_connect
 from activities.engine.audited import AuditedHosts
 from quorate.discovery import installation
@@ -60,7 +60,8 @@ class NodeFileSecrets:
             return self.own.resolve(reference)
         if reference not in self.held:
             host, _, path = reference.removeprefix(NODE_PREFIX).partition(":/")
-            self.held[reference] = self.hosts.read_file(self.node(host), f"/{path}", self.ticket)
+            command = Command(("cat", "--", f"/{path}"), is_secret=True)
+            self.held[reference] = self.hosts.read_output(self.node(host), command, self.ticket)
         return self.held[reference]
 
 
@@ -83,6 +84,7 @@ class ClusterDiscovery:
     tunnels: Tunnels
     node: Callable[[str], Node]
     own: CertificateFiles | None = None
+    require_log_consent: Callable[[str], None] = lambda _host: None  # before keys pass through the log of sudo
 
     def walk(
         self,
@@ -129,6 +131,9 @@ class ClusterDiscovery:
     def _visit_node(self, host: str, expected: str, opened: ClientCredential | None, chosen: str) -> VisitedNode:
         node = self.node(host)
         seen = self.hosts.survey(node, FIRST_PROBE)
+        if seen.is_sudo_logged and (not self.own or installation.may_have_distribution(seen)):
+            self.require_log_consent(host)
+            node = self.node(host)
         met = VisitedNode(host, seen, expected=expected, chosen=chosen, shell=format_root_ssh(node))
         if installation.may_have_distribution(seen):
             met = replace(met, installed=self._read_installation(node, chosen))
@@ -140,7 +145,7 @@ class ClusterDiscovery:
         """Read the unit of a distribution's server, and its settings; None if the node has no such unit."""
 
         def read(command: Command) -> bytes:
-            return b"".join(self.hosts.read(node, command))
+            return read_secret(self.hosts, node, command)
 
         units = self.hosts.survey(node, installation.UNITS_PROBE)
         for usual, unit in installation.list_server_units(units, chosen):

@@ -28,7 +28,7 @@ from quorate.database.wal import (
     read_log_ends,
     read_log_position,
 )
-from quorate.errors import NoAnswer
+from quorate.errors import NoAnswer, Refusal, Unreachable
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import Probe
 from quorate.node.supervision.supervised_processes import get_etcd_process
@@ -140,7 +140,10 @@ class OutageSurveyor:
 
 
 def build_file_reader(hosts: RemoteNodes, node: Node, path: str) -> ReadAt:
-    return lambda offset, size_bytes: b"".join(hosts.read(node, build_file_part_command(path, offset, size_bytes)))
+    def read_part(offset: int, size_bytes: int) -> bytes:
+        return b"".join(hosts.read(node, replace(build_file_part_command(path, offset, size_bytes), is_secret=True)))
+
+    return read_part
 
 
 def read_data_position(
@@ -149,10 +152,13 @@ def read_data_position(
     """Read the end of a log, with the highest possible revision: the database's plus one for each later entry."""
     with AttemptThreads(1) as pool:
         search = pool.submit(try_asking, find_last_revision, database)
-        ends = read_log_ends(b"".join(hosts.read(node, build_log_ends_command(log)))) if is_distant else None
-        position = ends or read_log_position(
-            decompress_any(hosts.read(node, build_last_segment_command(log)), f"the log of {node.name}")
-        )
+        try:
+            ends = read_log_ends(b"".join(hosts.read(node, build_log_ends_command(log)))) if is_distant else None
+            position = ends or read_log_position(
+                decompress_any(hosts.read(node, build_last_segment_command(log)), f"the log of {node.name}")
+            )
+        except Refusal as error:  # a log that may not be read is unknown, and not lost
+            raise Unreachable(str(error), next=error.advice) from error
     if isinstance(last := search.result(), NoAnswer):
         return position  # the member's own etcd will report the defect
     unapplied_count = max(0, position.index - last.index)

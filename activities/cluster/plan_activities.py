@@ -21,6 +21,7 @@ from quorate.converge import Clock
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes
 from quorate.diagnosis.recovery_options import find_recovery_options
+from quorate.engine.exposed_secrets import name_exposed_secrets
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import LayOptions, ReplacementOptions, RestoreOptions, TidyOptions
 from quorate.engine.plan import Plan
@@ -93,6 +94,7 @@ class PlanActivities:
     def plan(self, runbook: Runbook, request: OperationRequest[Any]) -> Plan:
         """Make the plan of a runbook that changes nodes."""
         plan = replace(self._make_plan(runbook, request), is_automatic=is_automatic(request.actor))
+        plan = name_exposed_secrets(plan, request.settings)
         return add_untried_gate(plan, request, self.list_tried) if UNTRIED_GATE in runbook.gates else plan
 
     def _make_plan(self, runbook: Runbook, request: OperationRequest[Any]) -> Plan:

@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import Future, wait
 from contextlib import AbstractContextManager
+from dataclasses import replace
 from typing import TypeVar
 
 from activities.attempt import AttemptThreads
@@ -14,7 +15,9 @@ from quorate.errors import NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdTarget
 from quorate.ports import (
     EtcdClient,
+    RemoteNodes,
 )
+from quorate.remote.command import Command, Node
 
 T = TypeVar("T")
 
@@ -62,3 +65,8 @@ def ask_any_member(
         except QuorateError as error:
             said.append(str(error))
     raise Unreachable("; ".join(said))
+
+
+def read_secret(hosts: RemoteNodes, node: Node, command: Command) -> bytes:
+    """Return output that has keys or tokens. Refusal if sudo would record it without the inventory's consent."""
+    return b"".join(hosts.read(node, replace(command, is_secret=True)))

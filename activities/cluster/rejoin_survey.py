@@ -1,6 +1,6 @@
 """Read the settings and tokens of a distribution's servers, for the plan of a replacement or a restore."""
 
-from activities.cluster.queries import ask_all
+from activities.cluster.queries import ask_all, read_secret
 from quorate.cluster.state import ClusterState
 from quorate.distributions.server_state import ServerState, read_server_state
 from quorate.engine.operation import OperationRequest
@@ -19,6 +19,6 @@ def read_servers(
 
     def read_server(name: str) -> ServerState:
         node = build_node(request.cluster, settings, settings.member(name, request.cluster))
-        return read_server_state(lambda each: b"".join(hosts.read(node, each)), settings.etcd.process, program)
+        return read_server_state(lambda each: read_secret(hosts, node, each), settings.etcd.process, program)
 
     return ask_all(seen.reachable, read_server)

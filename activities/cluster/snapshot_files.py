@@ -90,7 +90,7 @@ class SnapshotFiles:
     @contextmanager
     def _download(self, node: Node, location: FileLocation, tick: Heartbeat) -> Iterator[OpenedFile]:
         size_bytes, modified_at = self._read_size_and_time(node, location)
-        chunks = self.hosts.read(node, Command(("cat", "--", location.path), prints_much=True))
+        chunks = self.hosts.read(node, Command(("cat", "--", location.path), prints_much=True, is_secret=True))
         with open_file_copy(chunks, size_bytes, self.directory, tick) as copy:
             yield OpenedFile(location, copy.read, copy.size_bytes, modified_at)
 

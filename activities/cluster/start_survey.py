@@ -132,7 +132,7 @@ def open_planned_database(
     member = settings.member(source.member, request.cluster)
     if source.scratch:
         member_dir = source.scratch.member or f"{settings.etcd.data_dir}/member"
-        command = Command(("cat", "--", f"{member_dir}/snap/db"), prints_much=True)
+        command = Command(("cat", "--", f"{member_dir}/snap/db"), prints_much=True, is_secret=True)
         yield surveyor.hosts.read(build_node(request.cluster, settings, member), command)
     else:
         seen = context.seen

@@ -33,6 +33,7 @@ from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.ports import EtcdClient, EtcdClients, RevisionSamples
 from quorate.remote.command import Command, Ticket
+from quorate.remote.sudo_log import build_sudo_log_refusal
 from quorate.restore.node_plans import build_supervised_process, list_url_ports
 from quorate.runbooks.drill import (
     DataLoss,
@@ -134,6 +135,10 @@ class DrillActivities:
         nodes = {each.name: each for each in request.nodes}
         seen = ask_all(nodes, lambda name: self.services.hosts.survey(nodes[name], look))
         there = {name: each for name, each in seen.items() if isinstance(each, NodeState)}
+        logging_names = ", ".join(name for name, each in there.items() if each.is_sudo_logged)
+        secret_runbooks = {"restore", "lay", *(("replace-member",) if settings.has_server_token else ())}
+        if logging_names and any(stage.run in secret_runbooks for stage in request.scenario.stages):
+            raise build_sudo_log_refusal(logging_names)  # nobody reads the plans of a drill
         heard = self._members(request)
         listens = {each.name: list_url_ports(each.client_urls + each.peer_urls) for each in settings.members}
         return DrillSituation(

@@ -33,6 +33,7 @@ from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.programs.restore_tool import UploadedTool
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Ticket
+from quorate.remote.sudo_log import build_sudo_log_refusal
 from quorate.runbooks.prove import (
     BackupComparison,
     ProofBackup,
@@ -79,6 +80,8 @@ class SandboxActivities:
     def claim(self, task: ProveStepInput) -> None:
         """Claim the sandbox. Busy names the operation that has it, because a terminated one would keep it forever."""
         request, trial = task.request, task.request.trial
+        if self.services.hosts.survey(request.node, Probe()).is_sudo_logged:
+            raise build_sudo_log_refusal(request.node.name)
         try:
             self._run_step(task, lambda _, at, tick: self._converge(task, at, tick, trial.look(), trial.claim.hold))
         except Busy as error:

@@ -13,7 +13,7 @@ from activities.restore.node_activities import LAST_TURN
 from activities.streams.compression import decompress_any
 from quorate.cluster.left_out_members import MEMBERSHIP_OPERATIONS, LeftOutMember, drop_returned_members
 from quorate.converge import Clock, Decide, converge
-from quorate.database.wal import build_last_segment_command, read_log_position
+from quorate.database.wal import build_log_owner_command, read_log_position
 from quorate.errors import QuorateError
 from quorate.etcd.members import EtcdStatus, build_etcd_target
 from quorate.inventory.machines import Member
@@ -105,7 +105,7 @@ class LeftOutFence:
     def _holds_former(self, out: LeftOutNode) -> bool:
         """Whether the log on the node has the former cluster's id."""
         etcd = out.settings.etcd
-        log = build_last_segment_command(etcd.wal_dir or f"{etcd.data_dir}/member/wal")
+        log = build_log_owner_command(etcd.wal_dir or f"{etcd.data_dir}/member/wal")
         try:
             found = read_log_position(decompress_any(self.hosts.read(out.node, log), f"the log of {out.member.name}"))
         except QuorateError:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from activities.attempt import AttemptThreads
-from activities.cluster.queries import ask_all, try_asking
+from activities.cluster.queries import ask_all, read_secret, try_asking
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
 from quorate.backup.bundle import collect_program_flags
@@ -161,11 +161,12 @@ class ControlPlanes:
         if process:
             probe |= ControllerPause(process).look() | ControllerHold(process).build_probe()
         seen, read = self.services.hosts.survey(node, probe), partial(self._read_output, node)
+        read_keys = partial(read_secret, self.services.hosts, node)
         found = ControlNode(obstacle=find_pause_obstacle(process, seen) if process else "")
         path = collect_program_flags(seen, "").get(API_SERVER_PROGRAM, {}).get(ENCRYPTION_FLAG, "")
         command = Command(("cat", "--", path)) if path else None
         if settings.has_server_token:
-            server = read_server_state(read, settings.etcd.process, settings.distribution or "").settings
+            server = read_server_state(read_keys, settings.etcd.process, settings.distribution or "").settings
             is_argument = server.get_setting(PAUSE_SETTING).source == ARGUMENTS_SOURCE
             is_fixed = is_argument and not server.is_enabled(PAUSE_SETTING)
             obstacles = (found.obstacle, *server.problems, f"its unit sets {PAUSE_SETTING}" * is_fixed)
@@ -175,7 +176,7 @@ class ControlPlanes:
                 or f"{server.server_dir}/{BOOTSTRAP_FILES['EncryptionConfig']}"
             )
             command = Command(("sh", "-c", '[ ! -e "$1" ] || cat -- "$1"', "read", path))
-        encryption = parse_encryption_config(text) if command and (text := read(command)) else EncryptionConfig()
+        encryption = parse_encryption_config(text) if command and (text := read_keys(command)) else EncryptionConfig()
         if encryption is None:
             raise Failed(f"{node.name}: {path} is no valid encryption configuration")
         host_name = read(Command(("uname", "-n"))).decode(errors="replace").strip()

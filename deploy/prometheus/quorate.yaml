@@ -225,6 +225,16 @@ groups:
           summary: "The daemon cannot decrypt the backups of {{ $labels.cluster }}"
           description: "No key in backup.identities fits the keys in backup.recipients. Quorate refuses a restore until it has such a key."
           runbook: runbooks/alerts/QuorateBackupCannotBeOpened.md
+      - alert: QuorateEncryptionUndecided
+        expr: >-
+          quorate_backup_encryption_undecided == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The backups of {{ $labels.cluster }} are unencrypted without consent, or refused"
+          description: "The inventory has neither backup.recipients nor backup.unencrypted. `quorate doctor` prints the lines to add."
+          runbook: runbooks/alerts/QuorateEncryptionUndecided.md
       - alert: QuorateAuditChainBroken
         expr: >-
           quorate_audit_chain_ok == 0

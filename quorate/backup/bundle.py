@@ -1,7 +1,7 @@
 """Choose and pack the files that a blank node needs and a snapshot does not contain.
 
 The keys of servers and clients are as secret as the snapshot. Those of authorities stay valid through every renewal
-of certificates, so they are packed only with `ca_keys`.
+of certificates, so `ca_keys: false` leaves them out.
 """
 
 import json
@@ -54,6 +54,10 @@ CA_CERTIFICATE_FILE = re.compile(r"(^|[/.-])ca\.(crt|pem)$")
 PACKAGED_CHART_FILE = re.compile(r"/server/manifests/rke2-[^/]*(?<!-config)\.yaml$")
 PACKAGED_CHART_BYTES_MIN = 32 << 10
 SIGNING_KEY_OPTION = re.compile(r"^cluster-signing-.*key-file$")
+UNLISTED_API_SERVERS = (
+    "the bundle has no files of the API servers, such as the key of the Secrets; list their machines in "
+    "`kubernetes.api_servers`"
+)
 UNIT_FILE_PROPERTIES = "Id,FragmentPath,DropInPaths,EnvironmentFiles,User,Group,UnitFileState"
 
 

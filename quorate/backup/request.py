@@ -14,7 +14,7 @@ from quorate.node.facts.etcd_config import build_config_probe
 from quorate.node.facts.probe import Probe
 from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.node.supervision.supervised_processes import build_process_probe
-from quorate.remote.command import Node, list_member_nodes
+from quorate.remote.command import Node, build_node, list_member_nodes
 
 FIRST_STORE = "the first store"  # in a request of a version that did not name it
 NO_RECIPIENTS = (
@@ -25,6 +25,14 @@ ENCRYPTION_REQUIRED = (
     "the backup has no bundle: backup.recipients is empty, and the server token is never stored unencrypted. If "
     "all servers are lost, the snapshot cannot be restored without that token"
 )
+
+
+@dataclass(frozen=True, slots=True)
+class ApiMachine:
+    """A machine without a member, and the unit or manifest of its API server."""
+
+    node: Node
+    process: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +51,20 @@ class BundleRequest:
     ca_keys: bool = False
     inventory: str = ""
     token: str = ""  # path of a token that decrypts the certificates and keys in the snapshot
+    has_default_ca_keys: bool = False  # the inventory makes no choice, so the earlier bundles decide `ca_keys`
+    api_machines: tuple[ApiMachine, ...] = ()
+    has_unlisted_api_servers: bool = False
+
+    def narrow_to_api_server(self, process: str) -> "BundleRequest":
+        """Return the request for a machine that has an API server and no etcd."""
+        is_unit = process.endswith(".service")
+        return replace(
+            self,
+            look=Probe(spaces=self.look.spaces, running=True),
+            units=(process, KUBELET_UNIT) if is_unit else (KUBELET_UNIT,),
+            manifests=() if is_unit else (process,),
+            directories=(),
+        )
 
     @property
     def etcd(self) -> str:
@@ -78,6 +100,7 @@ class BackupRequest:
     is_required: bool = False  # an operation waits for it: it runs at full speed, and is not ended for the quota
     compares_remembered: bool = False  # above `compare_bytes`, hashes that the members remember are compared
     store_name: str = ""  # of `store` in the inventory
+    is_encryption_undecided: bool = False  # no recipients, and no sentence of the inventory permits that
 
     def list_alternatives(self) -> tuple["BackupRequest", ...]:
         """List this request, and for each copy one that writes to it first and copies to all other stores."""
@@ -114,6 +137,7 @@ def build_backup_request(
         tool=tool if nodes else "",
         recipients=policy.recipients,
         identities=policy.identities,
+        is_encryption_undecided=policy.is_encryption_undecided,
         shrink_percent=policy.shrink_percent,
         accepted=accepted,
         member=member,
@@ -161,7 +185,10 @@ def build_bundle_request(inventory: Inventory, name: str) -> BundleRequest | Non
         manifests=tuple(each for each in processes if each not in units),
         directories=etcd.directories,
         paths=(*files.bundled, *wanted.paths),
-        ca_keys=wanted.ca_keys,
+        ca_keys=bool(wanted.ca_keys),
+        has_default_ca_keys=wanted.ca_keys is None and bool(cluster.backup.recipients) and not files.token,
+        api_machines=tuple(ApiMachine(build_node(name, cluster, each), each.process) for each in cluster.api_servers),
+        has_unlisted_api_servers=cluster.has_unlisted_api_servers,
         inventory=dump_cluster_inventory(inventory, name, cluster),
         token=files.token,
     )

@@ -20,6 +20,7 @@ from quorate.diagnosis import (
     timeouts,
     versions,
 )
+from quorate.diagnosis.bundle_choice import diagnose_ca_key_choice
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.diagnosis.kubernetes_api import diagnose_kubernetes_api
@@ -249,6 +250,7 @@ FINDING_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
     diagnose_backups,
     diagnose_restore_tools,
     diagnose_restore_proofs,
+    diagnose_ca_key_choice,
     *control_plane.CONTROL_PLANE_RULES,
 )
 

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from quorate.discovery.credential_files import get_kubeconfig_path, has_tls
 from quorate.discovery.node_survey import NO_SUPERVISOR, VisitedNode, find_installation
+from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT
 from quorate.inventory.stores import Store
 from quorate.inventory.writer import InventoryEntry, build_entry
 
@@ -95,8 +96,9 @@ def build_undecided_entries() -> tuple[InventoryEntry, ...]:
         InventoryEntry(
             "recipients",
             (),
-            decide="Add an age public key; `quorate keys new` makes one. Without it nothing is encrypted.",
+            decide="Add an age public key; `quorate keys new` makes one. Or turn on `unencrypted`.",
         ),
+        InventoryEntry("unencrypted", UNENCRYPTED_BACKUP_CONSENT, commented_out=True),
         InventoryEntry("identities", (), decide="Add the private key of a recipient, as file:/path."),
         build_retention_entry(is_written=False),
         RESTORE_WITHIN_ENTRY,
@@ -120,10 +122,7 @@ def build_bundle_entries(met: tuple[VisitedNode, ...], *, ca_keys: bool) -> tupl
     if has_server_token(met):
         return (InventoryEntry("bundle", "on", "It has the server token, which opens the CA keys in the snapshot."),)
     comment = "Only with the keys of the authorities can a backup be restored onto new machines."
-    choice = InventoryEntry(
-        "bundle", fields=(InventoryEntry("ca_keys", value=True, source=comment),), commented_out=not ca_keys
-    )
-    return (choice,) if ca_keys or has_ca_key_choice(met) else ()
+    return (InventoryEntry("bundle", fields=(InventoryEntry("ca_keys", ca_keys, comment),)),)
 
 
 def build_retention_entry(*, is_written: bool) -> InventoryEntry:

@@ -80,7 +80,7 @@ class DraftInput:
     id: str = ""  # id of the inventory, different from all others
     own_ssh: Mapping[str, OwnSsh] = field(default_factory=dict)  # by host, if a node differs from `ssh`
     protection: Protection | None = None  # without it, a person decides on the store and the keys
-    ca_keys: bool = False  # the bundle has the keys of the authorities
+    ca_keys: bool = True  # the bundle has the keys of the authorities
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,12 +9,14 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from quorate.inventory.backup_policy import BACKUP_PRESETS
+from quorate.inventory.backup_policy import BACKUP_PRESETS, expand_switch
 from quorate.inventory.models import Cluster
 from quorate.inventory.writer import InventoryEntry, build_entry
 
 DISCOVERED_SECTIONS = ("distribution", "ssh", "etcd", "control_plane", "kubernetes")
-UNDISCOVERED_FIELDS = frozenset({"connect_timeout_s", "programs", "auth", "authority", "grace_s", "drain_members"})
+UNDISCOVERED_FIELDS = frozenset(
+    {"connect_timeout_s", "programs", "auth", "authority", "grace_s", "drain_members", "allow_sudo_log"}
+)
 SUGGESTED_FIELDS = frozenset(
     {
         *("objectives", "approval", "every", "first_at_once", "schedule", "continuous", "default_source"),
@@ -53,7 +55,7 @@ def override_defaults(
     return replace(entry, fields=tuple(fields.values()))
 
 
-def follow_rules(entry: InventoryEntry, defaults: Mapping[str, Any], *, refuses_ca_keys: bool) -> InventoryEntry:
+def follow_rules(entry: InventoryEntry, defaults: Mapping[str, Any], *, demands_ca_keys: bool) -> InventoryEntry:
     """Drop the suggestions for which there is a default, and add the shared keys to the new ones."""
     defaults = {**BACKUP_PRESETS.get(str(defaults.get("preset")), {}), **defaults}
     fields = []
@@ -63,9 +65,9 @@ def follow_rules(entry: InventoryEntry, defaults: Mapping[str, Any], *, refuses_
         if each.key not in defaults or is_left_off:
             fields.append(each)
         elif each.key == "backup" and isinstance(default, dict):
-            fields.append(follow_rules(each, default, refuses_ca_keys=refuses_ca_keys))
-        elif each.key == "bundle" and refuses_ca_keys and isinstance(default, dict):
-            fields.append(build_entry("bundle", {"ca_keys": False}))
+            fields.append(follow_rules(each, default, demands_ca_keys=demands_ca_keys))
+        elif each.key == "bundle" and each.fields and not demands_ca_keys:
+            fields += () if overrules_ca_keys(default, each.fields[0]) else (each,)
         elif each.commented_out and each.key in WITHHELD_VALUES:
             fields.append(InventoryEntry(each.key, WITHHELD_VALUES[each.key], "Remove this line to use `defaults`."))
         elif each.key in KEY_LISTS and isinstance(each.value, tuple) and isinstance(default, list):
@@ -73,3 +75,10 @@ def follow_rules(entry: InventoryEntry, defaults: Mapping[str, Any], *, refuses_
         elif not each.commented_out and each.key not in SUGGESTED_FIELDS:
             fields.append(each)
     return replace(entry, fields=tuple(fields))
+
+
+def overrules_ca_keys(default_bundle: object, ca_keys: InventoryEntry) -> bool:
+    """Tell whether the fleet has no bundles, or has a choice of its own where nobody has declined the keys."""
+    if isinstance(default_bundle, dict):
+        return "ca_keys" in default_bundle and ca_keys.value is True
+    return expand_switch(default_bundle) is None

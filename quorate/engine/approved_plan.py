@@ -150,6 +150,7 @@ class NodePlan:
     note: NotApproved[str] = ""  # what runs, recorded for the time of a freeze; measured
     peers: NotApproved[PeerFirewall | None] = None  # closed while etcd starts; from measured flags
     site: Added[SiteMove | None] = None  # only in a restore onto new machines
+    is_sudo_logged: NotApproved[bool] = False  # as in the node's state; measured
 
     def get_data_dir(self, operation: str) -> DataDir:
         """Return the paths of the data that an operation stages and keeps on this node."""

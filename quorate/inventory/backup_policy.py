@@ -122,15 +122,17 @@ class Schedule(StrictModel):
 
 ScheduleSwitch = Schedule | Literal["on", "off"] | bool | None
 UNENCRYPTED_CONSENT = "private keys may lie there for all to read"
+UNENCRYPTED_BACKUP_CONSENT = "Secrets may lie there for all to read"
 
 
 class Bundle(StrictModel):
     """The certificates, keys and settings of the nodes that a backup stores beside the snapshot."""
 
-    ca_keys: bool = False
-    """With `true`, the bundle also has the private keys of the certificate authorities (`ca.key`). A restore onto new
-    machines needs them. For K3s and RKE2 it changes nothing: [their token opens these
-    keys](runbooks/guides/distributions.md#the-token-and-the-keys) in the snapshot."""
+    ca_keys: bool | None = Field(default=None, exclude_if=lambda value: value is None)
+    """It says whether the bundle has the private keys of the certificate authorities (`ca.key`), which a restore onto
+    new machines needs. Without it, an encrypted bundle has them, unless the earlier bundles lack them. For K3s and
+    RKE2 it changes nothing: [their token opens these keys](runbooks/guides/distributions.md#the-token-and-the-keys)
+    in the snapshot."""
     paths: tuple[AbsolutePath, ...] = ()
     """The bundle also has these files or directories of the nodes."""
     unencrypted: Literal["private keys may lie there for all to read"] | None = None
@@ -219,8 +221,11 @@ class Backup(StrictModel):
     """A member sends its snapshot with at most this many MiB a second. Its database grows for as long as it sends,
     so Quorate [lifts the limit](runbooks/guides/backup-settings.md#the-speed) if the quota comes near."""
     recipients: tuple[Recipient, ...] = ()
-    """Quorate [encrypts](runbooks/backup.md#encryption) each backup for these age or SSH public keys. Without them,
-    backups are not encrypted."""
+    """Quorate [encrypts](runbooks/backup.md#encryption) each backup for these age or SSH public keys. You need either
+    them or `unencrypted`."""
+    unencrypted: Literal["Secrets may lie there for all to read"] | None = Field(default=None, exclude_if=is_unset)
+    """Write exactly this sentence to permit backups without `recipients`. Everybody who can read the store can then
+    read all data of the cluster. With `recipients`, it has no effect."""
     identities: tuple[Reference, ...] = ()
     """They hold the private keys with which this machine decrypts backups."""
     lock: Lock | None = None
@@ -257,6 +262,11 @@ class Backup(StrictModel):
     def restores_moment(self) -> bool:
         """True if a restore without a source takes the newest moment."""
         return self.default_source == "moment" and self.continuous is not None
+
+    @property
+    def is_encryption_undecided(self) -> bool:
+        """True if there are no recipients, and no sentence permits that."""
+        return not (self.recipients or self.unencrypted or (self.bundle and self.bundle.unencrypted))
 
     @property
     def stores(self) -> tuple[str, ...]:

@@ -103,6 +103,9 @@ class Ssh(StrictModel):
     """The SSH servers of the nodes listen on this port."""
     sudo: bool = True
     """Quorate runs its commands with `sudo`. If `user` is root, set it to `false`."""
+    allow_sudo_log: bool = Field(default=False, exclude_if=not_)
+    """With `true`, Quorate sends keys and data through a `sudo` that [records input and
+    output](runbooks/guides/needs.md#the-ssh-account). Whoever can read that log can then read them."""
     connect_timeout_s: Duration = 5.0
     """Quorate waits this long for each part of a login. `quorate inspect` waits 2 s less for a node that does not
     answer."""
@@ -414,8 +417,8 @@ class Kubernetes(StrictModel):
     """It lists the URL of each API server, including those on [other
     machines](docs/reference/init.md#api-servers-on-other-machines)."""
     api_servers: tuple[ApiServer, ...] = Field(default=(), exclude_if=is_unset)
-    """It describes the API servers on machines without a member, so that Quorate can update their flags and
-    certificates."""
+    """It describes the API servers on machines without a member, so that Quorate can back up their files, and
+    update their flags and certificates."""
     drain_members: bool = Field(default=True, exclude_if=bool)
     """With `true`, `quorate maintain` [disconnects the API servers](runbooks/maintain.md#the-drain) from a
     member before it defragments that member."""

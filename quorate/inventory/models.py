@@ -163,6 +163,11 @@ class Cluster(StrictModel):
         return self.kubernetes.api_servers if self.kubernetes else ()
 
     @property
+    def has_unlisted_api_servers(self) -> bool:
+        """True if the cluster has Kubernetes, but the inventory names no machine that runs an API server."""
+        return bool(self.kubernetes and self.has_nodes and not (self.api_processes or self.distribution))
+
+    @property
     def undeletes_exactly(self) -> bool:
         """True if `undelete` takes the exact way by default."""
         return bool(self.kubernetes and self.kubernetes.undelete == "exact")

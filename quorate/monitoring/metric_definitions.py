@@ -254,6 +254,10 @@ METRICS_BY_TOPIC = {
             "The value is 1 if a key in `backup.identities` can decrypt new backups, and 0 if not. It is absent if "
             "backups are not encrypted.",
         ),
+        Metric(
+            "quorate_backup_encryption_undecided",
+            "The value is 1 if the inventory has neither `backup.recipients` nor `backup.unencrypted`, and 0 if not.",
+        ),
     ),
     "the daemon": (
         Metric("quorate_build_info", "The value is always 1. The label has the version of Quorate.", ("version",)),

@@ -65,6 +65,7 @@ class RunOutcome:
 
 def sample_settings(name: str, cluster: Cluster) -> Iterator[MetricSample]:
     yield MetricSample("quorate_schedule_expected_interval_seconds", (name,), cluster.backup.expected_s)
+    yield MetricSample("quorate_backup_encryption_undecided", (name,), float(cluster.backup.is_encryption_undecided))
     if cluster.backup.retention:
         yield MetricSample("quorate_retention_expected_interval_seconds", (name,), cluster.backup.expected_s)
     if cluster.objectives:

@@ -22,6 +22,7 @@ BLOCKED_OUTCOME, RESOLVED_OUTCOME = "blocked", "resolved"  # of an obstacle to b
 WORSE_OUTCOME = "worse"  # beside the outcome of an operation
 NOT_IN_FORCE_OUTCOME = "not-in-force"  # of an edit of the inventory
 LOG_OUTCOME = "incomplete-log"  # of a finding about the change log
+UNENCRYPTED_OUTCOME = "unencrypted"  # of an inventory that makes no choice about encryption
 SEVERITY_BY_OUTCOME: dict[str, Severity] = {
     "failed": "critical",
     "suspect": "critical",
@@ -30,6 +31,7 @@ SEVERITY_BY_OUTCOME: dict[str, Severity] = {
     "full": "critical",
     "fenced": "critical",
     BLOCKED_OUTCOME: "critical",
+    UNENCRYPTED_OUTCOME: "critical",
     APPROVAL_OUTCOME: "warning",
     PROPOSED_OUTCOME: "warning",
     MENDING_OUTCOME: "warning",
@@ -48,6 +50,7 @@ TITLE_BY_OUTCOME = {
     APPROVAL_OUTCOME: "{kind} waits for approval",
     MENDING_OUTCOME: "the daemon has started {kind} as a remedy",
     BLOCKED_OUTCOME: "the daemon cannot take a backup",
+    UNENCRYPTED_OUTCOME: "backups are unencrypted without consent, or refused",
     LOG_OUTCOME: "the change log in the store is incomplete",
     WORSE_OUTCOME: "something is worse after {kind}",
     NOT_IN_FORCE_OUTCOME: "the inventory in force differs from the file",

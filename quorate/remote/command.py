@@ -29,6 +29,7 @@ class Command:
     silence_s: float = 0.0  # how long one that is only read may print nothing, if longer than a connection may take
     prints_much: bool = False  # if it is read over a slow link, the node compresses its output
     limit_bytes: int = 0  # of its output if it is read, where `output_bytes_max` would not fit
+    is_secret: bool = False  # if it is read, its output has keys or data, and no confirmed plan names that
 
     @property
     def output_bytes_max(self) -> int:

@@ -68,6 +68,7 @@ def build_node_plan(
     return NodePlan(
         node=build_node(request.cluster, settings, member),
         machine=seen.machine,
+        is_sudo_logged=seen.is_sudo_logged,
         member=member.name,
         peer_urls=member.peer_urls,
         target=build_etcd_target(settings, member),

@@ -24,6 +24,7 @@ from quorate.backup.catalogue import (
     find_snapshot_directory,
     strip_revision,
 )
+from quorate.backup.encryption_consent import UNENCRYPTED_FINDING
 from quorate.backup.request import BackupRequest
 from quorate.backup.restore_tools import NodeTool
 from quorate.backup.snapshot_file import SnapshotFile
@@ -131,6 +132,7 @@ class StreamedSnapshot:
     before: BackupBaseline | None = None  # the backup that it is compared with
     unchecked: tuple[str, ...] = ()  # as in the manifest's `verification`
     walked: PageCheckResult | None = None  # None: streamed by a release that checked pages in the read-back
+    allows_ca_keys: bool = False  # no earlier bundle suggests that the user has declined them
 
 
 @dataclass(frozen=True, slots=True)
@@ -283,6 +285,7 @@ def build_manifest(task: BackupStepInput) -> Manifest:
         *nodes.findings,
         *members.findings,
         *bundled.findings,
+        *((UNENCRYPTED_FINDING,) if request.is_encryption_undecided else ()),
         *(() if task.read_back.decrypted else (NOT_DECRYPTED_NOTE,)),
         *(() if walked or members.keys else (UNEXAMINED_FINDING,)),
         *why,

@@ -3,6 +3,7 @@
 import os
 import sys
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -28,7 +29,16 @@ if TYPE_CHECKING:
 
 AGENT_IDENTITY = "agent"
 PARAMETER_BY_WORD = {"--cluster": "cluster", "--age-key": "age_key", "--store": "store", "@HOST": "address"}
-SSH_PARAMETERS = ("identity", "certificate", "ssh_config", "jump", "port", "fingerprint", "known_hosts")
+SSH_PARAMETERS = (
+    "identity",
+    "certificate",
+    "ssh_config",
+    "jump",
+    "port",
+    "fingerprint",
+    "known_hosts",
+    "allow_sudo_log",
+)
 NODE_PARAMETERS = (
     "lost_cluster",
     "ca_keys",
@@ -119,7 +129,7 @@ CaKeysOption = Annotated[
         "--ca-keys/--no-ca-keys",
         show_default=False,
         help="Put the keys of the certificate authorities into the backups, which a restore onto new machines needs."
-        " The default is to ask, or without a terminal to leave them out.",
+        " The default is to ask, or without a terminal to put them in.",
     ),
 ]
 FetchEtcdOption = Annotated[
@@ -279,6 +289,7 @@ def init(
     port: PortOption = 22,
     fingerprint: FingerprintsOption = None,
     known_hosts: KnownHostsOption = None,
+    allow_sudo_log: SudoLogOption = False,
     host: HostOption = None,
     ca: CaOption = None,
     cert: CertOption = None,
@@ -342,6 +353,7 @@ def init(
     from worker.service.setup.cluster_setup import set_up_cluster
 
     ssh = build_ssh_flags(ctx, address, port, ssh_config, jump=jump, identity=identity, certificate=certificate)
+    ssh = replace(ssh, allows_sudo_log=allow_sudo_log)
     return run_setup(get_cli_context(ctx), partial(set_up_cluster, flags, ssh, actor=actor), output)
 
 

@@ -6,7 +6,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 import paramiko
@@ -25,7 +25,7 @@ from quorate.node.facts.probe import NodeState, Probe, parse_probe_output
 from quorate.node.probe_script import build_probe_script
 from quorate.node.programs.restore_tool import NOEXEC_REASON
 from quorate.ports import RemoteNode
-from quorate.remote import batch, guard
+from quorate.remote import batch, guard, sudo_log
 from quorate.remote.command import Command, Node, Ticket
 from quorate.remote.disk_sync import get_parent
 from quorate.remote.login_shell import SHELL_PROBE, LineEncoder, choose_line_encoder
@@ -64,7 +64,7 @@ class SshHosts(SshConnections):
     quotings: dict[tuple[str, Ssh], LineEncoder] = field(default_factory=dict)
 
     def survey(self, node: Node, look: Probe) -> NodeState:
-        line = "sh -c " + shlex.quote(_build_survey_script(node, look))
+        line = "sh -c " + shlex.quote(f"{sudo_log.PRINT_SUDO_LOG}\n{_build_survey_script(node, look)}")
         exit_code, output = self.answered(node, "survey", line, (), ignore_tick, self.survey_s)
         if exit_code:
             raise CommandFailed(f"{node.name}: the inspection exited {exit_code}: {get_output_tail(output)}")
@@ -79,20 +79,26 @@ class SshHosts(SshConnections):
         limit = partial(limit_chunks, limit_bytes=command.output_bytes_max, what=what, error=CommandFailed)
         if command.prints_much and self.links.get_link(node.host).is_slower_than_gzip:
             argv = ("sh", "-c", COMPRESS_OUTPUT, "compress", *command.argv)
-            packing = Command(argv, silence_s=command.silence_s, limit_bytes=command.output_bytes_max)
+            packing = replace(command, argv=argv, prints_much=False, limit_bytes=command.output_bytes_max)
             yield from limit(decompress_any(self.read(node, packing), f"the data from {node.name}"))
             return
         marks, quote = OutputMarkers(), self._quoting(node)
+        is_guarded = command.is_secret and sudo_log.must_avoid_sudo_log(node)
+        line = marks.enclose(sudo_log.guard_secret(str(command)) if is_guarded else str(command), with_errors=False)
         with map_ssh_errors(node):
             channel = self.open_session(node, "bulk")
             try:
                 silence_s = max(self.get_answer_timeout_s(node), command.silence_s)
                 channel.settimeout(self.links.get_link(node.host).extend_wait(silence_s, SURVEY_ROUND_TRIPS))
-                start_command(channel, quote(add_sudo(node, marks.enclose(str(command), with_errors=False))))
+                start_command(channel, quote(add_sudo(node, line, watches_log=is_guarded)))
                 output = read_output(channel, marks, f"{node.name}: {describe_command(command)}")
                 yield from marks.filter(track_transfer(f"read from {node.name}", limit(output)))
             except TimeoutError as error:
                 raise Unreachable(f"{describe_command(command)} did not answer in time", late=True) from error
+            except CommandFailed as error:
+                if is_guarded and channel.exit_status == sudo_log.SECRET_REFUSED_EXIT:
+                    raise sudo_log.build_sudo_log_refusal(node.name) from error
+                raise
             finally:
                 channel.close()
 
@@ -115,7 +121,7 @@ class SshHosts(SshConnections):
         If the command did not start, the error quotes the program that prevented it.
         """
         marks = OutputMarkers()
-        whole = self._quoting(node)(add_sudo(node, marks.enclose(line)))
+        whole = self._quoting(node)(add_sudo(node, marks.enclose(line), watches_log=purpose == "survey"))
         exit_code, output = self.run(node, purpose, whole, chunks, tick, deadline_s)
         answer = marks.find(output)
         if answer is None:
@@ -365,7 +371,9 @@ def describe_acts(acts: tuple[Command, ...]) -> str:
     return f"running {len(acts)} commands" if len(acts) > 1 else "running a script"
 
 
-def add_sudo(node: Node, line: str) -> str:
+def add_sudo(node: Node, line: str, *, watches_log: bool = False) -> str:
+    if watches_log and sudo_log.must_avoid_sudo_log(node):
+        return sudo_log.add_watched_sudo(line)
     return f"sudo -n {line}" if node.ssh.sudo else line
 
 

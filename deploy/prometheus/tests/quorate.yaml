@@ -396,6 +396,22 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="QuorateBackupCannotBeOpened",alertstate="firing",cluster="bad",severity="critical"}'
             value: 1
+  - name: QuorateEncryptionUndecided
+    interval: 1m
+    input_series:
+      - series: 'quorate_backup_encryption_undecided{cluster="bad"}'
+        values: 1x20
+      - series: 'quorate_backup_encryption_undecided{cluster="good"}'
+        values: 0x20
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="QuorateEncryptionUndecided",alertstate="firing"}'
+        eval_time: 4m
+        exp_samples: []
+      - expr: 'ALERTS{alertname="QuorateEncryptionUndecided",alertstate="firing"}'
+        eval_time: 10m
+        exp_samples:
+          - labels: 'ALERTS{alertname="QuorateEncryptionUndecided",alertstate="firing",cluster="bad",severity="critical"}'
+            value: 1
   - name: QuorateAuditChainBroken
     interval: 1m
     input_series:

@@ -204,6 +204,7 @@ class NodeState:
     runtimes: dict[str, str] = field(default_factory=dict)  # of units that start a container; read with spaces
     unsupervised: frozenset[str] = frozenset()  # names of members whose etcd runs in no system unit and no pod
     unsupervised_processes: dict[str, UnitState] = field(default_factory=dict)  # the same, by process id
+    is_sudo_logged: bool = False  # sudo records input and output, and the inventory allows no secrets in that log
 
     @property
     def holder(self) -> str:
@@ -239,6 +240,7 @@ def parse_probe_output(output: str) -> NodeState:
         boot=only.get("boot", ""),
         architecture=only.get("architecture", ""),
         claim=only.get("claim", ""),
+        is_sudo_logged=bool(only.get("sudo-log")),
         cpus=int(only.get("cpus", "0") or 0),
         memory_bytes=1024 * int(only.get("memory", "0") or 0),
         habits=diagnostics.parse_cron_backups(rows),

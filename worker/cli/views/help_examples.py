@@ -80,6 +80,7 @@ OPTION_GROUPS: dict[str, dict[str, tuple[str, ...]]] = {
             "--host",
             "--fingerprint",
             "--known-hosts",
+            "--allow-sudo-log",
         ),
         "etcd and Kubernetes": ("--etcd", "--fetch-pki", "--ca", "--cert", "--key", "--kubeconfig"),
         "Keys and backups": ("--age-key", "--trust", "--ca-keys"),

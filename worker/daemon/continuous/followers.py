@@ -20,9 +20,11 @@ from activities.continuous.outbox import Outbox
 from activities.continuous.paced_loop import PacedLoop
 from activities.continuous.spool import SPOOL_FOLDER, Spool
 from activities.continuous.tasks import run_until_first_ends
+from quorate.backup.encryption_consent import refuse_first_unencrypted
 from quorate.backup.request import list_etcd_targets
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.loop_pace import LoopPace, choose_loop_pause_s
+from quorate.errors import QuorateError
 from quorate.inventory.models import Inventory
 from worker.daemon.process.task_threads import ThreadPerTask, poll_in_thread
 from worker.runtime.wiring import Wiring
@@ -143,11 +145,26 @@ class Followers:
 
     async def _run_follower(self, name: str, follower: Follower) -> None:
         try:
+            await self._wait_for_encryption_choice(name, follower)
             await run_until_first_ends(follower.follow(), self._maintain_log(name, follower))
         except Exception as error:
             log.exception("the follower has failed, and is started again", cluster=name)
             follower.problem = f"the follower has failed: {type(error).__name__}; the daemon's log has the details"
             await asyncio.sleep(RESTART_S)
+
+    async def _wait_for_encryption_choice(self, name: str, follower: Follower) -> None:
+        """Store no unencrypted write of a cluster whose backups are refused. A choice starts a new follower."""
+        settings = self.wiring.settings
+        while settings.get_cluster(name).backup.is_encryption_undecided:
+            try:
+                index = await asyncio.to_thread(self.wiring.read_joined_index, settings.get_store(name), name)
+                refuse_first_unencrypted(name, index.manifests)
+            except QuorateError as error:
+                follower.problem = str(error)
+                await asyncio.sleep(RESTART_S)
+            else:
+                follower.problem = ""
+                return
 
     async def _maintain_log(self, name: str, follower: Follower) -> None:
         await asyncio.sleep(UPKEEP_S * random.random())  # noqa: S311 - only spreads the clusters

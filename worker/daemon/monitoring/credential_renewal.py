@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
-from quorate.errors import CommandFailed, Unreachable
+from quorate.errors import CommandFailed, Refusal, Unreachable
 from quorate.etcd.members import build_etcd_target
 from quorate.node.facts.certificates import DAY_S
 from quorate.ports import Certificates
@@ -29,7 +29,7 @@ def renew_own_credentials(wiring: Wiring, name: str) -> None:
         expiries = wiring.credential_expiry.read_expiries(cluster)
         if all(expiries[each] > time.time() + RENEW_BEFORE_S for each in {"etcd-client", "kubeconfig"} & {*expiries}):
             return
-        with suppress(Unreachable, CommandFailed):
+        with suppress(Unreachable, CommandFailed, Refusal):
             if files := read_renewed_files(wiring, build_node(name, cluster, member)):
                 replace_files(wiring, name, member.name, files)
 
@@ -43,7 +43,7 @@ def read_renewed_files(wiring: Wiring, node: Node) -> dict[str, bytes]:
     is_renewed, files = partial(is_renewal, wiring.certificate_reader), dict[str, bytes]()
 
     def read_server_file(reference: str) -> bytes:
-        return b"".join(wiring.hosts.read(node, Command(("cat", "--", paths[reference]))))
+        return b"".join(wiring.hosts.read(node, Command(("cat", "--", paths[reference]), is_secret=True)))
 
     if target.cert in paths and target.cert != target.key:
         certificate = read_server_file(target.cert)

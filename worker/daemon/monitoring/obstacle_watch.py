@@ -1,6 +1,6 @@
 """Collect the reasons why the daemon cannot take a backup, for `/readyz`, metrics and webhooks.
 
-The findings about a change log go to the webhooks in the same way, but they do not prevent a backup.
+The findings about a change log, and a missing choice about encryption, go to the webhooks in the same way.
 """
 
 import socket
@@ -8,10 +8,17 @@ import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from quorate.backup.encryption_consent import advise_new_key, describe_missing_choice
 from quorate.diagnosis.change_log import LATE_S, diagnose_change_log
 from quorate.monitoring.incidents import format_incident
 from quorate.monitoring.metrics import MetricSample, RunOutcome
-from quorate.monitoring.notifications import BLOCKED_OUTCOME, LOG_OUTCOME, Notification, build_obstacle_notification
+from quorate.monitoring.notifications import (
+    BLOCKED_OUTCOME,
+    LOG_OUTCOME,
+    UNENCRYPTED_OUTCOME,
+    Notification,
+    build_obstacle_notification,
+)
 from quorate.monitoring.obstacles import BackupObstacle, find_schedule_obstacle, find_store_obstacle
 from worker.daemon.monitoring.cluster_monitor import ClusterMonitor
 from worker.daemon.process.health import DaemonReadiness
@@ -44,10 +51,17 @@ class ObstacleWatch:
         )
         self.readiness.cluster_obstacles = () if own_obstacle else obstacles
         log_obstacles = [each for cluster in clusters for each in self._find_log_obstacles(cluster, now)]
-        log_causes = {each.cause for each in log_obstacles}
+        undecided = [
+            BackupObstacle(
+                UNENCRYPTED_OUTCOME, describe_missing_choice(each.name), advise_new_key(each.name), each.name
+            )
+            for each in clusters
+            if each.cluster.backup.is_encryption_undecided
+        ]
+        outcomes = {UNENCRYPTED_OUTCOME: UNENCRYPTED_OUTCOME} | {each.cause: LOG_OUTCOME for each in log_obstacles}
         by_incident = {
             format_incident(each.cluster or socket.gethostname(), each.cause): each
-            for each in (*obstacles, *log_obstacles)
+            for each in (*obstacles, *log_obstacles, *undecided)
             if not each.operation
         }
         self.incident_starts = {name: self.incident_starts.get(name, now) for name in by_incident}
@@ -57,7 +71,7 @@ class ObstacleWatch:
                 name,
                 since=self.incident_starts[name],
                 now=now,
-                outcome=LOG_OUTCOME if each.cause in log_causes else BLOCKED_OUTCOME,
+                outcome=outcomes.get(each.cause, BLOCKED_OUTCOME),
             )
             for name, each in by_incident.items()
         )

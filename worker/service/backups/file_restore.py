@@ -40,7 +40,7 @@ def import_planned_file(wiring: Wiring, planned: PlannedRequest, tick: Heartbeat
         return ImportedSnapshot(file, chosen.snapshot.cluster_id, file.version)
 
     backup = prepare_backup(wiring.settings, request.cluster, request.actor, kind="import")
-    backup = replace(backup, store=request.store, operation=make_import_id(request.operation))
+    backup = replace(backup, store=request.store, operation=make_import_id(request.operation), is_required=True)
     manifest = store_file(wiring, backup, approved.location, describe, {}, tick=tick)
     return replace(planned, request=replace(request, options=replace(options, snapshot=manifest.id)))
 

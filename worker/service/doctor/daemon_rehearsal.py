@@ -13,6 +13,7 @@ from worker.runtime.daemon_status import is_daemon_running
 from worker.service.doctor.check import DoctorCheck, build_warning
 
 QUERIES_MAX = 8  # at a time, so that the steps of a restore still find free slots
+CHECKS_EDITION = "2"  # raise it with a check that an upgrade needs, so that an older daemon leaves it to the command
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +28,7 @@ CHECKS_ADAPTER = TypeAdapter(ClusterChecks)
 def digest_cluster_settings(settings: Settings, name: str) -> str:
     cluster = settings.get_cluster(name)
     parts = (cluster, *(settings.get_store(name, each) for each in cluster.backup.stores))
-    return hashlib.sha256("".join(each.model_dump_json() for each in parts).encode()).hexdigest()
+    return hashlib.sha256("".join((CHECKS_EDITION, *(each.model_dump_json() for each in parts))).encode()).hexdigest()
 
 
 @dataclass(slots=True)
@@ -57,5 +58,9 @@ class DaemonRehearsals:
             evidence = "the daemon has done the checks below, with its account and its environment"
             yield DoctorCheck("rehearsal", name, ok=True, evidence=evidence)
         elif name in self.answers:
-            reason = "no daemon has answered" if answer is None else "the daemon has other settings of this cluster"
+            reason = (
+                "no daemon has answered"
+                if answer is None
+                else "the daemon has other settings of this cluster, or another version"
+            )
             yield build_warning("rehearsal", name, f"{reason}, so the checks below hold only for this command")

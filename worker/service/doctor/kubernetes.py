@@ -7,6 +7,7 @@ from quorate.errors import QuorateError, Refusal, Unreachable
 from quorate.inventory.models import Cluster
 from quorate.node.supervision.supervised_processes import build_process_probe, get_etcd_process
 from quorate.remote.command import Node, build_node
+from quorate.remote.sudo_log import describe_sudo_log
 from quorate.rolling import etcd_pin
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, WarningText
@@ -25,9 +26,12 @@ def describe_api_rights(wiring: Wiring, name: str, cluster: Cluster, url: str) -
 
 def check_api_machine(wiring: Wiring, node: Node, process: str) -> str:
     """Log in to a machine that has an API server and no member, and find that server."""
-    unit = wiring.hosts.survey(node, build_process_probe(process)).units.get(process)
+    seen = wiring.hosts.survey(node, build_process_probe(process))
+    unit = seen.units.get(process)
     if unit is None or unit.load != "loaded":
         raise Refusal(f"{node.name} has no {process}")
+    if seen.is_sudo_logged:
+        return WarningText(f"backups get no files of this machine: {describe_sudo_log(node.name)}")
     description = f"{process} is {unit.state}"
     return description if unit.state == "active" else WarningText(f"the API server does not run: {description}")
 

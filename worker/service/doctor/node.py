@@ -1,7 +1,6 @@
 """Checks of a node and its member, from one survey."""
 
 from collections.abc import Iterator
-from dataclasses import replace
 from datetime import UTC, datetime
 
 from quorate.advice import NO_ADVICE, Advice, advise
@@ -9,12 +8,12 @@ from quorate.cluster.late_answers import advise_longer_look, has_waited_long, li
 from quorate.cluster.state import ClusterState
 from quorate.cluster.supervision import explain_unsupervised
 from quorate.cluster.unreadable_members import LOGIN_REMEDY
-from quorate.errors import LoginRefused, NoAnswer, QuorateError
+from quorate.errors import LoginRefused, NoAnswer
 from quorate.inventory.models import Cluster
 from quorate.node.facts.containers import NEEDS_PAGE
 from quorate.node.facts.probe import NodeState
-from quorate.ports import RemoteNodes
-from quorate.remote.command import Command, Node, format_root_shell, format_ssh_address
+from quorate.remote.command import Node, format_root_shell, format_ssh_address
+from quorate.remote.sudo_log import SUDO_LOG_PAGE, describe_sudo_log
 from quorate.restore.disk_space import compute_space_needs, list_tool_space, sum_space
 from quorate.restore.environment_gates import is_crictl_missing, list_static_pods
 from quorate.text.quantities import format_size
@@ -47,7 +46,7 @@ def check_node(
             yield build_no_root_check(node, node_state.reason)
         return
     yield DoctorCheck("ssh", name, ok=True, evidence=format_ssh_address(node))
-    yield check_sudo(wiring.hosts, node)
+    yield check_sudo(node, node_state)
     yield check_forwarding(node, survey)
     yield from check_distribution_unit(cluster, name, node_state)
     if cluster.is_managed("restore"):  # else the distribution restores with its own program
@@ -68,21 +67,13 @@ def check_node(
     )
 
 
-def check_sudo(hosts: RemoteNodes, node: Node) -> DoctorCheck:
-    """Look whether sudo records input or output. For that it gives a command pipes of its own."""
+def check_sudo(node: Node, seen: NodeState) -> DoctorCheck:
     if not node.ssh.sudo:
         return DoctorCheck("sudo", node.name, ok=True, evidence="sudo is not needed")
-    as_user = replace(node, ssh=node.ssh.model_copy(update={"sudo": False}))
-    listing = "readlink /proc/self/fd/0 /proc/self/fd/1"
-    command = Command(("sh", "-c", f"true | {{ {listing}; sudo -n sh -c '{listing}'; }}"))
-    try:
-        streams = b"".join(hosts.read(as_user, command)).split()
-    except QuorateError as error:
-        return build_warning("sudo", node.name, f"it is unknown whether sudo records input and output: {error}")
-    if streams[:2] == streams[2:]:
-        return DoctorCheck("sudo", node.name, ok=True, evidence="sudo works without a password")
-    evidence = "sudo passes input or output through its logs, which then get the keys and the whole database"
-    return build_warning("sudo", node.name, evidence, advise("page", "needs", comment="has the lines for sudoers"))
+    if seen.is_sudo_logged:
+        evidence = f"backups get no files of this node: {describe_sudo_log(node.name)}"
+        return build_warning("sudo", node.name, evidence, SUDO_LOG_PAGE)
+    return DoctorCheck("sudo", node.name, ok=True, evidence="sudo works without a password")
 
 
 def build_no_root_check(node: Node, reason: str) -> DoctorCheck:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from activities.adapters.stores.location import locate_store
 from quorate.advice import advise
+from quorate.backup.encryption_consent import UNENCRYPTED_LINE
 from quorate.backup.site_loss import get_token_path
 from quorate.backup.untrusted_backups import list_untrusted_backups
 from quorate.cluster.state import ClusterState
@@ -92,9 +93,15 @@ def warn_of_no_encryption(settings: Settings, name: str) -> DoctorCheck:
         f"identities: {format_scalar(tuple(identities))}",
     )
     if (bundle := settings.get_cluster(name).backup.bundle) and bundle.unencrypted:  # not allowed with recipients
-        kept_settings = f"ca_keys: {format_scalar(bundle.ca_keys)}, paths: {format_scalar(bundle.paths)}"
+        kept_settings = f"ca_keys: {format_scalar(bool(bundle.ca_keys))}, paths: {format_scalar(bundle.paths)}"
         lines += build_backup_lines(name, f"bundle: {{{kept_settings}}}")
     message = "backups are not encrypted: everyone who can read the store can read every Secret"
+    if settings.get_cluster(name).backup.is_encryption_undecided:
+        lines += build_backup_lines(name, f"# To store them unencrypted, write this instead: {UNENCRYPTED_LINE}")
+        message = (
+            "the inventory makes no choice about encryption: a first backup is refused, and later ones are "
+            "unencrypted and degraded"
+        )
     return build_warning("encryption", name, message, additions=lines)
 
 

@@ -7,6 +7,7 @@ from activities.cluster.bundle_reader import open_bundle
 from activities.cluster.queries import ask_all
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup import site_loss
+from quorate.backup.bundle import UNLISTED_API_SERVERS
 from quorate.backup.catalogue import Manifest, find_newest_backup
 from quorate.cluster.state import ClusterState
 from quorate.distributions.server_token import parse_token_password
@@ -41,6 +42,13 @@ def check_site_loss(name: str, cluster: Cluster, survey: ClusterState) -> Doctor
     if reason := site_loss.explain_left_out_keys(cluster):
         lines = list_bundle_lines(name, cluster)
         return warn_of_loss(reason, NO_ADVICE if lines else advise("page", "encryption"), lines)
+    if site_loss.is_ca_key_choice_open(cluster, survey.manifests):
+        reason = (
+            "the earlier bundles lack the keys of the certificate authorities, and backup.bundle.ca_keys is not set"
+        )
+        return warn_of_loss(reason, NO_ADVICE, list_bundle_lines(name, cluster))
+    if cluster.has_unlisted_api_servers:
+        return warn_of_loss(UNLISTED_API_SERVERS, advise("page", CHECK_ID))
     if survey.store_error:
         return warn_of_doubt("the store cannot be read")
     if (newest := find_newest_backup(survey.counting, ())) is None:
@@ -76,6 +84,10 @@ def describe_survival(name: str, cluster: Cluster, survey: ClusterState, newest:
         contents += ". New machines also need the key of `etcd.authority`"
     distribution = cluster.own_distribution
     is_by_hand = distribution is not None and not distribution.has_site_restore
+    if names := ", ".join(each.name for each in cluster.api_servers):
+        contents += f". You copy the files of {names} from the bundle by hand"
+    elif newest.keys.get("/registry/") and not (cluster.control_plane or distribution):
+        contents += ". The inventory names no API server, so you need a copy of its keys from elsewhere"
     if distribution and is_by_hand:
         contents += f". Quorate does not restore {distribution.title} onto new machines, so that is work by hand"
     elif distribution and (problem := find_missing_tool(cluster, survey)):
@@ -101,7 +113,7 @@ def check_server_bundle(wiring: Wiring, name: str, cluster: Cluster, survey: Clu
     newest = find_newest_backup(survey.counting, ())
     if not (cluster.has_server_token and newest) or site_loss.explain_missing_keys(cluster, newest):
         return
-    read_token = Command(("cat", "--", site_loss.get_token_path(cluster)))
+    read_token = Command(("cat", "--", site_loss.get_token_path(cluster)), is_secret=True)
 
     def read_password(member: str) -> str:
         node = build_node(name, cluster, cluster.member(member, name))
@@ -140,4 +152,5 @@ def list_bundle_lines(name: str, cluster: Cluster) -> tuple[InventoryLine, ...]:
         return ()
     paths = f", paths: {format_scalar(bundle.paths)}" if bundle and bundle.paths else ""
     risk = "# With ca_keys, whoever can decrypt a backup can issue certificates for this cluster."
-    return build_backup_lines(name, risk, f"bundle: {{ca_keys: true{paths}}}")
+    decline = ("# To decline, write false instead.",) if bundle and bundle.ca_keys is None else ()
+    return build_backup_lines(name, risk, *decline, f"bundle: {{ca_keys: true{paths}}}")

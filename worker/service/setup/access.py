@@ -4,9 +4,10 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from threading import Lock
 
 from activities.cluster.queries import PARALLEL
-from quorate.errors import Unreachable
+from quorate.errors import Refusal, Unreachable
 from quorate.inventory.machines import OwnSsh, Ssh
 from quorate.remote.command import JUMP_HOST_PREFIX, Node
 from quorate.remote.ssh_destination import (
@@ -17,6 +18,7 @@ from quorate.remote.ssh_destination import (
     select_identities,
 )
 from worker.service.setup.destinations import Destinations, choose_inventory_host, rename_host
+from worker.service.setup.dialog import advise_repeat
 from worker.service.setup.host_keys import HostKeyPins, ShownKeys
 
 LOCK_DIR = "/var/lib/quorate"
@@ -31,6 +33,8 @@ class NodeAccess:
     cluster: str
     routes: dict[str, SshDestination] = field(default_factory=dict)
     addresses_by_host: dict[str, str] = field(default_factory=dict)  # of `--host`
+    has_log_consent: bool = False  # a person has answered that the log of sudo may get secrets
+    question_lock: Lock = field(default_factory=Lock)
 
     @property
     def first_host(self) -> str:
@@ -67,6 +71,23 @@ class NodeAccess:
 
     def build_node(self, host: str) -> Node:
         return self._build_node(self.routes[host])
+
+    def require_log_consent(self, host: str) -> None:
+        """Ask whether keys may pass through a sudo that records them. Refusal without a yes."""
+        dialog = self.pins.dialog
+        with self.question_lock:
+            if not self.has_log_consent and dialog.may_ask:
+                dialog.show_notice(
+                    f"sudo on {host} records input and output. Its log would get the keys that init copies, the keys "
+                    "of the node with each backup, and the database with each restore."
+                )
+                self.has_log_consent = dialog.ask_yes("Let sudo record these secrets?")
+        if not self.has_log_consent:
+            raise Refusal(
+                f"sudo on {host} records input and output, so no key was read there. Switch that log off for this "
+                "account, as `quorate page needs` shows, or allow it",
+                next=advise_repeat("--allow-sudo-log"),
+            )
 
     def list_missing_answers(self) -> list[tuple[str, list[str]]]:
         """Say what the first node would ask. Behind a jump host that is unknown, because it needs a login there."""
@@ -142,4 +163,7 @@ class NodeAccess:
         self.pins.wiring.hosts.reach(node)
 
     def _build_node(self, route: SshDestination) -> Node:
-        return Node(route.host, route.host, build_ssh_settings(route, str(self.pins.file)), LOCK_DIR, self.cluster)
+        ssh = build_ssh_settings(route, str(self.pins.file))
+        if self.has_log_consent or self.destinations.flags.allows_sudo_log:
+            ssh = ssh.model_copy(update={"allow_sudo_log": True})
+        return Node(route.host, route.host, ssh, LOCK_DIR, self.cluster)

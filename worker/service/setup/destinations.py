@@ -29,6 +29,7 @@ class SshFlags:
     identity: str = ""  # as in an inventory
     certificate: str = ""
     config_file: Path | None = None
+    allows_sudo_log: bool = False
 
 
 @dataclass(frozen=True)

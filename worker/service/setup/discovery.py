@@ -119,7 +119,7 @@ def create_inventory(
     wiring, access = open_node_access(options, destinations, dialog, operation, actor)
     with record_init(wiring, options), write_secret_files() as files:
         hosts_by_member = access.locate_named_hosts(options.addresses_by_member)
-        nodes = wiring.discovery.walk(
+        nodes = replace(wiring.discovery, require_log_consent=access.require_log_consent).walk(
             access.first_host, hosts_by_member, access.open_hosts, options.etcd, partial(ask_for_member_hosts, dialog)
         )
         if options.plan is None and is_broken(nodes):
@@ -138,8 +138,8 @@ def create_inventory(
             content = format_content(draft_inventory(draft_input, nodes), options)
         has_store = options.plan is not None and not options.plan.store.is_default
         newest = options.plan.newest if options.plan else None
-        if choose_ca_keys(nodes, dialog, flag=options.ca_keys, has_store=has_store, newest=newest):
-            draft_input = replace(draft_input, ca_keys=True)
+        if not choose_ca_keys(nodes, dialog, flag=options.ca_keys, has_store=has_store, newest=newest):
+            draft_input = replace(draft_input, ca_keys=False)
             content = format_content(draft_inventory(draft_input, nodes), options)
         if options.plan and draft_input.protection:
             protection = create_keys(options, draft_input.protection, content, files)
@@ -291,7 +291,7 @@ def extend_inventory(
     defaults = read_yaml(decode_file_text(existing, str(path))).data.get("defaults", {})
     cluster = keep_discovered(draft.get_only_entry("clusters"), found, defaults)
     if not options.is_lost_site:
-        cluster = follow_rules(cluster, defaults, refuses_ca_keys=options.ca_keys is False)
+        cluster = follow_rules(cluster, defaults, demands_ca_keys=options.ca_keys is True)
     store = draft.get_only_entry("stores") if options.plan and options.plan.store.is_new else None
     content = add_cluster(existing, str(path), cluster, store, partial(read_included, path))
     if content.cluster_file and Path(content.cluster_file[0]).exists():
