@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import TypeVar
 
 from activities.attempt import AttemptThreads
+from activities.engine.audited import AuditedHosts
 from quorate.errors import NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdTarget
 from quorate.ports import (
@@ -67,6 +68,6 @@ def ask_any_member(
     raise Unreachable("; ".join(said))
 
 
-def read_secret(hosts: RemoteNodes, node: Node, command: Command) -> bytes:
+def read_secret(hosts: RemoteNodes | AuditedHosts, node: Node, command: Command) -> bytes:
     """Return output that has keys or tokens. Refusal if sudo would record it without the inventory's consent."""
     return b"".join(hosts.read(node, replace(command, is_secret=True)))

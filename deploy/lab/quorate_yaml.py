@@ -113,6 +113,7 @@ def build_backup_entry(spec: LabSpec, recipients: tuple[str, ...]) -> dict[str, 
         "every": "15m",
         "recipients": list(recipients),
         "identities": [format_file_reference(spec.folder, OURS)],
+        "bundle": {"ca_keys": False},
     }
 
 

@@ -21,9 +21,7 @@ def advise_new_key(cluster: str) -> Advice:
 
 
 def describe_missing_choice(cluster: str) -> str:
-    return (
-        f"the inventory of {cluster} has no recipients, and does not allow unencrypted backups; {ENCRYPTION_CHOICES}"
-    )
+    return f"{cluster} has no recipients, and does not allow unencrypted backups; {ENCRYPTION_CHOICES}"
 
 
 def has_unencrypted_backups(manifests: Iterable[Manifest]) -> bool:

@@ -17,7 +17,7 @@ from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.ssh.commands import SshHosts, ignore_tick
 from activities.attempt import CURRENT_ATTEMPT, Attempt
 from deploy.lab.process import poll_until
-from quorate.errors import CommandFailed, HostKeyChanged, NotForwarded, Unreachable
+from quorate.errors import CommandFailed, HostKeyChanged, NotForwarded, Refusal, Unreachable
 from quorate.inventory.machines import Jump
 from quorate.node.facts.probe import Probe
 from quorate.remote.command import Command, Node, Ticket, format_root_ssh, format_ssh_command, quote_script
@@ -408,8 +408,29 @@ def typed(line: str) -> str:
 def test_doctor_warns_exactly_if_sudo_writes_session_logs(hosts, tmp_path, setting, is_logged, is_documented_rule):
     rule = {"rule": PAGE.read_text().partition("```sudoers\n")[2].partition("```")[0]} if is_documented_rule else {}
     with openssh(tmp_path, sudoers=f"Defaults {setting}, iolog_dir={tmp_path}/io", **rule) as there:
-        check = check_sudo(hosts, there.node)
+        check = check_sudo(there.node, hosts.survey(there.node, Probe()))
     assert check.is_warning == (tmp_path / "io").exists() == (is_logged and not is_documented_rule), check
+
+
+@pytest.mark.parametrize("user", list(SHELLS))
+def test_secret_reaches_the_log_of_sudo_only_with_consent(hosts, tmp_path, user):
+    def count_logged() -> int:
+        return sum(b"hunter2" in each.read_bytes() for each in (tmp_path / "io").rglob("stdout"))
+
+    secret = Command(("sh", "-c", "echo hunter$((1 + 1))"), is_secret=True)
+    sudoers = f"Defaults log_output, !compress_io, iolog_dir={tmp_path}/io"
+    with openssh(tmp_path, accounts={user: SHELLS[user]}, sudoers=sudoers) as there:
+        with pytest.raises(Refusal, match="allow_sudo_log: true"):
+            list(hosts.read(there.node, secret))
+        assert count_logged() == 0
+        allowed = replace(there.node, ssh=there.node.ssh.model_copy(update={"allow_sudo_log": True}))
+        assert b"".join(hosts.read(allowed, secret)) == b"hunter2\n"
+        assert (hosts.survey(allowed, Probe()).is_sudo_logged, count_logged()) == (False, 1)
+
+
+def test_secret_is_read_without_consent_if_sudo_records_nothing(hosts, tmp_path):
+    with openssh(tmp_path) as there:
+        assert b"".join(hosts.read(there.node, Command(("id", "-u"), is_secret=True))) == b"0\n"
 
 
 def test_commands_run_side_by_side_with_one_session_for_each_connection(hosts, tmp_path):

@@ -12,6 +12,7 @@ import yaml
 from deploy.lab.https import Caller, NoAnswerError
 from deploy.lab.lab import node_exec
 from deploy.lab.ready import api_identity, api_ready
+from quorate.backup.bundle import UNLISTED_API_SERVERS
 from tests.support.e2e.drafted_inventory import draft_inventory, existing_credentials
 from tests.support.e2e.etcd_keys import get_key, put_key
 from tests.support.e2e.labs import run_daemon, run_lab
@@ -54,6 +55,11 @@ def listed(quorate: QuorateCli, path: str = MAPS) -> set[str]:
     return {each["metadata"]["name"] for each in answer["items"]}
 
 
+def take_degraded_backup(quorate: QuorateCli) -> None:
+    """The inventory does not list the machine of the API server, so the bundle lacks its files."""
+    assert quorate.json("backup", quorate.cluster, exit_code=3)["findings"] == [UNLISTED_API_SERVERS]
+
+
 def test_init_marks_external_api_servers_as_a_decision(external: QuorateCli, tmp_path: Path) -> None:
     drawn = draft_inventory(external.lab, tmp_path, *existing_credentials(external.lab))
     assert (drawn.code, drawn.differing(external.lab)) == (0, set())
@@ -66,7 +72,7 @@ def test_unknown_external_api_servers_refuse_restore(external: QuorateCli) -> No
     del inventory["clusters"][external.cluster]["kubernetes"]
     config = external.config.with_name("unknowing.yaml")
     config.write_text(yaml.safe_dump(inventory))
-    external.backup()
+    take_degraded_backup(external)
     plan = QuorateCli(external.lab, config).json("plan", "restore", external.cluster, *HEALTHY, exit_code=4)
     (gate,) = plan["refusals"]
     assert (gate["id"], gate["overridable"]) == ("unknown-clients", True)
@@ -78,7 +84,7 @@ def test_external_clients_cannot_write_before_restore_is_verified(external: Quor
     made = external.lab
     made_map(external, "kept")
     put_key(external, "/client/kept")
-    external.backup()
+    take_degraded_backup(external)
     made_map(external, "lost")
     put_key(external, "/client/lost")
     posts = (f"{made.outside[0].api_url}{MAPS}",)

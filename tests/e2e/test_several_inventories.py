@@ -14,6 +14,7 @@ from temporalio.testing import WorkflowEnvironment
 
 from deploy.lab.lab import Lab
 from deploy.lab.spec import S3, Etcd
+from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.etcd_processes import run_etcd
 from tests.support.waiting import wait_until
@@ -56,7 +57,10 @@ class Site:
             "temporal": {"address": self.temporal_address},
             "console": {"listen": "127.0.0.1:0"},
             "stores": {"here": {"directory": str(self.store)}},
-            "defaults": {"ssh": ssh, "backup": {"store": "here", "schedule": {"every": "30s"}}},
+            "defaults": {
+                "ssh": ssh,
+                "backup": {"store": "here", "schedule": {"every": "30s"}, "unencrypted": UNENCRYPTED_BACKUP_CONSENT},
+            },
             "include": ["../*.yaml"],
         }
         config = home / "quorate.yaml"

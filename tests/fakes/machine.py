@@ -49,6 +49,7 @@ class Machine:
     breaks: str = ""
     stalls: str = ""
     away: bool = False
+    is_sudo_logged: bool = False
     free_bytes: int = 10**12
     tools: dict[str, str] = field(default_factory=lambda: {"/usr/local/bin/etcdutl": "3.6.14"})
     images: dict[str, dict[str, str]] = field(default_factory=dict)  # program → what it answers to `version`
@@ -235,6 +236,7 @@ def seen(machine: Machine, look: Probe, home: str = "/var/lib/quorate/demo") -> 
     listening = {port for unit in machine.units.values() if unit.state == "active" for port in unit.ports}
     return NodeState(
         machine=f"machine-{machine.name}",
+        is_sudo_logged=machine.is_sudo_logged,
         architecture="x86_64" if look.spaces else "",
         claim=" ".join([*map(str, machine.claim), machine.at]) if machine.claim else "",
         paths=paths,

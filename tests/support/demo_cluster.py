@@ -29,6 +29,7 @@ COMPRESSED_SNAPSHOT = zstandard.compress(SNAPSHOT_BYTES)
 INVENTORY = """\
 apiVersion: quorate/v1
 state_dir: {state}
+defaults: {{backup: {{unencrypted: Secrets may lie there for all to read}}}}
 stores:
   here: {{directory: {store}}}
 clusters:

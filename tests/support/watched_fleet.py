@@ -9,6 +9,7 @@ from pathlib import Path
 
 from quorate.backup.catalogue import BackupIndex
 from quorate.etcd.data_loss import LossEstimate
+from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT
 from tests.support.cluster_states import HEALTHY
 from tests.support.manifests import manifest
 from worker.daemon.monitoring.fleet_watch import FleetWatch
@@ -50,7 +51,7 @@ def write_fleet_inventory(root: Path, ports: dict[str, int]) -> Settings:
                     "client_urls": [f"http://127.0.0.1:{port}"],
                 }
             ],
-            "backup": {"store": "here"},
+            "backup": {"store": "here", "unencrypted": UNENCRYPTED_BACKUP_CONSENT},
         }
         for number, (name, port) in enumerate(ports.items())
     }

@@ -8,12 +8,15 @@ import yaml
 
 from quorate.backup.catalogue import Manifest, ManifestBundle
 from quorate.cluster.state import ClusterState
+from quorate.diagnosis.bundle_choice import diagnose_ca_key_choice
+from quorate.diagnosis.context import DiagnosisContext
+from quorate.inventory.machines import Kubernetes
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState
 from quorate.node.facts.stored_tool import StoredTool
 from tests.support.cluster_states import HEALTHY
 from tests.support.distribution_clusters import RECIPIENT, build_inventory
-from tests.support.manifests import manifest
+from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.state_changes import change_state
 from worker.service.doctor.site_loss import check_site_loss
 
@@ -41,7 +44,7 @@ def build_survey(*paths: str) -> ClusterState:
         ("k3s", {"bundle": "off"}, "the server token"),
         ("rke2", {"bundle": "off"}, "the server token"),
         ("k0s", {"bundle": "off"}, "the keys of the certificate authorities"),
-        (None, {"bundle": {"paths": ["/etc/haproxy"]}}, "the keys of the certificate authorities"),
+        (None, {"bundle": {"ca_keys": False, "paths": ["/etc/haproxy"]}}, "the keys of the certificate authorities"),
     ],
 )
 def test_warning_about_the_inventory_ends_with_its_lines_and_a_backup(
@@ -76,6 +79,27 @@ def test_right_inventory_does_not_pass_without_the_files(
 ) -> None:
     check = check_site_loss("demo", build_cluster(distribution, bundle={"ca_keys": True}), survey)
     assert (check.state, verdict in check.evidence) == ("WARN", True)
+
+
+@pytest.mark.parametrize(("paths", "is_asked"), [((CA,), True), ((CA, CA_KEY), False)])
+def test_inventory_without_a_choice_is_asked_for_one_only_if_its_bundles_lack_the_keys(
+    paths: tuple[str, ...], is_asked: bool
+) -> None:
+    cluster, survey = build_cluster(None), build_survey(*paths)
+    check = check_site_loss("demo", cluster, survey)
+    assert (check.is_warning, any("ca_keys: true" in each.line for each in check.additions)) == (is_asked, is_asked)
+    findings = diagnose_ca_key_choice(DiagnosisContext("demo", cluster, survey, BACKUP_TIME))
+    assert [each.id for each in findings] == ["ca-keys-undecided"] * is_asked
+
+
+@pytest.mark.parametrize(("api_server", "state"), [(None, "WARN"), ("api", "WARN"), ("a", "OK")])
+def test_site_survives_only_with_the_files_of_an_api_server(api_server: str | None, state: str) -> None:
+    servers = [{"name": api_server, "host": "10.0.0.9", "unit": "kube-apiserver.service"}] if api_server else []
+    kubernetes = Kubernetes.model_validate(
+        {"kubeconfig": "file:/admin.conf", "api_urls": ["https://10.0.0.9:6443"], "api_servers": servers}
+    )
+    cluster = build_cluster(None).model_copy(update={"kubernetes": kubernetes, "control_plane": ()})
+    assert check_site_loss("demo", cluster, build_survey(CA, CA_KEY)).state == state
 
 
 def test_token_without_encryption_leads_to_the_page_about_encryption() -> None:

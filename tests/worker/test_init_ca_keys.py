@@ -26,13 +26,14 @@ K3S_NODES = (replace(VisitedNode("a", NodeState()), installed=build_installation
     ("flag", "typed", "is_chosen", "is_asked"),
     [
         (None, "y\n", True, True),
-        (None, "\n", False, True),
-        (None, "", False, False),
+        (None, "\n", True, True),
+        (None, "n\n", False, True),
+        (None, "", True, False),
         (True, "", True, False),
         (False, "y\n", False, False),
     ],
 )
-def test_keys_enter_the_bundle_only_by_the_flag_or_an_answer(
+def test_keys_enter_the_bundle_unless_the_flag_or_an_answer_declines(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
     flag: bool | None,
@@ -43,7 +44,8 @@ def test_keys_enter_the_bundle_only_by_the_flag_or_an_answer(
     monkeypatch.setattr("sys.stdin", io.StringIO(typed))
     chosen = choose_ca_keys(NODES, TerminalDialog(may_ask=bool(typed)), flag=flag, has_store=True)
     text = format_inventory(build_bundle_entries(NODES, ca_keys=chosen))
-    assert (text.startswith("bundle:\n  ca_keys: true"), QUESTION in capsys.readouterr().err) == (is_chosen, is_asked)
+    assert text.startswith(f"bundle:\n  ca_keys: {str(is_chosen).lower()}")
+    assert (QUESTION in capsys.readouterr().err) is is_asked
 
 
 def test_k3s_is_not_asked_and_cannot_leave_the_keys_out(capsys: pytest.CaptureFixture[str]) -> None:

@@ -193,7 +193,7 @@ class TestBundleSettings:
     def test_bundle_is_on_with_recipients_and_can_be_disabled(self, tmp_path: Path) -> None:
         to = f"recipients: [{x25519.Identity.generate().to_public()}]"
         wanted = self.policy(tmp_path, f"{{store: here, {to}}}").request.bundle
-        assert wanted and (wanted.why_not, wanted.ca_keys) == ("", False)
+        assert wanted and (wanted.why_not, wanted.has_default_ca_keys) == ("", True)
         assert wanted.units == ("etcd.service", "kubelet.service")
         assert self.policy(tmp_path, f"{{store: here, {to}, bundle: off}}").request.bundle is None
         with pytest.raises(BadInput, match="only without recipients"):

@@ -132,6 +132,12 @@ CaKeysOption = Annotated[
         " The default is to ask, or without a terminal to put them in.",
     ),
 ]
+SudoLogOption = Annotated[
+    bool,
+    typer.Option(
+        "--allow-sudo-log", help="Send keys and data through sudo even if it records input and output on the nodes."
+    ),
+]
 FetchEtcdOption = Annotated[
     bool,
     typer.Option(

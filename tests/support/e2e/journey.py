@@ -72,7 +72,7 @@ class Journey:
             return
         self.journal.write_keys()
         kubeconfig = f" --kubeconfig {KUBECONFIG}" * (self.lab.spec.control_plane == "systemd")  # its nodes have none
-        ca_keys = " --ca-keys" * self.ca_keys
+        ca_keys = "" if self.ca_keys else " --no-ca-keys"
         written = self.type(
             f"quorate init {self.machine.node} --cluster prod --store {self.store}{ca_keys}{kubeconfig}"
             f" {self.init_options}"

@@ -12,6 +12,7 @@ import yaml
 
 from deploy.lab.lab import Lab, Node, node_exec
 from deploy.lab.spec import S3, Etcd
+from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT
 from tests.support.fast_command import QUORATE, run_quorate
 
 LEFTOVERS = (
@@ -121,6 +122,7 @@ def install_for_one_member(home: Path, etcd: str, temporal: dict[str, Any]) -> Q
         "apiVersion": "quorate/v1",
         "state_dir": str(home / "state"),
         "temporal": temporal,
+        "defaults": {"backup": {"unencrypted": UNENCRYPTED_BACKUP_CONSENT}},
         "stores": {"here": {"directory": str(home / "store")}},
         "clusters": {home.name: {"ssh": ssh, "etcd": settings, "members": [member], "backup": {"store": "here"}}},
     }

@@ -22,6 +22,7 @@ from deploy.lab.binaries import ETCD, TEMPORAL, make_recipe
 from deploy.lab.errors import LabError
 from deploy.lab.pki import create_authority
 from deploy.lab.process import last_line, poll_until
+from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT
 from tests.tools.bench.command import PROGRAM
 from tests.tools.bench.rows import Row
 from worker.runtime.temporal_server import find_free_port, is_port_open
@@ -139,7 +140,7 @@ def build_fleet_cluster(home: Path, urls: list[str], number: int) -> dict[str, A
         "ssh": {"user": "nobody", "identity": f"file:{home}/id", "known_hosts": f"{home}/known_hosts", "port": 1},
         "etcd": {"data_dir": "/var/lib/etcd/default", "tls": pki},
         "members": [member],
-        "backup": {"store": "here", "every": "1h", "schedule": "on"},
+        "backup": {"store": "here", "every": "1h", "schedule": "on", "unencrypted": UNENCRYPTED_BACKUP_CONSENT},
     }
 
 

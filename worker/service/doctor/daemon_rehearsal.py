@@ -61,6 +61,6 @@ class DaemonRehearsals:
             reason = (
                 "no daemon has answered"
                 if answer is None
-                else "the daemon has other settings of this cluster, or another version"
+                else "the daemon has another version, or other settings of this cluster"
             )
             yield build_warning("rehearsal", name, f"{reason}, so the checks below hold only for this command")

@@ -22,6 +22,7 @@ from quorate.etcd.members import EtcdStatus, get_minor_version
 from quorate.inventory.machines import Sandbox
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.remote.command import Command, Node, Ticket
+from quorate.remote.sudo_log import build_sudo_log_refusal
 from quorate.runbooks.prove import build_prove_request
 from quorate.sandbox.api_server import parse_kubernetes_version
 from quorate.sandbox.etcd_server import build_sandbox_node, build_version_command, check_etcd_version
@@ -41,6 +42,8 @@ def check_sandbox(wiring: Wiring, name: str, sandbox: Sandbox, version: str) -> 
     node_state = wiring.hosts.survey(
         node, Probe(paths=paths, spaces=(sandbox.data_dir,), tools=(sandbox.restore_tool,))
     )
+    if node_state.is_sudo_logged:
+        raise build_sudo_log_refusal(node.name)
     programs = SandboxProgramCheck(wiring, name, sandbox, node, node_state, get_minor_version(version))
     unknown = WarningText("the cluster's etcd version is unknown, so the programs cannot be compared with it")
     parts: list[str] = [programs.check_etcd(), programs.check_restore_tool()] if version else [unknown]

@@ -39,16 +39,8 @@ def check_site_loss(name: str, cluster: Cluster, survey: ClusterState) -> Doctor
         message = f"it is unknown whether this cluster would survive {EVENT}: {reason}"
         return build_warning(CHECK_ID, name, message, advise("page", CHECK_ID))
 
-    if reason := site_loss.explain_left_out_keys(cluster):
-        lines = list_bundle_lines(name, cluster)
-        return warn_of_loss(reason, NO_ADVICE if lines else advise("page", "encryption"), lines)
-    if site_loss.is_ca_key_choice_open(cluster, survey.manifests):
-        reason = (
-            "the earlier bundles lack the keys of the certificate authorities, and backup.bundle.ca_keys is not set"
-        )
-        return warn_of_loss(reason, NO_ADVICE, list_bundle_lines(name, cluster))
-    if cluster.has_unlisted_api_servers:
-        return warn_of_loss(UNLISTED_API_SERVERS, advise("page", CHECK_ID))
+    if gap := find_inventory_gap(name, cluster, survey):
+        return warn_of_loss(*gap)
     if survey.store_error:
         return warn_of_doubt("the store cannot be read")
     if (newest := find_newest_backup(survey.counting, ())) is None:
@@ -59,6 +51,19 @@ def check_site_loss(name: str, cluster: Cluster, survey: ClusterState) -> Doctor
     if keyless := site_loss.list_keyless_authorities(cluster, newest):
         return warn_of_doubt(f"the bundle of {newest.id} has no key beside {', '.join(keyless)}")
     return describe_survival(name, cluster, survey, newest)
+
+
+def find_inventory_gap(
+    name: str, cluster: Cluster, survey: ClusterState
+) -> tuple[str, Advice, tuple[InventoryLine, ...]] | None:
+    """Return why the inventory keeps needed files out of every backup, with the remedy."""
+    if reason := site_loss.explain_left_out_keys(cluster):
+        lines = list_bundle_lines(name, cluster)
+        return reason, NO_ADVICE if lines else advise("page", "encryption"), lines
+    if site_loss.is_ca_key_choice_open(cluster, survey.manifests):
+        reason = "backup.bundle.ca_keys is not set, and earlier bundles lack the keys of the certificate authorities"
+        return reason, NO_ADVICE, list_bundle_lines(name, cluster)
+    return (UNLISTED_API_SERVERS, advise("page", CHECK_ID), ()) if cluster.has_unlisted_api_servers else None
 
 
 def check_site_endpoint(secrets: SecretResolver, name: str, cluster: Cluster) -> Iterator[DoctorCheck]:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from quorate.advice import advise
+from quorate.engine.exposed_secrets import name_exposed_secrets
 from quorate.engine.operation import AdoptedOperation, OperationRequest
 from quorate.engine.options import TidyOptions
 from quorate.engine.plan import Plan
@@ -51,7 +52,8 @@ class Planner:
 def make_plan(wiring: "Wiring", runbook: str, request: OperationRequest[Any]) -> Plan:
     """Survey the cluster and make the plan. The Temporal server is not asked."""
     if runbook == "restore":  # `wiring.plan_activities` loads Temporal's library, which `plan restore` does not need
-        return add_untried_gate(wiring.surveyor.plan(request), request, wiring.list_tried_distributions)
+        plan = name_exposed_secrets(wiring.surveyor.plan(request), request.settings)
+        return add_untried_gate(plan, request, wiring.list_tried_distributions)
     return wiring.plan_activities.plan(get_runbook(runbook), request)
 
 

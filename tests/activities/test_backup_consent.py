@@ -1,0 +1,139 @@
+"""What a backup stores only with consent, and what its bundle has by default."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from quorate.backup.bundle import UNLISTED_API_SERVERS
+from quorate.backup.catalogue import Encryption, Manifest, ManifestBundle, load_manifests
+from quorate.backup.encryption_consent import UNENCRYPTED_FINDING, UNENCRYPTED_LINE, has_unencrypted_backups
+from quorate.backup.request import ApiMachine, BackupRequest
+from quorate.backup.site_loss import has_ca_keys, lacked_ca_keys
+from quorate.errors import Refusal
+from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT, UNENCRYPTED_CONSENT, Backup
+from tests.fakes.machine import Machine
+from tests.fakes.store import MemoryStore
+from tests.support.backup_steps import BackupRun
+from tests.support.backup_with_bundle import BUNDLE_REQUEST, ENCRYPTION_KEY, BundleBackup, machines_with_files
+from tests.support.demo_cluster import node
+from tests.support.manifests import prod_manifest, store_with
+
+CA_KEY, CERTIFICATE = "/etc/kubernetes/pki/ca.key", "/etc/etcd/ca.crt"
+
+
+class UndecidedBackup(BackupRun):
+    """A backup whose inventory has neither recipients nor the sentence."""
+
+    changes: dict[str, Any]
+
+    def request(self) -> BackupRequest:
+        return replace(super().request(), is_encryption_undecided=True, **self.changes)
+
+
+def build_undecided(store: MemoryStore, **changes: Any) -> UndecidedBackup:
+    backup = UndecidedBackup(store=store)
+    backup.changes = changes
+    return backup
+
+
+def build_bundled(files: dict[str, str]) -> Manifest:
+    """Build a manifest whose bundle has each path of the nodes with these one-letter names."""
+    bundle = ManifestBundle(
+        key=f"{prod_manifest().directory}/bundle.tar.zst.age",
+        size_bytes=1,
+        sha256="0" * 64,
+        stored_bytes=1,
+        stored_sha256="0" * 64,
+        files={path: tuple(names) for path, names in files.items()},
+    )
+    return prod_manifest().model_copy(update={"bundle": bundle})
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_undecided"),
+    [
+        ({}, True),
+        ({"unencrypted": UNENCRYPTED_BACKUP_CONSENT}, False),
+        ({"bundle": {"unencrypted": UNENCRYPTED_CONSENT}}, False),
+    ],
+)
+def test_only_a_sentence_permits_backups_without_recipients(fields: dict[str, Any], is_undecided: bool) -> None:
+    assert Backup.model_validate({"store": "here", **fields}).is_encryption_undecided is is_undecided
+
+
+@pytest.mark.parametrize("changes", [{}, {"actor": "schedule", "is_required": True}])
+def test_first_unencrypted_backup_is_refused_with_both_lines(changes: dict[str, Any]) -> None:
+    store = MemoryStore()
+    with pytest.raises(Refusal, match=rf"`recipients: \[PUBLIC_KEY\]`, or `{UNENCRYPTED_LINE}`"):
+        build_undecided(store, **changes).carry_out()
+    assert not store.objects
+
+
+def test_cluster_with_unencrypted_backups_goes_on_as_degraded() -> None:
+    store = store_with(prod_manifest(minutes=-600, revision=1))
+    result = build_undecided(store).carry_out()
+    assert (result.outcome, result.findings) == ("degraded", (UNENCRYPTED_FINDING,))
+    assert len(load_manifests(store, "prod")) == 2
+
+
+@pytest.mark.parametrize("actor", ["ada", "remedy:nospace"])
+def test_backup_for_a_repair_is_not_refused(actor: str) -> None:
+    assert build_undecided(MemoryStore(), actor=actor, is_required=True).carry_out().outcome == "degraded"
+
+
+@pytest.mark.parametrize("changes", [{"operation": "restore-1"}, {"encryption": Encryption(recipients=("age1",))}])
+def test_encrypted_backups_and_those_of_a_restore_permit_no_unencrypted_one(changes: dict[str, Any]) -> None:
+    assert not has_unencrypted_backups([prod_manifest().model_copy(update=changes)])
+
+
+@pytest.mark.parametrize(
+    ("bundles", "is_lacking"),
+    [
+        ([], False),
+        ([{CERTIFICATE: "ab"}], True),
+        ([{CERTIFICATE: "ab"}, {CA_KEY: "a"}], False),
+        ([{CA_KEY: "a"}, {CERTIFICATE: "ab"}], True),
+        ([{CA_KEY: "a"}, {CERTIFICATE: "b"}], False),  # the node with the key was down
+    ],
+)
+def test_earlier_bundles_tell_whether_the_keys_were_left_out(bundles: list[dict[str, str]], is_lacking: bool) -> None:
+    assert lacked_ca_keys([*map(build_bundled, bundles), prod_manifest()]) is is_lacking
+
+
+@pytest.mark.parametrize("has_keyless_bundle", [False, True])
+def test_bundle_has_the_keys_by_default_unless_an_earlier_one_lacks_them(has_keyless_bundle: bool) -> None:
+    store = store_with(build_bundled({CERTIFICATE: "abc"})) if has_keyless_bundle else MemoryStore()
+    stored = BundleBackup(replace(BUNDLE_REQUEST, has_default_ca_keys=True), store=store).bundled().bundled
+    assert stored
+    assert (CERTIFICATE in stored.files, CA_KEY in stored.files) == (True, not has_keyless_bundle)
+
+
+def test_bundle_has_the_files_of_an_api_server_on_another_machine() -> None:
+    machine = ApiMachine(node("d"), "kube-apiserver.service")
+    backup = BundleBackup(replace(BUNDLE_REQUEST, ca_keys=True, api_machines=(machine,)))
+    files = {
+        "/etc/systemd/system/kube-apiserver.service": "[Service]",
+        "/etc/kubernetes/pki/enc.yaml": ENCRYPTION_KEY,
+    }
+    backup.backup_run.machines["d"] = Machine("d", files)
+    manifest = backup.published()
+    stored = backup.opened(manifest)
+    assert {path: stored[f"d/rootfs{path}"].decode() for path in files} == files
+    assert has_ca_keys(manifest)
+
+
+def test_backup_is_degraded_while_no_machine_of_an_api_server_is_known() -> None:
+    assert (
+        UNLISTED_API_SERVERS
+        in BundleBackup(replace(BUNDLE_REQUEST, has_unlisted_api_servers=True)).published().findings
+    )
+
+
+def test_backup_has_no_bundle_if_sudo_would_record_it() -> None:
+    machines = {name: replace(each, is_sudo_logged=True) for name, each in machines_with_files().items()}
+    backup = BundleBackup(machines=machines)
+    manifest = backup.published()
+    assert (manifest.bundle, manifest.outcome) == (None, "degraded")
+    assert "allow_sudo_log: true" in manifest.findings[0]
+    assert not any("tar" in act.split() for act in backup.notes.acts)
