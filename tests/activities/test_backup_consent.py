@@ -1,6 +1,7 @@
 """What a backup stores only with consent, and what its bundle has by default."""
 
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -10,16 +11,20 @@ from quorate.backup.catalogue import Encryption, Manifest, ManifestBundle, load_
 from quorate.backup.encryption_consent import UNENCRYPTED_FINDING, UNENCRYPTED_LINE, has_unencrypted_backups
 from quorate.backup.request import ApiMachine, BackupRequest
 from quorate.backup.site_loss import has_ca_keys, lacked_ca_keys
+from quorate.engine.exposed_secrets import describe_exposed_secrets, name_exposed_secrets
 from quorate.errors import Refusal
 from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT, UNENCRYPTED_CONSENT, Backup
+from quorate.runbooks.rolling_plan import BACKUP_STEP
 from tests.fakes.machine import Machine
 from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import BackupRun
 from tests.support.backup_with_bundle import BUNDLE_REQUEST, ENCRYPTION_KEY, BundleBackup, machines_with_files
-from tests.support.demo_cluster import node
+from tests.support.demo_cluster import inventory, node
+from tests.support.demo_plans import plan
 from tests.support.manifests import prod_manifest, store_with
 
 CA_KEY, CERTIFICATE = "/etc/kubernetes/pki/ca.key", "/etc/etcd/ca.crt"
+SETTINGS = inventory(Path("/unused")).cluster("demo")
 
 
 class UndecidedBackup(BackupRun):
@@ -137,3 +142,19 @@ def test_backup_has_no_bundle_if_sudo_would_record_it() -> None:
     assert (manifest.bundle, manifest.outcome) == (None, "degraded")
     assert "allow_sudo_log: true" in manifest.findings[0]
     assert not any("tar" in act.split() for act in backup.notes.acts)
+
+
+@pytest.mark.parametrize("is_logged", [False, True])
+def test_plan_of_a_restore_names_the_log_of_sudo_and_keeps_its_digest(is_logged: bool) -> None:
+    quiet = plan()
+    shares = tuple(replace(each, is_sudo_logged=is_logged and each.member == "b") for each in quiet.chosen.shares)
+    named = name_exposed_secrets(replace(quiet, chosen=replace(quiet.chosen, shares=shares)), SETTINGS)
+    assert [each[:9] for each in named.losses[len(quiet.losses) :]] == ["sudo on b"] * is_logged
+    assert named.chosen.digest() == quiet.chosen.digest()
+
+
+@pytest.mark.parametrize("verb", ["members.take", BACKUP_STEP.verb])
+def test_plan_names_a_snapshot_that_it_stores_unencrypted_without_consent(verb: str) -> None:
+    chosen = replace(plan().chosen, steps=(replace(BACKUP_STEP, verb=verb),))
+    (loss,) = describe_exposed_secrets(chosen, SETTINGS.model_copy(update={"backup": Backup(store="here")}))
+    assert ("unencrypted snapshot" in loss, list(describe_exposed_secrets(chosen, SETTINGS))) == (True, [])

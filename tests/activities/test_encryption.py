@@ -182,5 +182,5 @@ def test_invalid_encryption_key_in_inventory_is_refused_with_line_number(
     with pytest.raises(BadInput) as raised:
         parsed(text, "quorate.yaml")
     assert message in str(raised.value)
-    assert "quorate.yaml:13: " in str(raised.value)
+    assert "quorate.yaml:14: " in str(raised.value)
     assert "SECRET" not in str(raised.value)

@@ -9,6 +9,7 @@ import zipfile
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 import zstandard
@@ -82,8 +83,8 @@ class FileRestore:
         with self.files.open_snapshot(location, "demo", self.settings, ignore_message) as opened:
             return check_snapshot_file(opened, ignore_message)
 
-    def store(self, file: SnapshotFile) -> Manifest:
-        request = BackupRequest("import-1", "demo", (), self.inventory.stores["here"], "ann")
+    def store(self, file: SnapshotFile, **fields: Any) -> Manifest:
+        request = BackupRequest("import-1", "demo", (), self.inventory.stores["here"], "ann", **fields)
         origin = ImportedSnapshot(file, UNKNOWN_CLUSTER_ID, file.version)
         with self.files.open_snapshot(file.location, "demo", self.settings, ignore_message) as opened:
             return SnapshotImport(self.cluster.backup_run.snapshots).store(
@@ -246,3 +247,13 @@ def test_id_keeps_its_meaning_beside_a_file_of_that_name(
 def test_file_on_a_node_needs_a_member_and_a_whole_path(tmp_path: Path, typed: str, message: str) -> None:
     with pytest.raises(BadInput, match=message):
         resolve_snapshot_option(typed, inventory(tmp_path).clusters["demo"])
+
+
+def test_unencrypted_import_without_consent_is_refused_unless_a_restore_needs_it(restore: FileRestore) -> None:
+    file = restore.plan(OWN).chosen.file
+    assert file
+    restore.cluster.store.remove_many([each.key for each in restore.cluster.store.ls("")])
+    with pytest.raises(Refusal, match="does not allow unencrypted backups"):
+        restore.store(file, is_encryption_undecided=True)
+    assert not restore.cluster.store.ls("")
+    assert restore.store(file, is_encryption_undecided=True, is_required=True).counts

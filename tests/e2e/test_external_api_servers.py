@@ -15,6 +15,7 @@ from deploy.lab.ready import api_identity, api_ready
 from quorate.backup.bundle import UNLISTED_API_SERVERS
 from tests.support.e2e.drafted_inventory import draft_inventory, existing_credentials
 from tests.support.e2e.etcd_keys import get_key, put_key
+from tests.support.e2e.inventory_edits import temporary_cluster_fields
 from tests.support.e2e.labs import run_daemon, run_lab
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.e2e.write_load import WriteLoad
@@ -65,6 +66,15 @@ def test_init_marks_external_api_servers_as_a_decision(external: QuorateCli, tmp
     assert (drawn.code, drawn.differing(external.lab)) == (0, set())
     (marked,) = [line for line in drawn.text.splitlines() if "api_urls" in line]
     assert "DECIDE: List every API server" in marked
+
+
+def test_bundle_has_the_keys_of_a_listed_api_server(external: QuorateCli) -> None:
+    (machine,) = external.lab.outside
+    listed = {"name": machine.name, "host": machine.address, "unit": "kube-apiserver.service"}
+    with temporary_cluster_fields(external, kubernetes={"api_servers": [listed]}):
+        backup = external.backup()
+        shown = external.run("snapshots", "show", backup["snapshot"]).stdout
+    assert (backup["outcome"], machine.name in shown, "sa.key" in shown) == ("verified", True, True), shown
 
 
 def test_unknown_external_api_servers_refuse_restore(external: QuorateCli) -> None:

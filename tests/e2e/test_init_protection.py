@@ -7,9 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import yaml
 
 from activities.adapters.crypto.signing_key import load_signing_key
-from deploy.lab.lab import Lab, digest, load, wreck
+from deploy.lab.lab import Lab, digest, load, node_exec, wreck
 from quorate.backup.catalogue import load_manifests
 from tests.support.e2e.labs import run_lab
 from tests.support.e2e.new_machine import NewMachine, set_up_machine
@@ -212,3 +213,41 @@ def test_backup_of_second_lost_machine_is_named_and_restored_once_trusted(
         third.cli.config.write_text(re.sub(r"(?m)^( +)trust: .*$", rf"\g<1>{line}", third.cli.config.read_text()))
         third.type("quorate reload")
         assert restore(third) == newer
+
+
+def test_secrets_reach_the_log_of_sudo_and_an_unencrypted_store_only_with_consent(machine: NewMachine) -> None:
+    def run_on_node(script: str) -> str:
+        return node_exec(machine.lab, machine.lab.nodes[0].name, ["sh", "-c", script])[1].strip()
+
+    def edit_backup(**fields: object) -> None:
+        inventory = yaml.safe_load(machine.cli.config.read_text())
+        inventory["clusters"]["prod"]["ssh"].pop("allow_sudo_log", None)
+        inventory["clusters"]["prod"]["backup"] |= {"schedule": "off", **fields}
+        machine.cli.config.write_text(yaml.safe_dump(inventory))
+
+    find_secrets, rule = "grep -rlaE 'PRIVATE KEY|hunter2' /var/log/sudo-io", "/etc/sudoers.d/zz-log"
+    tags = f"{machine.lab.spec.account} ALL=(root) NOPASSWD: LOG_INPUT: LOG_OUTPUT: ALL"
+    run_on_node(f"mkdir -p /var/log/sudo-io; printf 'Defaults !compress_io\\n{tags}\\n' >{rule}")
+    try:
+        refused = machine.type(f"quorate init {machine.node} --cluster prod --store ./backups", exit_code=4)
+        assert (refused.next.endswith("--allow-sudo-log"), run_on_node(find_secrets)) == (True, "")
+        machine.type(refused.next)
+        assert run_on_node(find_secrets)
+        run_on_node("rm -r /var/log/sudo-io/*")
+        keys = yaml.safe_load(machine.cli.config.read_text())["clusters"]["prod"]["backup"]["recipients"]
+
+        edit_backup(recipients=[])
+        machine.cli.up()
+        assert machine.cli.json("backup", "prod", exit_code=10)["error"]["kind"] == "refused"
+        assert not [*(machine.home / "backups").rglob("*.zst*"), *(machine.home / "backups").rglob("*.seg")]
+
+        edit_backup(recipients=keys, continuous="off")
+        machine.cli.reload()
+        backup = machine.cli.json("backup", "prod", exit_code=3)
+        assert (backup["outcome"], list((machine.home / "backups").rglob("bundle*"))) == ("degraded", [])
+        wreck(machine.lab, "stop")
+        plan = machine.cli.json("plan", "restore", "prod", "--snapshot", backup["snapshot"])
+        assert (any("sudo on" in each for each in plan["losses"]), run_on_node(find_secrets)) == (True, "")
+        restore(machine, f"quorate restore prod --snapshot {backup['snapshot']}")
+    finally:
+        run_on_node(f"rm {rule}")

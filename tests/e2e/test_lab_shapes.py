@@ -46,6 +46,7 @@ def run_with_drafted_inventory(made: Lab, home: Path) -> Iterator[QuorateCli]:
     assert (drawn.code, drawn.said["findings"]) == (0, []), drawn.text
     copied = {f"clusters.{made.name}.{each}" for each in CREDENTIALS}
     assert drawn.differing(made) - copied == {"state_dir"}, drawn.text
+    drawn.config.write_text(drawn.text.replace("# unencrypted:", "unencrypted:"))
     quorate = QuorateCli(made, drawn.config)
     quorate.up()
     try:

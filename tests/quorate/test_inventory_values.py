@@ -116,21 +116,21 @@ def test_member_name_that_could_change_a_command_or_path_is_refused(name: str) -
         (with_backup("every: 2026-02-30"), "backup.every: expected a duration"),
         (with_backup(f"every: {'9' * 400}"), "backup.every: expected a duration"),
         (with_backup("every: “1h”"), "found '“1h”'; YAML keeps curly quotes"),
-        (with_backup("every: !!int x"), "q.yaml:13: YAML cannot read this value"),
+        (with_backup("every: !!int x"), "q.yaml:14: YAML cannot read this value"),
         (with_backup("every: "), "backup.every: is empty"),
         (with_backup("identities: ['file:~/.ssh/id']"), "~ and variables are not expanded"),
         (with_backup("identities: [/etc/age.key]"), "write file: before the path"),
         (GOOD.replace('["http://127.0.0.1:11"]', "'http://127.0.0.1:11'"), "client_urls: must be a list: write ["),
         (GOOD.replace("name: a,", "name: a, zone: no,"), "zone: must be text: put it in quotes"),
         (GOOD.replace("store: here}", "store: 7}"), "refers to the store '7'"),
-        (GOOD.replace("    etcd:", "\tetcd:"), "q.yaml:8: not YAML: the line is indented with a tab"),
+        (GOOD.replace("    etcd:", "\tetcd:"), "q.yaml:9: not YAML: the line is indented with a tab"),
         (GOOD.replace("state_dir: ", "state_dir:\xa0"), "q.yaml:2: not YAML: the line has a no-break space"),
-        (GOOD.replace("  here:", "\xa0\xa0here:"), "q.yaml:4: the line has a no-break space"),
+        (GOOD.replace("  here:", "\xa0\xa0here:"), "q.yaml:5: the line has a no-break space"),
         (f"```yaml\n{GOOD}```\n", "q.yaml:1: not YAML: remove the ``` of Markdown"),
         (GOOD.replace("/state\n", "{{ state }}\n"), "q.yaml:2: a list or a mapping stands in place of a key"),
-        (GOOD.replace("stores:", "stores:\x1a"), "q.yaml:3: not YAML: remove the control character U+001A"),
-        (f"{GOOD}---\n{GOOD}", "q.yaml:15: a second document begins here"),
-        (GOOD + "    colour:\n", "q.yaml:14: clusters.demo.…: unknown field without a value"),
+        (GOOD.replace("stores:", "stores:\x1a"), "q.yaml:4: not YAML: remove the control character U+001A"),
+        (f"{GOOD}---\n{GOOD}", "q.yaml:16: a second document begins here"),
+        (GOOD + "    colour:\n", "q.yaml:15: clusters.demo.…: unknown field without a value"),
         (GOOD + "    sandbox: {host: [a]}\n", "sandbox.host: must be text"),
     ],
     ids=lambda value: value[-30:],
@@ -174,7 +174,7 @@ def test_no_message_quotes_a_secret(text: str) -> None:
 @pytest.mark.parametrize(
     ("text", "warning"),
     [
-        (with_backup("retention: {keep_within: 90}"), "13: clusters.demo.backup.retention.keep_within: 90 has no"),
+        (with_backup("retention: {keep_within: 90}"), "14: clusters.demo.backup.retention.keep_within: 90 has no"),
         (with_backup("retention: {keep_within: 6m}"), "360 seconds, which is less than an hour, so no backup is"),
         (with_backup("retention: {keep_within: 3650}"), "3650 has no unit and is read as 3650 seconds"),
         (with_backup("every: 1d, retention: {keep_within: 2h}"), "shorter than the 1d between two backups"),
@@ -185,12 +185,12 @@ def test_no_message_quotes_a_secret(text: str) -> None:
         (with_backup("bundle: "), "backup.bundle: is empty, which switches the bundle off"),
         (with_backup(f"recipients: [{RECIPIENT[:-4]}]"), "recipients.0: this key is cut short or mistyped"),
         (with_backup(f"recipients: [{SSH_KEY[:-4]}]"), "recipients.0: this key is cut short or mistyped"),
-        (with_s3("access_key: env:KEY"), "4: stores.here.s3: has only one of access_key and secret_key"),
+        (with_s3("access_key: env:KEY"), "5: stores.here.s3: has only one of access_key and secret_key"),
         (with_s3("prefix: a//b"), "stores.here.s3.prefix: has an empty part"),
-        (GOOD + "    keep: 90\n", "14: clusters.demo.keep: 90 has no unit"),
+        (GOOD + "    keep: 90\n", "15: clusters.demo.keep: 90 has no unit"),
         (GOOD + "    keep: 6m\n", "demo.keep: 6m is read as minutes: write 180d for months, or 6min for minutes"),
         (with_backup("verify_within: 1m"), "verify_within: 1m is read as minutes"),
-        (GOOD + "    approval: {approvers: [“kim”]}\n", "14: clusters.demo.approval.approvers.0.name: YAML keeps"),
+        (GOOD + "    approval: {approvers: [“kim”]}\n", "15: clusters.demo.approval.approvers.0.name: YAML keeps"),
         (GOOD + "console: {people: [{name: “kim”}]}\n", "console.people.0.name: YAML keeps curly quotes"),
         (GOOD + "    keep: -1\n", "clusters.demo.keep: -1 is no usable duration"),
         (GOOD + "    approval: {expires: -60}\n", "approval.expires: -60 is no usable duration"),
@@ -224,5 +224,5 @@ def test_validate_prints_warnings_and_exits_0(tmp_path: Path, capsys: Capture) -
     cli.config.write_text(cli.config.read_text() + "    keep: 90\n")
     code, out, err = cli("config", "validate")
     assert (code, "is valid" in out) == (0, True)
-    assert err.startswith(f"warning: {cli.config}:14: clusters.demo.keep: 90 has no unit")
+    assert err.startswith(f"warning: {cli.config}:15: clusters.demo.keep: 90 has no unit")
     assert cli.json("config", "validate")[1]["warnings"] == [err.removeprefix("warning: ").strip()]

@@ -66,7 +66,7 @@ class TestInventory:
 
     def test_scheduled_proofs_need_a_sandbox(self) -> None:
         text = GOOD.replace("store: here}", "store: here, restore_within: 1d}")
-        with pytest.raises(BadInput, match=r"q.yaml:13: clusters.demo.backup.restore_within: needs a sandbox"):
+        with pytest.raises(BadInput, match=r"q.yaml:14: clusters.demo.backup.restore_within: needs a sandbox"):
             parse_inventory(text, "q.yaml")
         assert (
             parse_inventory(text + "    sandbox: {host: h}\n", "q.yaml").clusters["demo"].backup.restore_within

@@ -9,6 +9,7 @@ from statistics import median
 
 import pytest
 
+from quorate.backup.encryption_consent import UNENCRYPTED_LINE
 from quorate.errors import Denied
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.edited_inventory import format_inventory
@@ -67,3 +68,23 @@ def test_stored_write_can_be_read_only_with_the_identity(wiring: Wiring, writer:
     assert [each.revision for each in log.read_transactions(chain.id, after=chain.base_revision)] == [*writer.journal]
     with pytest.raises(Denied):
         list(replace(log, identities=()).read_transactions(chain.id, after=chain.base_revision))
+
+
+async def test_no_write_is_stored_unencrypted_without_consent(tmp_path: Path, writer: EtcdWriter) -> None:
+    url = writer.member.target.url
+    stores = {name: {"directory": str(tmp_path / name)} for name in ("here", "second")}
+    inventory = format_inventory(
+        {"state_dir": str(tmp_path / "state"), "stores": stores},
+        members=[{"name": "a", "host": "127.0.0.1", "peer_urls": [url], "client_urls": [url]}],
+        backup={"continuous": "on", "recipients": [], "identities": []},
+    )
+    (tmp_path / "quorate.yaml").write_text(inventory)
+    wiring = Wiring(load_settings(tmp_path / "quorate.yaml"), "daemon")
+
+    def is_refused() -> bool:
+        return any(UNENCRYPTED_LINE in each.stuck_reason for each in wiring.follower_states.values())
+
+    async with run_followers(wiring, take_backup=lambda _: asyncio.sleep(0)):
+        writer.write_keys(1)
+        await asyncio.to_thread(wait_until, is_refused, 20)
+    assert not list(tmp_path.glob("*/_log/**/*"))

@@ -28,7 +28,8 @@ def add_prod(main, protection=PROTECTION, **options):
     write_cluster_file(folder, "east")
     existing, _ = read_existing_inventory(main)
     tls = build_tls_values(NODES, "/pki", fetched=True)
-    draft = draft_inventory(DraftInput(name, "/state", "/b", SSH, tls, DraftValue(""), protection=protection), NODES)
+    given = DraftInput(name, "/state", "/b", SSH, tls, DraftValue(""), protection=protection)
+    draft = draft_inventory(replace(given, ca_keys=options.get("ca_keys", True)), NODES)
     init_options = InitOptions(name, main, folder, folder, folder, existing=existing, **options)
     save_inventory(init_options, format_content(draft, init_options), SecretFiles())
     return load_settings(main)
@@ -70,3 +71,8 @@ def test_file_with_the_name_of_the_new_cluster_is_not_overwritten(tmp_path):
     write_cluster_file(tmp_path, "other").rename(tmp_path / "clusters/prod.yaml")
     with pytest.raises(BadInput, match=r"prod\.yaml already exists"):
         add_prod(write_main_file(tmp_path))
+
+
+def test_fleet_that_declines_the_keys_of_the_authorities_keeps_them_out_of_a_new_cluster(tmp_path):
+    main = write_main_file(tmp_path, backup={"bundle": {"ca_keys": False}})
+    assert add_prod(main).get_cluster("prod").backup.bundle.ca_keys is False

@@ -1,5 +1,6 @@
 """The recovery point of a cluster with a change log: on screens, in metrics, in `doctor` and for webhooks."""
 
+import re
 import time
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -191,3 +192,14 @@ def test_report_of_backup_does_not_take_the_interval_for_the_loss() -> None:
     report = ReportInput("backup-1", "demo", {"outcome": "verified"}, {}, rpo_s=5.0, has_change_log=True)
     figure = build_rpo_figure(report)
     assert figure.met is None and "change log" in repr(figure)
+
+
+def test_missing_choice_about_encryption_is_critical_for_prometheus_and_webhooks(tmp_path: Path) -> None:
+    site, config = MonitoredCluster(tmp_path), tmp_path / "quorate.yaml"
+    config.write_text(re.sub(r"defaults: .*|recipients: \[\w+\], ", "", config.read_text()))
+    exporter = site.exporter()
+    exporter.look()
+    assert exporter.figure("quorate_backup_encryption_undecided", cluster="demo") == 1
+    (notice,) = exporter.monitor.notifier.list_notifications()
+    assert (notice.outcome, notice.severity) == ("unencrypted", "critical")
+    assert not exporter.monitor.notifier.is_resolved(notice)

@@ -127,7 +127,7 @@ class TestInventory:
         with pytest.raises(BadInput) as raised:
             self.told(schedule)
         (line,) = str(raised.value).splitlines()
-        assert line.startswith("q.yaml:13: clusters.demo.backup")
+        assert line.startswith("q.yaml:14: clusters.demo.backup")
         assert field in line
         assert what in line
 
@@ -445,21 +445,21 @@ class TestMaintenance:
     @pytest.mark.parametrize(
         ("schedule", "more", "line", "told"),
         [
-            ("{jitter: 5m}", "", 14, "maintenance: expected cron or every in schedule"),
-            ("{every: 1h, jitter: 1h}", "", 14, "maintenance: expected schedule.jitter below the interval"),
+            ("{jitter: 5m}", "", 15, "maintenance: expected cron or every in schedule"),
+            ("{every: 1h, jitter: 1h}", "", 15, "maintenance: expected schedule.jitter below the interval"),
             (
                 "{cron: '0 4 * * 0', time_zone: Mars/Base}",
                 "",
-                15,
+                16,
                 "schedule.time_zone: must be the name of a time zone",
             ),
             (
                 "{every: 1w}",
                 "    approval: {people: 2, approvers: [kim, lee]}\n",
-                15,
+                16,
                 "approval.people: 2); remove `maintenance` and run `quorate maintain demo`",
             ),
-            ("{every: 1w}", "    distribution: k3s\n", 15, "K3s starts and stops etcd itself"),
+            ("{every: 1w}", "    distribution: k3s\n", 16, "K3s starts and stops etcd itself"),
         ],
     )
     def test_impossible_maintenance_schedule_is_refused_with_its_line(
