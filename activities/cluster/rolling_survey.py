@@ -135,9 +135,10 @@ class RollingSurveyor:
         for name in (each.name for each in case.members if each.name in seen.reachable):
             if request.settings.own_distribution:
                 listing = get_etcd_process(request.settings).build_settings_listing()
-                unit_files = parse_file_listing(self._read(case, name, listing))
+                unit_files = parse_file_listing(self._read(case, name, replace(listing, is_secret=True)))
                 config = find_config_path(unit_files)
-                texts = parse_file_listing(self._read(case, name, build_config_listing(config))) | unit_files
+                config_listing = replace(build_config_listing(config), is_secret=True)  # both may have the token
+                texts = parse_file_listing(self._read(case, name, config_listing)) | unit_files
                 added_files[name] = self._read(case, name, build_added_path_query(config)).rstrip("\n")
             else:
                 texts = parse_file_listing(self._read(case, name, build_settings_listing(case.get_unit(name))))

@@ -11,7 +11,6 @@ from quorate.inventory.models import Cluster
 SECRET_VERBS = frozenset(
     {"nodes.stage", "nodes.lay", "site.lay", "site.fetch_credentials", "nodes.prepare_rejoin", "kubeadm.join"}
 )
-EDITING_VERB = "members.restart"  # it may rewrite the settings of a server, which have its token
 STORING_VERBS = frozenset({"backup", "members.take"})
 
 
@@ -21,8 +20,7 @@ def name_exposed_secrets(plan: Plan, settings: Cluster) -> Plan:
 
 def describe_exposed_secrets(chosen: ApprovedPlan, settings: Cluster) -> Iterator[str]:
     verbs = {step.verb for step in chosen.steps}
-    sends_secrets = verbs & SECRET_VERBS or (settings.has_server_token and EDITING_VERB in verbs)
-    if sends_secrets and (names := ", ".join(each.node.name for each in chosen.shares if each.is_sudo_logged)):
+    if verbs & SECRET_VERBS and (names := ", ".join(each.node.name for each in chosen.shares if each.is_sudo_logged)):
         yield f"sudo on {names} records input and output, so its log gets the keys and data that this plan sends"
     stores_snapshot = verbs & STORING_VERBS or chosen.file or (chosen.moment and not chosen.snapshot.recipients)
     if stores_snapshot and settings.backup.is_encryption_undecided:

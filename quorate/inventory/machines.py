@@ -103,7 +103,7 @@ class Ssh(StrictModel):
     """The SSH servers of the nodes listen on this port."""
     sudo: bool = True
     """Quorate runs its commands with `sudo`. If `user` is root, set it to `false`."""
-    allow_sudo_log: bool = Field(default=False, exclude_if=not_)
+    allow_sudo_log: Added[bool] = Field(default=False, exclude_if=not_)
     """With `true`, Quorate sends keys and data through a `sudo` that [records input and
     output](runbooks/guides/needs.md#the-ssh-account). Whoever can read that log can then read them."""
     connect_timeout_s: Duration = 5.0

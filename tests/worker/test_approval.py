@@ -143,7 +143,7 @@ class TestApproversInInventory:
         with pytest.raises(BadInput) as raised:
             read(approvers)
         assert message in str(raised.value)
-        assert "q.yaml:14" in str(raised.value)
+        assert "q.yaml:15" in str(raised.value)
         assert "AAAA" not in str(raised.value)  # it may be the private one
 
     def test_short_rsa_approver_key_is_refused(self) -> None:
