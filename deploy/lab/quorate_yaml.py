@@ -114,6 +114,7 @@ def build_backup_entry(spec: LabSpec, recipients: tuple[str, ...]) -> dict[str, 
         "default_source": "backup",
         "recipients": list(recipients),
         "identities": [format_file_reference(spec.folder, OURS)],
+        "bundle": {"ca_keys": False},
     }
 
 

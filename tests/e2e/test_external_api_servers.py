@@ -12,8 +12,10 @@ import yaml
 from deploy.lab.https import Caller, NoAnswerError
 from deploy.lab.lab import node_exec
 from deploy.lab.ready import api_identity, api_ready
+from quorate.backup.bundle import UNLISTED_API_SERVERS
 from tests.support.e2e.drafted_inventory import draft_inventory, existing_credentials
 from tests.support.e2e.etcd_keys import get_key, put_key
+from tests.support.e2e.inventory_edits import temporary_cluster_fields
 from tests.support.e2e.labs import run_daemon, run_lab
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.e2e.write_load import WriteLoad
@@ -54,6 +56,11 @@ def listed(quorate: QuorateCli, path: str = MAPS) -> set[str]:
     return {each["metadata"]["name"] for each in answer["items"]}
 
 
+def take_degraded_backup(quorate: QuorateCli) -> None:
+    """The inventory does not list the machine of the API server, so the bundle lacks its files."""
+    assert quorate.json("backup", quorate.cluster, exit_code=3)["findings"] == [UNLISTED_API_SERVERS]
+
+
 def test_init_marks_external_api_servers_as_a_decision(external: QuorateCli, tmp_path: Path) -> None:
     drawn = draft_inventory(external.lab, tmp_path, *existing_credentials(external.lab))
     assert (drawn.code, drawn.differing(external.lab)) == (0, set())
@@ -61,12 +68,21 @@ def test_init_marks_external_api_servers_as_a_decision(external: QuorateCli, tmp
     assert "DECIDE: List every API server" in marked
 
 
+def test_bundle_has_the_keys_of_a_listed_api_server(external: QuorateCli) -> None:
+    (machine,) = external.lab.outside
+    listed = {"name": machine.name, "host": machine.address, "unit": "kube-apiserver.service"}
+    with temporary_cluster_fields(external, kubernetes={"api_servers": [listed]}):
+        backup = external.backup()
+        shown = external.run("snapshots", "show", backup["snapshot"]).stdout
+    assert (backup["outcome"], machine.name in shown, "sa.key" in shown) == ("verified", True, True), shown
+
+
 def test_unknown_external_api_servers_refuse_restore(external: QuorateCli) -> None:
     inventory = yaml.safe_load(external.config.read_text())
     del inventory["clusters"][external.cluster]["kubernetes"]
     config = external.config.with_name("unknowing.yaml")
     config.write_text(yaml.safe_dump(inventory))
-    external.backup()
+    take_degraded_backup(external)
     plan = QuorateCli(external.lab, config).json("plan", "restore", external.cluster, *HEALTHY, exit_code=4)
     (gate,) = plan["refusals"]
     assert (gate["id"], gate["overridable"]) == ("unknown-clients", True)
@@ -78,7 +94,7 @@ def test_external_clients_cannot_write_before_restore_is_verified(external: Quor
     made = external.lab
     made_map(external, "kept")
     put_key(external, "/client/kept")
-    external.backup()
+    take_degraded_backup(external)
     made_map(external, "lost")
     put_key(external, "/client/lost")
     posts = (f"{made.outside[0].api_url}{MAPS}",)
