@@ -10,21 +10,26 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.approved_plan import Step
     from quorate.engine.operation import OperationError, OperationRequest, OperationResult
     from quorate.engine.options import RestoreOptions
-    from quorate.engine.plan import Plan
+    from quorate.engine.plan import HoldChoice, Plan
     from quorate.engine.runbook import Outcome
-    from quorate.engine.step_results import Delivery, KeyListing, Leftover, TakenSnapshot
-    from quorate.errors import Corrupt, NotApproved
+    from quorate.engine.step_results import ClientWrites, Delivery, KeyListing, Leftover, TakenSnapshot
+    from quorate.errors import Corrupt, NotApproved, Refusal
     from quorate.restore.data_locations import describe_data_locations
     from quorate.restore.estimates import SENDING_STEPS
     from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
     from quorate.restore.outage import close_loss_account, measure_client_outage
     from quorate.runbooks.restore import RUNBOOK, UPLOAD_STEP
+    from workflows.plan_execution import UNDO_CHOICES
     from workflows.planned_operation import PlannedOperation
+
+COUNT_WRITES = "nodes.count_writes"
+WRITE_CHECK_REASON = "a rollback first looks for the writes of clients"
 
 
 @workflow.defn(name=RUNBOOK.name)
 class Restore(PlannedOperation):
     runbook = RUNBOOK
+    has_client_writes = False  # a rollback has found some in the restored data
 
     @workflow.run
     async def run(self, request: OperationRequest) -> OperationResult:
@@ -45,10 +50,50 @@ class Restore(PlannedOperation):
     async def run_steps(self, plan: Plan, steps: tuple[Step, ...]) -> str:
         """Upload a member's snapshot that waits in the state directory, unless that would delay the next restore."""
         outcome = await super().run_steps(plan, steps)
-        if outcome == self.runbook.success and Delivery.read(self.list_receipts("take")).local_copy:
+        is_waiting = Delivery.read(self.list_receipts("take")).local_copy and UPLOAD_STEP.key not in self.answers
+        if outcome == self.runbook.success and is_waiting:
             self.unplanned_titles[UPLOAD_STEP.key] = UPLOAD_STEP.title
             await self.run_everywhere(self.plan or plan, UPLOAD_STEP, UPLOAD_STEP.verb)
         return outcome
+
+    async def undo_steps(self, plan: Plan, begun_steps: tuple[Step, ...], *, kept: bool = False) -> str:
+        """Roll back only if no client has written.
+
+        The first look spares a cluster that clients use. Only the look after the stop sees the last write.
+        """
+        start = next((step for step in begun_steps if step.commits), None)
+        if start is None or not workflow.patched(WRITE_CHECK_REASON):
+            return await super().undo_steps(plan, begun_steps, kept=kept)
+        self.phase, self.is_rolled_back, earlier_steps = "undoing", True, self.steps
+        for number, verb in enumerate((COUNT_WRITES, start.undo, COUNT_WRITES)):
+            if await self.run_until_done(plan, start, verb, UNDO_CHOICES) is HoldChoice.ABORT:
+                return Outcome.HELD
+            counts = ClientWrites.read_each(self.list_receipts(f"undo-{start.key}"))
+            if writes := max((each.writes for each in counts), default=0):
+                self.steps = earlier_steps
+                return await self.refuse_rollback(plan, start, writes, is_stopped=number > 0)
+        return await super().undo_steps(plan, begun_steps, kept=True)
+
+    async def refuse_rollback(self, plan: Plan, start: Step, writes: int, *, is_stopped: bool) -> str:
+        """Hold again. A retry begins with the start, which also loads the firewall rule again."""
+        self.phase, self.is_committed, self.is_rolled_back, self.has_client_writes = "running", True, False, True
+        effect = "etcd is stopped until `retry`" if is_stopped else "nothing was undone"
+        message = (
+            "the rollback is refused, because it would discard writes: the restored data has at least "
+            f"{writes} that Quorate has not made; {effect}"
+        )
+        self.error = OperationError(Refusal.kind, message)
+        if await self.wait_for_choice(start, [self.error], UNDO_CHOICES, "") is HoldChoice.ABORT:
+            return Outcome.HELD
+        return await self.run_steps(plan, plan.list_steps_from(start))
+
+    async def wait_for_choice(
+        self, step: Step, errors: list[OperationError], choices: tuple[HoldChoice, ...], note: str
+    ) -> HoldChoice:
+        if self.has_client_writes and self.plan:
+            choices = tuple(each for each in choices if each is not HoldChoice.ROLLBACK)
+            note = self.plan.describe_way_back()
+        return await super().wait_for_choice(step, errors, choices, note)
 
     async def run_everywhere(self, plan: Plan, step: Step, verb: str) -> list[OperationError]:
         """On a distant link, list the keys while the snapshot is sent. Without a quorum, they do not change."""
@@ -114,9 +159,11 @@ class Restore(PlannedOperation):
         """Add that started members look dead from outside, which would make a rollback seem right."""
         started = [each.host for each in self.steps if (each.id, each.state) == ("start", "done")]
         has_firewall = self.plan and all(node_plan.clients.firewall for node_plan in self.plan.chosen.shares)
-        if not started or not has_firewall or any(each.id in {"admit", "undo-start"} for each in self.steps):
+        is_over = self.has_client_writes or any(each.id in {"admit", "undo-start"} for each in self.steps)
+        if not started or not has_firewall or is_over:
             return super().list_hold_notes(note)
-        closed = f"the restored etcd has started on {', '.join(sorted(started))}; clients stay out until `admit`"
+        names = ", ".join(sorted(started))
+        closed = f"the restored etcd has started on {names}, where Quorate has loaded a firewall rule against clients"
         return (*super().list_hold_notes(note), closed)
 
     def describe_data_locations(self) -> tuple[str, ...]:

@@ -14,6 +14,7 @@ from activities.engine.step_ticket import build_ticket
 from quorate.converge import Heartbeat
 from quorate.ports import EtcdClient
 from quorate.runbooks.drill import KeyFingerprint, MistakeInput
+from quorate.scenario.fields import Mistake
 
 T = TypeVar("T")
 
@@ -27,8 +28,8 @@ class MistakenDeletionActivities:
         """Write keys with fixed names, so that a retry adds none."""
 
         def put(etcd: EtcdClient, tick: Heartbeat) -> None:
-            for number in range(task.mistake.writes):
-                etcd.put(f"{task.mistake.prefix}{number:05}", task.request.operation.encode())
+            for number, key in enumerate(list_written_keys(task.mistake)):
+                etcd.put(key, task.request.operation.encode())
                 tick(f"{number} keys written")
 
         self._through_any(task, put)
@@ -50,6 +51,21 @@ class MistakenDeletionActivities:
     def _through_any(self, task: MistakeInput, ask: Callable[[EtcdClient, Heartbeat], T]) -> T:
         at = partial(self.services.etcds.at, ticket=build_ticket(task))
         return ask_any_member(at, task.request.targets, lambda etcd: ask(etcd, self.services.tick))
+
+
+def list_written_keys(mistake: Mistake) -> list[str]:
+    return [f"{mistake.prefix}{number:05}" for number in range(mistake.writes)]
+
+
+def remove_written_keys(etcd: EtcdClient, mistake: Mistake) -> None:
+    """Remove the drill's own keys. The prefix may also have those of users, which the restore has brought back."""
+    own = {key.encode() for key in list_written_keys(mistake)}
+    present = set(etcd.list_keys(mistake.prefix.encode()))
+    if present <= own:
+        etcd.delete_prefix(mistake.prefix)
+    else:
+        for key in sorted(present & own):
+            etcd.delete(key.decode())
 
 
 def fingerprint_keys(etcd: EtcdClient, prefix: str, tick: Heartbeat) -> KeyFingerprint:

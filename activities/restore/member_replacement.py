@@ -76,10 +76,14 @@ class MemberReplacementActivities:
         return MemberChange(votes=str(left))
 
     def _remove_member(self, task: ClusterStepInput) -> MemberChange:
-        """Remove the member. If it is missing, an earlier attempt without an answer has removed it."""
+        """Remove the member. If it is missing, an earlier attempt without an answer has removed it.
+
+        The votes are counted again, because a hold or an adoption may lie between this step and `weigh`.
+        """
         former = get_replaced(task).former
         with self._other(task) as etcd:
             if any(row.id == former for row in etcd.look().members):
+                self._check_quorum_without_member(task)
                 with suppress(Missing):
                     etcd.remove(former)
         return MemberChange(removed=former)

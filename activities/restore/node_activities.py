@@ -9,6 +9,7 @@ from temporalio import activity
 from activities.attempt import track_transfer
 from activities.engine.services import Services
 from activities.streams.checksums import verify_sha256
+from activities.streams.compression import decompress_any
 from activities.streams.encryption import decrypt_stream
 from activities.streams.node_upload import FileSource, send_file, send_program, send_restore_tool
 from activities.streams.shared_reads import SharedReads
@@ -17,7 +18,7 @@ from quorate.converge import ActRun, ConvergeResult, Decide, Receipt, RemainingA
 from quorate.distributions.old_token import TokenFiles
 from quorate.engine.approved_plan import SnapshotRef
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
-from quorate.engine.step_results import NodeRelease, StagedData
+from quorate.engine.step_results import ClientWrites, NodeRelease, StagedData
 from quorate.errors import CommandFailed, DidNotConverge, Refusal
 from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.node.data.data_directory import RestoreCommand, build_trailer_check
@@ -33,7 +34,14 @@ from quorate.operation_ids import parse_operation_time
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Ticket
 from quorate.remote.disk_sync import list_missing_syncs
-from quorate.restore.exited_member import START_WAIT_S, build_exit_probe, keep_empty_member_stopped, needs_start
+from quorate.restore.client_writes import build_whole_log_command, count_client_writes
+from quorate.restore.exited_member import (
+    START_WAIT_S,
+    build_exit_probe,
+    keep_empty_member_stopped,
+    list_data_paths,
+    needs_start,
+)
 
 LAST_TURN = 10**9  # above every turn that an operation can reach by adoptions
 
@@ -129,6 +137,7 @@ class NodeActivities:
         )
         host = self._host(task, look)
         seen = host.look()
+        task.data_dir.require_surveyed_data(seen, task.share.data_inode)
         if task.data_dir.needs_snapshot(seen, task.snapshot.size_bytes):
             self._send(task, host, seen)
         restored = build_restored(task)
@@ -151,7 +160,12 @@ class NodeActivities:
         """
         clients, units = task.share.clients, task.all_services
         host = self._host(task, units.look() | clients.look())
-        done = self._loop(task, host, lambda seen, s: merge_acts([units.bar(seen, s), clients.close(seen, s)]))
+
+        def bar(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+            witness = clients.add_witness(seen) if task.swaps_data and task.share.etcd.runs_control_plane else ()
+            return merge_acts([units.bar(seen, waited_s), clients.close(seen, waited_s), witness])
+
+        done = self._loop(task, host, bar)
         if not task.snapshot.key:  # nothing is staged, or the member's snapshot is not taken yet
             return done.receipt
         if not task.had_quorum:  # the outage has begun, so one more reading would prolong it
@@ -234,22 +248,48 @@ class NodeActivities:
 
     @define_activity("nodes.swap")
     def swap(self, task: NodeStepInput) -> Receipt:
-        return self._durably(task, task.data_dir.look(), task.data_dir.swap, task.data_dir.folders)
+        def swap(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+            if task.snapshot.key:  # a member that joins gets its data from the others, whatever it had
+                task.data_dir.require_surveyed_data(seen, task.share.data_inode)
+            return task.data_dir.swap(seen, waited_s)
+
+        return self._durably(task, task.data_dir.look(), swap, task.data_dir.folders)
 
     @define_activity("nodes.put_back")
     def put_back(self, task: NodeStepInput) -> Receipt:
-        return self._durably(task, task.data_dir.look(), task.data_dir.put_back, task.data_dir.folders)
+        def put_back(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+            task.data_dir.require_own_names(seen, has_started=not task.frees_staged_data)
+            return task.data_dir.put_back(seen, waited_s)
+
+        return self._durably(task, task.data_dir.look(), put_back, task.data_dir.folders)
+
+    @define_activity("nodes.count_writes")
+    def count_writes(self, task: NodeStepInput) -> Receipt:
+        """Count the writes that a rollback would discard. This leaves the claim as it is."""
+        started, began = self.services.clock.time(), self.services.clock.monotonic()
+        hosts, node, clients, writes = self.services.hosts, task.share.node, task.share.clients, 0
+        if not (task.share.etcd.runs_control_plane and clients.has_stayed_closed(hosts.survey(node, clients.look()))):
+            _, log = list_data_paths(task)
+            writes = hosts.process_output(
+                node,
+                build_whole_log_command(log),
+                build_node_ticket(task),
+                lambda chunks: count_client_writes(decompress_any(chunks, f"the log of {node.name}")),
+            )
+        return Receipt((), started, self.services.clock.monotonic() - began, ClientWrites(writes).encode())
 
     @define_activity("nodes.start")
     def start(self, task: NodeStepInput) -> Receipt:
         """Start etcd or the control plane. If a unit does not start, the error quotes its journal."""
         if not task.control:
             self._note_restore(task, is_admitted=False)
-        host = self._host(task, task.step_services.look() | task.share.clients.look() | task.data_dir.look_for_pair())
+        host = self._host(task, task.step_services.look() | task.share.clients.look() | task.data_dir.look())
 
         def start(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             if not task.control:
                 task.data_dir.check_pair(seen, restored=True)
+                if task.swaps_data:
+                    task.data_dir.require_swapped(seen)
             starts = close_peers_first(task, seen, task.step_services.start(seen, waited_s))
             return load_client_block(task, seen) or starts or open_peers(task, seen)
 
@@ -258,8 +298,6 @@ class NodeActivities:
         except (DidNotConverge, CommandFailed) as error:
             said = host.do((task.step_services.journal(),), self.services.tick).ran[0].tail
             raise type(error)(f"{error}; its journal ends: {said}") from error
-        if not task.control:
-            task.share.clients.shut(done.seen)
         return replace(done.receipt, ran=done.receipt.ran + self._settle(task.step_services.folders, host, done))
 
     @define_activity("nodes.kubelets")
@@ -444,12 +482,13 @@ class NodeActivities:
 
 
 def load_client_block(task: NodeStepInput, seen: NodeState) -> tuple[Command, ...]:
-    """Return the commands that load the firewall rule against clients, unless etcd's own unit loads it.
+    """Return the commands that load the firewall rule against clients, unless the start of etcd's unit will load it.
 
-    The peers are kept out with them, until `open_peers`.
+    The peers of a static pod are kept out with them, until `open_peers`.
     """
     load = () if task.control else task.share.clients.load(seen)
-    return (*load, task.share.peers.close()) if load and task.share.peers else load
+    peers = None if task.share.clients.loaded_by_unit else task.share.peers
+    return (*load, peers.close()) if load and peers else load
 
 
 def closes_peers_for_unit(task: NodeStepInput) -> bool:

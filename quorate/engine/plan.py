@@ -202,7 +202,7 @@ class Plan:
         return (HoldChoice.RETRY, *skip, *rollback, HoldChoice.ABORT)
 
     def explain_no_rollback(self, step: Step) -> str:
-        """Return why a hold at this step cannot be rolled back; "" if it can, since no client can have written."""
+        """Return why a hold at this step offers no rollback, or "". A restore also looks for writes at that time."""
         if self.chosen.replaced:
             return "no rollback: a removed member cannot rejoin under its old id, only as a new member"
         if self.chosen.reversion:
@@ -215,18 +215,22 @@ class Plan:
             return "no rollback: the list of the files that were restored is already removed"
         return self._describe_possible_writes(step) if self.moves_data else self._describe_lasting_steps(step)
 
+    def describe_way_back(self) -> str:
+        """Say how a person returns to the previous data after clients may have written to the restored data."""
+        return (
+            "a rollback is no longer possible, since clients may have written. To return to the previous "
+            f"data, and lose what was written since: `quorate abort {self.operation}`, then `quorate plan "
+            f"restore {self.chosen.cluster} --from-kept {self.operation}`; decide there whether to override "
+            "its gate `claimed`"
+        )
+
     def _describe_possible_writes(self, step: Step) -> str:
         """Say why clients may have written to the restored data by this step; "" if none can have."""
         later_admissions = [
             each for each in self.chosen.steps if each.admits and each not in self.list_steps_through(step)
         ]
         if not later_admissions:
-            return (
-                "a rollback is no longer possible, since clients may have written. To return to the previous "
-                f"data, and lose what was written since: `quorate abort {self.operation}`, then `quorate plan "
-                f"restore {self.chosen.cluster} --from-kept {self.operation}`; decide there whether to override "
-                "its gate `claimed`"
-            )
+            return self.describe_way_back()
         unprotected_nodes = [
             node_plan.node.name for node_plan in self.chosen.shares if not node_plan.clients.firewall
         ]
@@ -295,6 +299,7 @@ class Plan:
             folded_chain=self.chosen.moment.moment.chain if self.chosen.moment else "",
             had_quorum=self.had_quorum,
             bundle=self.chosen.bundle,
+            swaps_data=any((each.verb, each.member) == ("nodes.swap", step.member) for each in self.chosen.steps),
         )
 
     def _build_cluster_input(self, step: Step, turn: int, actor: str) -> ClusterStepInput:

@@ -49,6 +49,7 @@ class NodeStepInput:
     had_quorum: bool = True  # at the survey
     undoes_restore: bool = False  # then a member that has exited by itself is started too
     frees_staged_data: bool = False  # before etcd starts; never if etcd may have run on that data
+    swaps_data: bool = False  # the plan gives this member another data directory
 
     @property
     def operation_files(self) -> OperationFiles:

@@ -82,6 +82,11 @@ class EtcdVerification(StepResult):
 
 
 @dataclass(frozen=True)
+class ClientWrites(StepResult):
+    writes: int = 0  # in the restored data of one member, as far as they were counted
+
+
+@dataclass(frozen=True)
 class ApiVerification(StepResult):
     first_write: float | None = None  # the time of the first write through an API server
     workers: str = ""  # the Nodes that are no members

@@ -1,11 +1,11 @@
 """Faults that a drill causes on a node, and how they are lifted, by the drill or by the node itself.
 
 Each fault first sets a timer on the node that lifts it when its time is over. So a dead worker or a lost connection
-leaves nothing broken. A reboot lifts it too, together with the timer; only renamed files stay aside until the drill
-continues or a person puts them back.
+leaves nothing broken. The timer survives a reboot, as renamed files do, and then counts its time anew.
 """
 
 import shlex
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
@@ -15,12 +15,27 @@ from quorate.node.data.data_directory import NodeClaim
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.node.supervision.supervised_processes import NodeServices, SupervisedProcess
+from quorate.node.supervision.systemd import FENCE_DIRECTORY
 from quorate.remote.command import Command, Node, build_rename_command, format_root_ssh, quote_script
+from quorate.remote.disk_sync import build_file_sync, build_synced_removal, get_parent
 
 DRILL_OPERATION = "drill"  # cluster name in a drill's claim, so that it does not conflict with claims of operations
 DRILL_TABLE = "inet quorate_drill"
 REPLACED_FILE_NOTE = "was another one: "  # printed if the file in place differs from the one that was put aside
 TIMER_MARGIN_S = 30.0  # how much longer the timer waits than the drill
+UNIT_DIRECTORY = "/etc/systemd/system"
+RELOAD_COMMAND = Command(("systemctl", "daemon-reload"))
+
+# $1 is the live directory, $2 its hidden name, and $3 the list of earlier swaps. `grep` exits with 2 on an error.
+_HIDE = r'''printf '%s\n' "$1".before-* >"$3" && sync -d "$3" && mv -T "$1" "$2" && sync -d "${1%/*}/"'''
+_UNHIDE = r"""mv -T "$2" "$1" 2>/dev/null || for k in "$1".before-*; do
+  grep -qxF -- "$k" "$3"; [ $? != 1 ] || [ ! -e "$k" ] || rm -rf "$2" || exit
+done; rm -f "$3"; sync -d "${1%/*}/"
+"""
+
+
+def build_install_command(path: str, text: str) -> Command:
+    return Command(("install", "-D", "-m", "0644", "/dev/stdin", path), stdin=text)
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,28 +50,38 @@ class RemovalTimer:
     def unit(self) -> str:
         return f"{self.name}.timer"
 
+    @property
+    def files(self) -> tuple[str, ...]:
+        """The script, its service, the timer, and the link that starts the timer at boot."""
+        units = (f"{self.name}.service", self.unit, f"timers.target.wants/{self.unit}")
+        return f"{FENCE_DIRECTORY}/{self.name}.sh", *(f"{UNIT_DIRECTORY}/{each}" for each in units)
+
+    @property
+    def removal(self) -> str:
+        return f"systemctl stop {self.unit}; rm -f {shlex.join(self.files)}; systemctl daemon-reload"
+
     def look(self) -> Probe:
-        return Probe(units=(self.unit,))
+        return Probe(units=(self.unit,), paths=self.files)
 
     def set(self, seen: NodeState) -> tuple[Command, ...]:
         if self.there(seen):
             return ()
-        argv = (
-            "systemd-run",
-            "--quiet",
-            "--collect",
-            f"--unit={self.name}",
-            f"--on-active={self.after_s:g}s",
-            "--timer-property=AccuracySec=1s",
-            "--timer-property=RemainAfterElapse=no",
-            "sh",
-            "-c",
-            self.script,
+        script, service, timer, link = self.files
+        texts = {
+            script: f"{self.script}\n{self.removal}\n",
+            service: f"[Service]\nType=oneshot\nExecStart=/bin/sh {script}\n",
+            timer: f"[Timer]\nOnActiveSec={self.after_s:g}\nAccuracySec=1\n",
+        }
+        return (
+            *(build_install_command(path, text) for path, text in texts.items()),
+            Command(("mkdir", "-p", get_parent(link))),
+            Command(("ln", "-sf", timer, link)),
+            build_file_sync(*self.files),
+            Command(("systemctl", "start", self.unit)),
         )
-        return (Command(argv),)
 
     def clear(self, seen: NodeState) -> tuple[Command, ...]:
-        return (Command(("systemctl", "stop", self.unit)),) if self.there(seen) else ()
+        return (Command(("sh", "-c", self.removal)),) if self.there(seen) or any(seen.has(*self.files)) else ()
 
     def there(self, seen: NodeState) -> bool:
         return not seen.units.get(self.unit, UnitState(self.unit)).gone
@@ -109,7 +134,11 @@ class StoppedProcess:
 class WipedMember:
     """A killed member whose data is hidden under another name, so that it can be put back.
 
-    If other data exists under the live name, a restore has replaced it, and the hidden data is removed.
+    Without its data etcd would start empty, and might found a new cluster. So a drop-in refuses such a start, also
+    after a reboot. A static pod needs none, because its manifest is parked.
+
+    The hidden data is removed only if an operation has replaced it. The proof is a name `LIVE.before-OPERATION` that
+    did not exist at the wipe: only a swap makes such a name, and its undo removes it.
     """
 
     stopped: StoppedProcess
@@ -121,21 +150,36 @@ class WipedMember:
         return f"{self.live}.{self.operation}"
 
     @property
+    def earlier_swaps(self) -> str:
+        """The file that lists the names of kept data at the time of the wipe."""
+        return f"{self.aside}.swaps"
+
+    @property
+    def drop_ins(self) -> tuple[str, ...]:
+        process = self.stopped.process
+        return () if process.is_run_by_kubelet else (f"{UNIT_DIRECTORY}/{process.unit}.d/03-quorate-wiped.conf",)
+
+    @property
     def what(self) -> str:
         return f"{self.stopped.process.unit} is killed, {self.live} is wiped"
 
     @property
     def script(self) -> str:
-        """The script that puts the data back and starts the member, unless a restore has replaced the data."""
+        """The script that puts the data back and starts the member. `mv -T` replaces only an empty directory."""
         claim, live, aside = map(shlex.quote, (self.stopped.claim, self.live, self.aside))
-        return f"[ -e {claim} ] || [ -e {live} ] || mv -T {aside} {live}; {self.stopped.script}"
+        files = shlex.join((self.earlier_swaps, *self.drop_ins))
+        return (
+            f"[ -e {claim} ] || [ ! -e {aside} ] || mv -T {aside} {live}; "
+            f'[ -e {aside} ] || [ -z "$(ls -A {live})" ] || '
+            f"{{ rm -f {files}; systemctl daemon-reload; {self.stopped.script}; }}"
+        )
 
     @property
     def back(self) -> RemovalTimer:
         return RemovalTimer(self.stopped.timer, self.stopped.after_s, self.script)
 
     def look(self) -> Probe:
-        return self.stopped.look() | Probe(paths=(self.live, self.aside))
+        return self.stopped.look() | Probe(paths=(self.live, self.aside, self.earlier_swaps, *self.drop_ins))
 
     def lay(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         """Kill the member and rename its data. If the renamed data exists already, it was wiped before."""
@@ -143,30 +187,49 @@ class WipedMember:
             return timer
         if left := self.stopped.lay(seen, waited_s):
             return left
-        return () if self.aside in seen.paths else (build_rename_command(self.live, self.aside),)
+        return () if self.aside in seen.paths else (*self._bar_empty_start(), self._run(_HIDE, self.live))
 
     def lift(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
-        """Put the hidden data back, or remove it if a restore has replaced it. Live data is never touched.
+        """Put the hidden data back, or remove it if an operation has replaced it. Live data is never touched.
 
-        Refusal while an operation claims the node, since it may still need the data.
+        Refusal while an operation claims the node, since it may still need the data, and if the origin of the live
+        data is unknown.
         """
         if self.stopped.claim in seen.paths:
             raise Refusal(f"an operation has claimed the node, so {self.aside} stays until it has ended")
-        live, aside = seen.has(self.live, self.aside)
-        if aside:
-            return (
-                (Command(("rm", "-rf", self.aside), given=(self.live,)),)
-                if live
-                else (build_rename_command(self.aside, self.live),)
-            )
-        return self.stopped.lift(seen, waited_s)
+        match seen.has(self.live, self.aside, self.earlier_swaps):
+            case (False, True, _):
+                return build_rename_command(self.aside, self.live), Command(("sync", "-d", get_parent(self.live)))
+            case (True, True, True):
+                return (self._run(_UNHIDE, self.aside, f"!{self.stopped.claim}"),)
+            case (True, True, False):
+                raise Refusal(
+                    f"nothing shows that an operation has made {self.live}, so the member's data stays in "
+                    f"{self.aside}. To use that data again, stop etcd and move {self.live} away"
+                )
+            case (False, False, _):
+                raise Refusal(f"neither {self.live} nor {self.aside} exists: is their disk mounted?")
+        files = tuple(path for path in (self.earlier_swaps, *self.drop_ins) if path in seen.paths)
+        removal = (*build_synced_removal(*files), RELOAD_COMMAND) if files else ()
+        return self.stopped.lift(seen, waited_s) or removal
+
+    def _bar_empty_start(self) -> Iterator[Command]:
+        """Let etcd start only with data. A server of a distribution that joins again gets an empty directory."""
+        test = "PathExists" if self.stopped.process.distribution else "DirectoryNotEmpty"
+        for path in self.drop_ins:
+            text = f"[Unit]\nAssert{test}={self.live.replace('%', '%%')}\n"
+            yield from (build_install_command(path, text), build_file_sync(path), RELOAD_COMMAND)
+
+    def _run(self, script: str, *given: str) -> Command:
+        return Command(("sh", "-c", script, "wipe", self.live, self.aside, self.earlier_swaps), given=given)
 
 
 @dataclass(frozen=True, slots=True)
 class HiddenFiles:
     """A stopped process whose files are hidden, each under another name in its own directory.
 
-    If an identical file was laid in place of a hidden one, it stays; otherwise the hidden file is put back.
+    If an identical file was laid in place of a hidden one, it stays; otherwise the hidden file is put back, and
+    the other one is kept beside it.
     """
 
     stopped: StoppedProcess
@@ -194,7 +257,8 @@ class HiddenFiles:
             'same() { cmp -s "$a" "$f" && [ "$(stat -Lc %U:%G:%a "$a")" = "$(stat -Lc %U:%G:%a "$f")" ]; }; '
             f"for f in {shlex.join(self.files)}; do a=$f.quorate-{self.operation}; "
             '[ -e "$a" ] || [ -L "$a" ] || continue; '
-            f'same || [ ! -e "$f" ] || echo "{REPLACED_FILE_NOTE}$f"; '
+            f'same || [ ! -e "$f" ] || {{ ln -f "$f" "${{a}}_other" || continue; '
+            f'echo "{REPLACED_FILE_NOTE}$f"; }}; '
             'if same && [ ! -L "$a" ]; then rm -f "$a"; else mv -fT "$a" "$f"; fi; done'
         )
 
@@ -290,4 +354,4 @@ AppliedFault: TypeAlias = StoppedProcess | WipedMember | HiddenFiles | NetworkCu
 def format_manual_removal(node: Node, laid: AppliedFault) -> str:
     """Format the command with which a person lifts the fault."""
     claim = NodeClaim(node.lock_dir, DRILL_OPERATION, "").file
-    return f"{format_root_ssh(node)} {quote_script(f'{laid.script}; systemctl stop {laid.back.unit}; rm -f {claim}')}"
+    return f"{format_root_ssh(node)} {quote_script(f'{laid.script}; {laid.back.removal}; rm -f {claim}')}"

@@ -20,6 +20,7 @@ from activities.adapters.etcd import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd.client import GrpcEtcd, GrpcEtcds
 from activities.adapters.etcd.connection import ERROR_KINDS, map_grpc_error, map_grpc_errors
 from activities.adapters.local.local_secrets import LocalSecrets
+from activities.streams.compression import decompress_any
 from activities.streams.snapshot_reader import check_pages
 from activities.undelete.record_write import write_absent_records
 from deploy.lab.pki import create_authority
@@ -43,6 +44,7 @@ from quorate.etcd.members import EtcdTarget, HashKV, KeyValue, ListedMember
 from quorate.etcd.members_in_database import read_stored_members
 from quorate.etcd.transactions import GuardedWrite, StoredRecord, split_into_batches
 from quorate.ports import EtcdClient
+from quorate.restore.client_writes import build_whole_log_command, count_client_writes
 from tests.fakes.database import blobs, of_revisions
 from tests.fakes.etcd import FakeCluster
 from tests.support.etcd_processes import (
@@ -320,6 +322,28 @@ def test_member_without_quorum_gives_status_and_snapshot_but_no_writes(tmp_path:
             etcd.put("key", b"other")
         with pytest.raises(Unreachable):
             etcd.linearizable_revision()
+
+
+@server
+@pytest.mark.long
+@pytest.mark.parametrize("minor", ["3.4", "3.5", "3.6"])
+def test_log_shows_the_writes_of_clients_in_all_its_files(minor: str, tmp_path: Path) -> None:
+    log = tmp_path / "a/member/wal"
+
+    def count() -> int:
+        printed = subprocess.check_output(build_whole_log_command(str(log)).argv)
+        return count_client_writes(decompress_any(iter([printed]), "the log"))
+
+    assert count() == 0
+    with run_etcd(minor, tmp_path) as cluster, cluster.first.at() as etcd:
+        etcd.put("quorate/canary/restore-1", b"a")
+        etcd.grant_lease(60)
+        assert count() == 0
+        etcd.put("first", b"a")
+        while len(list(log.glob("*.wal"))) < 2:
+            etcd.put("quorate/canary/restore-1", bytes(1 << 20))
+        etcd.delete("first")
+    assert count() == 2
 
 
 @server

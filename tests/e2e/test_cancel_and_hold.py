@@ -10,7 +10,7 @@ import pytest
 
 from deploy.lab.lab import Node, digest, load, node_exec
 from deploy.lab.wreck import run_checked, wreck
-from tests.support.e2e.etcd_keys import etcdctl_argv, find_highest_revision, put_key
+from tests.support.e2e.etcd_keys import etcdctl_argv, find_highest_revision, get_key, put_key
 from tests.support.e2e.inventory_edits import temporary_cluster_fields
 from tests.support.e2e.node_programs import TOOL_PATH, slow_restore_tool, without_etcd_program
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers
@@ -171,6 +171,27 @@ def test_rollback_serves_same_data_as_before_restore(quorate: QuorateCli) -> Non
     assert quorate.json("watch", operation, exit_code=9) == result
     for each in quorate.lab.nodes:
         run_checked(quorate.lab, each, "rm", "-r", kept)
+
+
+@pytest.mark.long
+def test_write_after_a_flushed_firewall_refuses_the_rollback_and_survives_the_retry(quorate: QuorateCli) -> None:
+    flushed, broken, client = quorate.lab.nodes
+    program, _, *options = etcdctl_argv("--command-timeout=2s", "put", "/after-the-flush", "x")
+    put = [program, f"--endpoints=https://{flushed.address}:2379", *options]
+    with without_etcd_program(quorate, broken):
+        operation = quorate.restore(*OVERRIDE, exit_code=10)["operation"]
+        run_checked(quorate.lab, flushed, "nft", "delete", "table", "inet", "quorate")
+        run_checked(quorate.lab, client, *put)
+        refused = quorate.json("rollback", operation, exit_code=10)
+        assert "rollback" not in refused["error"]["next"]
+        quorate.json("rollback", operation, exit_code=4)
+        quorate.json("retry", operation)
+        wait_until(lambda: node_exec(quorate.lab, client.name, put)[0] != 0)
+        quorate.json("watch", operation, exit_code=10)
+    quorate.json("retry", operation)
+    assert quorate.json("watch", operation)["outcome"] == "restored"
+    assert get_key(quorate, "/after-the-flush") == "x"
+    quorate.backup()
 
 
 @pytest.mark.long

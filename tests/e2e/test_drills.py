@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from deploy.lab.lab import Lab, load, node_exec, wreck
+from deploy.lab.lab import Lab, digest, load, node_exec, wreck
 from tests.support.e2e.drills import (
     SHORT_SCENARIO,
     drop_claims,
@@ -189,7 +189,7 @@ def test_bad_backup_drill_uses_previous_backup(drilled: QuorateCli) -> None:
     unchanged(drilled, before)
 
 
-@pytest.mark.parametrize("act", ["systemd-run", "systemctl stop etcd.service"])
+@pytest.mark.parametrize("act", ["timers.target.wants", "systemctl stop etcd.service"])
 def test_drill_continues_after_daemon_death(drilled: QuorateCli, tmp_path: Path, act: str) -> None:
     before, known = read_all_traces(drilled), list_drill_operations(drilled)
     with start_drill(drilled, write_short_scenario(tmp_path), drilled.cluster) as waiting:
@@ -222,6 +222,31 @@ def test_drill_repairs_node_that_rebooted_under_fault(
     assert result["outcome"] in {"passed", "failed", "stopped"}, answer + output
     assert [each["removal"] for each in result["resources"] if each["removal"]] == []
     wait_until(lambda: read_all_traces(drilled) == before, poll_s=1.0)
+
+
+def test_wiped_members_do_not_start_at_boot_and_get_their_data_back(drilled: QuorateCli) -> None:
+    lab, known, before = drilled.lab, list_drill_operations(drilled), digest(drilled.lab)
+    is_wiped = ["sh", "-c", "test -d /var/lib/etcd/default.drill-*[0-9A-Z] -a ! -e /var/lib/etcd/default"]
+    has_timer = ["sh", "-c", "systemctl is-system-running --wait; systemctl is-active 'quorate-drill-*.timer'"]
+
+    def list_wiped() -> list[str]:
+        return [node.name for node in lab.nodes if node_exec(lab, node.name, is_wiped)[0] == 0]
+
+    with start_drill(drilled, "quorum-loss", drilled.cluster) as waiting:
+        wait_until(lambda: len(list_wiped()) == 2, poll_s=0.5)
+        wiped = list_wiped()
+        for name in wiped:
+            wreck(lab, "reboot", name)
+        wait_until(lambda: all(node_exec(lab, name, has_timer)[1].split()[-1:] == ["active"] for name in wiped))
+        assert list_wiped() == wiped
+        (operation,) = list_drill_operations(drilled) - known
+        drilled.json("cancel", operation)
+        answer, output = waiting.communicate(timeout=200)
+    result = json.loads(answer)
+    assert (result["outcome"], [each["removal"] for each in result["resources"]]) == ("stopped", ["", ""]), output
+    assert digest(lab) == before
+    traces = [line for lines in read_all_traces(drilled).values() for line in lines]
+    assert [line for line in traces if "drill" in line or "wiped" in line] == []
 
 
 def test_node_removes_fault_when_quorate_is_gone(drilled: QuorateCli, tmp_path: Path) -> None:

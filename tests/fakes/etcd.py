@@ -166,6 +166,10 @@ class FakeEtcd:
         found = [KeyRecord(key, written[key]) for key in sorted(there)]
         yield from (tuple(found[at : at + page_keys]) for at in range(0, len(found) or 1, page_keys))
 
+    def list_keys(self, prefix: bytes, revision: int = 0) -> Iterator[bytes]:
+        self._answers()
+        return iter([key.encode() for key in sorted(self.cluster.keys(revision)) if key.encode().startswith(prefix)])
+
     def put(self, key: str, value: bytes) -> int:
         self._writes()
         return self.cluster.add(key, value)

@@ -1,10 +1,13 @@
 from dataclasses import replace
 
-import pytest
-
-from quorate.errors import Failed
 from quorate.node.facts.probe import NodeState, PathState, UnitState
-from quorate.node.firewall.client_firewall import CLIENT_TABLE, PEER_TABLE, ClientFirewall
+from quorate.node.firewall.client_firewall import (
+    CLIENT_TABLE,
+    PEER_TABLE,
+    WITNESS_TABLE,
+    ClientFirewall,
+    build_rule_load,
+)
 from quorate.node.firewall.peer_firewall import PeerFirewall
 
 ETCD = ClientFirewall("etcd.service", (2379,))
@@ -64,10 +67,22 @@ def test_undo_removes_rule_of_peer_port() -> None:
     assert [str(act) for act in acts] == [f"/usr/sbin/nft delete table {PEER_TABLE}"]  # type: ignore[union-attr]
 
 
-def test_etcd_running_without_client_firewall_is_an_error() -> None:
-    ETCD.shut(LOADED)
-    with pytest.raises(Failed, match="not loaded"):
-        ETCD.shut(LAID)
+def running_with(*tables: str) -> NodeState:
+    return NodeState(units={ETCD.unit: UnitState(ETCD.unit, "loaded", "active", pid=7)}, tables=frozenset(tables))
+
+
+def test_rule_is_loaded_again_if_it_was_removed_while_etcd_ran() -> None:
+    assert ETCD.load(running_with()) == (build_rule_load(ETCD.rules),)
+    assert ETCD.load(running_with(CLIENT_TABLE)) == ()
+    assert ETCD.load(LAID) == ()  # the start of the unit loads it
+
+
+def test_rule_that_was_loaded_again_does_not_prove_that_clients_stayed_out() -> None:
+    assert ETCD.has_stayed_closed(running_with(CLIENT_TABLE, WITNESS_TABLE))
+    assert ETCD.has_stayed_closed(NodeState(tables=frozenset({WITNESS_TABLE})))  # etcd has not started
+    assert not ETCD.has_stayed_closed(running_with(CLIENT_TABLE))
+    assert not ETCD.has_stayed_closed(running_with(WITNESS_TABLE))
+    assert str(ETCD.load(running_with(WITNESS_TABLE))[0]) == f"/usr/sbin/nft delete table {WITNESS_TABLE}"
 
 
 def test_client_firewall_accepts_verifying_addresses() -> None:
@@ -82,4 +97,4 @@ def test_client_firewall_accepts_verifying_addresses() -> None:
 def test_node_without_firewall_gets_no_rules() -> None:
     bare = replace(ETCD, firewall=False)
     assert bare.close(NodeState(), 0) == ()
-    bare.shut(NodeState())
+    assert bare.load(running_with()) == bare.add_witness(NodeState()) == ()

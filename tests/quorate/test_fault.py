@@ -1,6 +1,6 @@
 """A fault lays its own removal first, and is lifted whatever it was half way."""
 
-import shlex
+import os
 import subprocess
 from dataclasses import replace
 from pathlib import Path
@@ -32,6 +32,7 @@ CUT = NetworkCut((2380,), "quorate-drill-1-1", 75.0)
 NODE = Node("a", "10.0.0.1", SSH, "/var/lib/quorate", "drill")
 MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"
 POD = StaticPod("etcd", MANIFEST, (2379,))
+CLEAR_TIMER = str(Command(("sh", "-c", STOP.back.removal)))
 
 
 def seen(*paths: str, etcd: str = "active", timer: bool = False, cut: bool = False) -> NodeState:
@@ -53,12 +54,14 @@ def words(left: RemainingActs[Command]) -> list[str]:
 
 
 class TestLaying:
-    def test_fault_starts_its_removal_timer_first(self) -> None:
+    def test_fault_first_starts_a_removal_timer_that_survives_a_reboot(self) -> None:
         for fault in (STOP, CUT):
-            (act,) = words(fault.lay(seen(), 0))
-            assert act.startswith("systemd-run ")
-            assert "--on-active=75s" in act
-            assert shlex.split(act)[-1] == fault.script
+            script, _, timer, _, link, sync, start = fault.lay(seen(), 0)  # type: ignore[misc]
+            assert script.stdin.splitlines() == [fault.script, fault.back.removal]
+            assert "OnActiveSec=75\n" in timer.stdin
+            assert link.argv[-1] == "/etc/systemd/system/timers.target.wants/quorate-drill-1-1.timer"
+            assert set(fault.back.files) < set(sync.argv)
+            assert str(start) == "systemctl start quorate-drill-1-1.timer"
 
     def test_fault_is_applied_once_timer_runs(self) -> None:
         assert words(STOP.lay(seen(timer=True), 0)) == ["systemctl stop etcd.service"]
@@ -88,33 +91,86 @@ class TestWiping:
     LIVE = "/var/lib/etcd/default"
     WIPE = WipedMember(replace(STOP, how="kill"), LIVE, "drill-1")
 
-    def test_wipe_fault_kills_etcd_and_moves_data_aside(self) -> None:
-        assert words(self.WIPE.lay(seen(self.LIVE), 0))[0].startswith("systemd-run ")
+    def test_wipe_fault_kills_etcd_and_bars_an_empty_start_before_it_hides_the_data(self) -> None:
+        assert words(self.WIPE.lay(seen(self.LIVE), 0))[-1] == "systemctl start quorate-drill-1-1.timer"
         assert (
             words(self.WIPE.lay(seen(self.LIVE, timer=True), 0))[0] == "systemctl kill --signal=SIGKILL etcd.service"
         )
-        dead = seen(self.LIVE, etcd="failed", timer=True)
-        assert words(self.WIPE.lay(dead, 0)) == [f"mv -T {self.LIVE} {self.LIVE}.drill-1"]
+        bar, sync, reload, _ = self.WIPE.lay(seen(self.LIVE, etcd="failed", timer=True), 0)  # type: ignore[misc]
+        assert bar.argv[-1] == "/etc/systemd/system/etcd.service.d/03-quorate-wiped.conf"
+        assert bar.stdin == f"[Unit]\nAssertDirectoryNotEmpty={self.LIVE}\n"
+        assert (bar.argv[-1] in sync.argv, str(reload)) == (True, "systemctl daemon-reload")
         assert self.WIPE.lay(seen(self.WIPE.aside, etcd="failed", timer=True), 0) == ()
 
-    def test_removed_wipe_fault_puts_data_back(self) -> None:
-        gone = seen(self.WIPE.aside, etcd="failed", timer=True)
-        assert words(self.WIPE.lift(gone, 0)) == [f"mv -T {self.LIVE}.drill-1 {self.LIVE}"]
-        assert "systemctl start etcd.service" in words(self.WIPE.lift(seen(self.LIVE, etcd="failed"), 0))[-1]
-
-    def test_removed_wipe_fault_keeps_restored_data(self) -> None:
-        restored = seen(self.LIVE, self.WIPE.aside, timer=True)
-        assert words(self.WIPE.lift(restored, 0)) == [f"rm -rf {self.LIVE}.drill-1"]
-        assert words(self.WIPE.lift(seen(self.LIVE, timer=True), 0)) == ["systemctl stop quorate-drill-1-1.timer"]
+    def test_removed_wipe_fault_starts_the_member_and_then_removes_its_bar(self) -> None:
+        (bar,) = self.WIPE.drop_ins
+        assert "systemctl start etcd.service" in words(self.WIPE.lift(seen(self.LIVE, bar, etcd="failed"), 0))[-1]
+        assert words(self.WIPE.lift(seen(self.LIVE, bar, timer=True), 0)) == [CLEAR_TIMER]
+        assert words(self.WIPE.lift(seen(self.LIVE, bar), 0))[0] == f"rm -f {bar}"
         assert self.WIPE.lift(seen(self.LIVE), 0) == ()
 
     def test_wipe_fault_is_not_removed_on_claimed_node(self) -> None:
         with pytest.raises(Refusal, match="drill-1 stays until it has ended"):
             self.WIPE.lift(seen(self.LIVE, self.WIPE.aside, CLAIM), 0)
 
-    def test_wipe_fault_timer_puts_data_back_on_unclaimed_node(self) -> None:
-        back = f"[ -e {CLAIM} ] || [ -e {self.LIVE} ] || mv -T {self.LIVE}.drill-1 {self.LIVE}"
-        assert self.WIPE.script == f"{back}; [ -e {CLAIM} ] || {{ systemctl start etcd.service; }}"
+    def test_removed_wipe_fault_starts_no_member_whose_disk_is_missing(self) -> None:
+        with pytest.raises(Refusal, match="is their disk mounted"):
+            self.WIPE.lift(seen(etcd="failed"), 0)
+
+
+class TestHiddenData:
+    """The commands themselves, on files. An earlier restore has kept data beside the live directory."""
+
+    @pytest.fixture
+    def wipe(self, tmp_path: Path) -> WipedMember:
+        pod = replace(POD, manifest=f"{tmp_path}/manifests/etcd.yaml")
+        wipe = WipedMember(replace(STOP, process=pod, claim=f"{tmp_path}/claim"), f"{tmp_path}/data", "drill-1")
+        for name in ("data", "data.before-restore-0", "manifests"):
+            (tmp_path / name).mkdir()
+        Path(wipe.live, "db").write_text("real")
+        Path(pod.parked).touch()
+        (hide,) = wipe.lay(seen(wipe.live, etcd="failed", timer=True), 0)  # type: ignore[misc]
+        subprocess.run(hide.argv, check=True)
+        return wipe
+
+    def lift(self, wipe: WipedMember) -> None:
+        while Path(wipe.aside).exists():
+            paths = filter(os.path.exists, wipe.look().paths)
+            for act in wipe.lift(seen(*paths), 0):  # type: ignore[union-attr]
+                subprocess.run(act.argv, check=True)
+
+    def fill(self, wipe: WipedMember, text: str) -> None:
+        Path(wipe.live).mkdir()
+        Path(wipe.live, "db").write_text(text)
+
+    @pytest.mark.parametrize("has_empty_directory", [False, True])
+    def test_hidden_data_is_put_back(self, wipe: WipedMember, has_empty_directory: bool) -> None:
+        if has_empty_directory:
+            Path(wipe.live).mkdir()
+        self.lift(wipe)
+        assert Path(wipe.live, "db").read_text() == "real"
+
+    def test_hidden_data_is_removed_if_an_operation_has_replaced_it(self, wipe: WipedMember) -> None:
+        self.fill(wipe, "restored")
+        Path(f"{wipe.live}.before-restore-1").touch()
+        self.lift(wipe)
+        assert Path(wipe.live, "db").read_text() == "restored"
+
+    def test_hidden_data_stays_if_no_operation_has_made_the_live_data(self, wipe: WipedMember) -> None:
+        self.fill(wipe, "of an etcd that started empty")
+        with pytest.raises(Refusal, match="data stays in"):
+            self.lift(wipe)
+        assert Path(wipe.aside, "db").read_text() == "real"
+
+    @pytest.mark.parametrize("obstacle", ["", "claim", "other data"])
+    def test_timer_starts_the_member_only_on_its_own_data(self, wipe: WipedMember, tmp_path: Path, obstacle: str):
+        if obstacle == "claim":
+            Path(wipe.stopped.claim).touch()
+        elif obstacle:
+            self.fill(wipe, "of an etcd that started empty")
+        subprocess.run(["sh", "-c", f"systemctl() {{ :; }}; {wipe.script}"], capture_output=True, check=False)
+        assert Path(wipe.aside if obstacle else wipe.live, "db").read_text() == "real"
+        assert (tmp_path / "manifests/etcd.yaml").exists() == (not obstacle)
 
 
 class TestHiding:
@@ -122,7 +178,7 @@ class TestHiding:
     HIDE = HiddenFiles(replace(STOP, how="kill"), (KEY, CRT), "drill-1")
 
     def test_hide_fault_stops_process_before_renaming_files(self) -> None:
-        assert words(self.HIDE.lay(seen(self.KEY, self.CRT), 0))[0].startswith("systemd-run ")
+        assert words(self.HIDE.lay(seen(self.KEY, self.CRT), 0))[-1].endswith(".timer")
         assert words(self.HIDE.lay(seen(self.KEY, self.CRT, timer=True), 0))[0].startswith("systemctl kill ")
         first = self.HIDE.lay(seen(self.HIDE.aside(self.KEY), self.CRT, etcd="failed", timer=True), 0)
         assert words(first) == [f"mv -T {self.CRT} {self.CRT}.quorate-drill-1"]
@@ -133,7 +189,7 @@ class TestHiding:
         assert self.HIDE.lift(hidden, 0) == (self.HIDE.compare,)
         back = seen(self.KEY, self.CRT, etcd="inactive", timer=True)
         assert "systemctl start etcd.service" in words(self.HIDE.lift(back, 0))[0]
-        assert words(self.HIDE.lift(seen(self.KEY, timer=True), 0)) == ["systemctl stop quorate-drill-1-1.timer"]
+        assert words(self.HIDE.lift(seen(self.KEY, timer=True), 0)) == [CLEAR_TIMER]
         assert self.HIDE.lift(seen(self.KEY, self.CRT), 0) == ()
 
     def test_hide_fault_is_not_removed_on_claimed_node(self) -> None:
@@ -159,6 +215,7 @@ class TestHiding:
             assert {Path(path).read_text() for path in hide.files} == {"as it was"}
             assert not any(Path(path).exists() for path in hide.asides)
             assert Path(same).stat().st_ino == laid
+            assert Path(f"{hide.aside(other)}_other").read_text() == "an older one"
             assert done.stdout == said
 
     def test_removed_hide_fault_restores_symbolic_link(self, tmp_path: Path) -> None:
@@ -186,13 +243,16 @@ class TestHiding:
 class TestLifting:
     def test_fault_removal_repairs_before_stopping_timer(self) -> None:
         assert "systemctl start etcd.service" in words(STOP.lift(seen(etcd="inactive", timer=True), 0))[0]
-        assert words(STOP.lift(seen(timer=True), 0)) == ["systemctl stop quorate-drill-1-1.timer"]
+        assert words(STOP.lift(seen(timer=True), 0)) == [CLEAR_TIMER]
         assert STOP.lift(seen(), 0) == ()
+
+    def test_fault_removal_removes_the_files_of_a_timer_that_a_boot_has_not_started_yet(self) -> None:
+        assert words(CUT.lift(seen(*CUT.back.files), 0)) == [CLEAR_TIMER]
 
     def test_network_fault_removal_deletes_table_and_timer(self) -> None:
         assert words(CUT.lift(seen(timer=True, cut=True), 0)) == [
             f"{NFT_PATH} delete table inet quorate_drill",
-            "systemctl stop quorate-drill-1-1.timer",
+            CLEAR_TIMER,
         ]
         assert CUT.lift(seen(), 0) == ()
 

@@ -5,6 +5,7 @@ import subprocess
 import pytest
 
 from quorate.database.wal import LogPosition, build_log_ends_command, read_log_ends, read_log_position
+from quorate.restore.client_writes import count_client_writes
 
 
 def varint(value: int) -> bytes:
@@ -94,3 +95,21 @@ def test_ends_of_a_log_give_its_true_position_or_none(tmp_path, log, is_enough):
     output = subprocess.check_output(build_log_ends_command(str(tmp_path)).argv)
     assert len(output) < 600_000
     assert read_log_ends(output) == (read_log_position([log]) if is_enough else None)
+
+
+@pytest.mark.parametrize(
+    ("request_fields", "writes"),
+    [
+        pytest.param(((4, message((1, b"/app/a"), (2, b"x"))),), 1, id="put"),
+        pytest.param(((5, message((1, b"/app/a"))),), 1, id="delete"),
+        pytest.param(((6, b""),), 1, id="transaction"),
+        pytest.param(((1100, message((1, b"ann"))),), 1, id="new user"),
+        pytest.param(((2, b"PUT"), (3, b"/1/app"), (4, b"x")), 1, id="put through the v2 API"),
+        pytest.param(((2, b"PUT"), (3, b"/0/version"), (4, b"3.5.0"), (6, b"")), 0, id="version of the cluster"),
+        pytest.param(((4, message((1, b"quorate/canary/restore-1"))),), 0, id="canary"),
+        pytest.param(((9, message((1, 7))),), 0, id="end of a lease"),
+        pytest.param(((1012, message((1, b"root"))),), 0, id="login"),
+    ],
+)
+def test_only_requests_of_clients_count_as_writes_in_restored_data(request_fields, writes: int) -> None:
+    assert count_client_writes([OWNER + entry(2, 8, message((1, 99), *request_fields)) + state(2, 7)]) == writes

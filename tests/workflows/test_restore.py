@@ -11,11 +11,13 @@ from temporalio.testing import WorkflowEnvironment
 
 from activities.engine import error_mapping
 from activities.engine.attempt_limit import run_attempt
+from quorate.database.wal import ENTRY_RECORD
 from quorate.engine.decisions import describe_consequence
 from quorate.engine.operation import GivenApproval
 from quorate.engine.plan import HoldChoice
 from quorate.engine.runbook import Outcome
 from quorate.errors import DidNotConverge
+from quorate.protobuf import encode_protobuf_field
 from tests.support.demo_cluster import LIVE
 from tests.support.demo_plans import plan_with_authentication
 from tests.support.restore_commands import KEEP_DATA, PLACE_DATA, START_ETCD, STOP_ETCD
@@ -362,7 +364,7 @@ async def test_rollback_restores_old_cluster_and_keeps_restored_data(fakes: Rest
     async with fakes.worker():
         handle = await fakes.begin()
         hold = await wait_for_hold(handle)
-        assert (hold.step, ["clients stay out" in each for each in hold.notes]) == (step, [True])
+        assert (hold.step, ["a firewall rule against clients" in each for each in hold.notes]) == (step, [True])
         assert hold.choices == (HoldChoice.RETRY, HoldChoice.ROLLBACK, HoldChoice.ABORT)
         fakes.machines["b"].breaks = ""
         await resolve_hold(handle, 1, HoldChoice.ROLLBACK)
@@ -374,6 +376,41 @@ async def test_rollback_restores_old_cluster_and_keeps_restored_data(fakes: Rest
     assert (fakes.live, [machine.claim for machine in fakes.machines.values()]) == (live, [None] * 3)
     assert all(machine.tables == set() for machine in fakes.machines.values())
     assert rolled_back(fakes, before)
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["before the rollback", "before the stop"])
+async def test_rollback_is_refused_if_a_client_has_written(fakes: RestoreOnFakes, is_late: bool) -> None:
+    fakes.cluster.wrong["members.verify"] = "the members differ"
+    machine = fakes.machines["b"]
+    async with fakes.worker():
+        handle = await fakes.begin()
+        await wait_for_hold(handle)
+        machine.tables.clear()
+        if is_late:
+            machine.stalls = STOP_ETCD
+            await resolve_hold(handle, 1, HoldChoice.ROLLBACK)
+            await asyncio.to_thread(machine.frozen.wait, 90)
+        machine.files[OLD_LOG] = encode_log_with_put(b"/app/a").decode("latin-1")
+        machine.thaw.set()
+        if not is_late:
+            await resolve_hold(handle, 1, HoldChoice.ROLLBACK)
+        hold = await wait_for_hold(handle, 2)
+        assert (hold.choices, hold.is_undoing) == ((HoldChoice.RETRY, HoldChoice.ABORT), False)
+        assert ("at least 1 " in hold.reason, ["--from-kept" in each for each in hold.notes]) == (True, [True])
+        assert machine.units["etcd.service"].state == ("inactive" if is_late else "active")
+        await resolve_hold(handle, 2, HoldChoice.RETRY)
+        assert (await wait_for_hold(handle, 3)).choices == hold.choices
+        assert machine.tables == {"inet quorate"}
+        fakes.cluster.wrong.clear()
+        await resolve_hold(handle, 3, HoldChoice.RETRY)
+        assert (await handle.result()).outcome == Outcome.RESTORED
+    assert (restored(fakes), OLD_LOG in machine.files) == (True, True)
+
+
+def encode_log_with_put(key: bytes) -> bytes:
+    entry = encode_protobuf_field(4, encode_protobuf_field(4, encode_protobuf_field(1, key)))
+    record = encode_protobuf_field(1, ENTRY_RECORD) + encode_protobuf_field(3, entry)
+    return len(record).to_bytes(8, "little") + record
 
 
 async def test_rollback_does_not_start_units_that_did_not_run(fakes: RestoreOnFakes) -> None:

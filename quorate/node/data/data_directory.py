@@ -333,6 +333,34 @@ class DataDir:
         """Undo a swap from wherever it stopped, in reverse order."""
         return tuple(act for each in reversed(self.swapped) for act in each.put_back(seen))
 
+    def require_surveyed_data(self, seen: NodeState, inode: str) -> None:
+        """Raise Refusal if the data that the plan has seen is gone. `inode` is "" if the plan has seen none."""
+        there = seen.paths.get(self.kept) or seen.paths.get(self.live)
+        if inode and (there is None or there.inode != inode):
+            raise Refusal(f"{self.live} is no longer the directory that the plan has seen: is its disk mounted?")
+
+    def require_swapped(self, seen: NodeState) -> None:
+        """Raise Refusal unless the live data is this operation's. On other data, etcd may start a second cluster."""
+        for each in self.swapped:
+            if seen.has(each.live, each.staged, each.kept) != (True, False, True):
+                raise Refusal(
+                    f"will not start etcd: nothing shows that {each.live} has the new data. If its disk is not "
+                    "mounted, mount it"
+                )
+
+    def require_own_names(self, seen: NodeState, *, has_started: bool) -> None:
+        """Raise Refusal if data was staged here and is not visible, so that it may still be live on its disk.
+
+        Once etcd was free to start, it may have created the live directory beneath a missing mount.
+        """
+        for each in self.swapped:
+            live, staged, kept = seen.has(each.live, each.staged, each.kept)
+            if self.digest in seen.paths and not (staged or kept) and (has_started or not live):
+                raise Refusal(
+                    f"neither {each.kept} nor {each.staged} exists. If their disk is not mounted, mount it. If it "
+                    f"is lost, remove {self.digest}"
+                )
+
     def check_pair(self, seen: NodeState, *, restored: bool) -> None:
         """Raise Refusal unless WAL and database are both restored, or both are not.
 

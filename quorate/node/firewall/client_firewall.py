@@ -4,14 +4,15 @@ An API server elsewhere, Cilium or Vault must not write into a cluster that may 
 rule before etcd starts, so a reboot in between does not open the port. Connections from the node itself are accepted:
 Quorate reaches etcd through SSH. Where sshd forwards no port, Quorate's own address is accepted too.
 
-Where the API server starts together with etcd, its ports are among the client ports.
+Where the API server starts together with etcd, its ports are among the client ports. It writes at once, so the log of
+etcd cannot show that clients stayed out. An empty table shows it: a flush or a reboot removes that witness together
+with the rule, and nothing loads it again.
 """
 
 from dataclasses import dataclass
 
 from quorate.converge import RemainingActs
 from quorate.digest_fields import Added, NotApproved
-from quorate.errors import Failed
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.supervision.systemd import FENCE_DIRECTORY
 from quorate.remote.command import Command
@@ -20,6 +21,7 @@ from quorate.remote.disk_sync import build_file_sync, build_synced_removal
 NFT_PATH = "/usr/sbin/nft"
 CLIENT_TABLE = "inet quorate"
 PEER_TABLE = "inet quorate-peers"  # see peer_firewall.py
+WITNESS_TABLE = "inet quorate-witness"
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +57,7 @@ class ClientFirewall:
     def admit(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Delete the rule first, so that clients get in at once; then the files that would load it again."""
         unit = seen.units.get(self.unit, UnitState(self.unit))
-        shut = build_table_removal(seen, CLIENT_TABLE, PEER_TABLE)
+        shut = build_table_removal(seen, CLIENT_TABLE, PEER_TABLE, WITNESS_TABLE)
         lifted = not any(seen.has(self.rules, self.drop_in)) and self.drop_in not in unit.drop_ins
         return (
             shut
@@ -71,17 +73,25 @@ class ClientFirewall:
         if self.loaded_by_unit:
             return self.admit(seen, waited_s)
         removal = build_synced_removal(self.drop_in, self.rules) if any(seen.has(self.rules, self.drop_in)) else ()
-        return *build_table_removal(seen, CLIENT_TABLE, PEER_TABLE), *removal
+        return *build_table_removal(seen, CLIENT_TABLE, PEER_TABLE, WITNESS_TABLE), *removal
 
     def load(self, seen: NodeState) -> tuple[Command, ...]:
-        """Load the rule if no start of a unit does it; nothing when it is loaded."""
-        there = self.loaded_by_unit or not self.firewall or CLIENT_TABLE in seen.tables
-        return () if there else (build_rule_load(self.rules),)
+        """Load the rule if no start of a unit does it, or if it was removed while the unit ran."""
+        if not self.firewall or CLIENT_TABLE in seen.tables or (self.loaded_by_unit and not self._runs(seen)):
+            return ()
+        return *build_table_removal(seen, WITNESS_TABLE), build_rule_load(self.rules)
 
-    def shut(self, seen: NodeState) -> None:
-        """Raise Failed if etcd runs and its port is open to every client."""
-        if self.firewall and CLIENT_TABLE not in seen.tables:
-            raise Failed(f"{self.unit} runs, but the rule that blocks its clients is not loaded")
+    def add_witness(self, seen: NodeState) -> tuple[Command, ...]:
+        is_needed = self.firewall and WITNESS_TABLE not in seen.tables
+        return (Command((NFT_PATH, "add", "table", *WITNESS_TABLE.split())),) if is_needed else ()
+
+    def has_stayed_closed(self, seen: NodeState) -> bool:
+        """Tell whether the rule was loaded whenever the unit ran, since the witness was added."""
+        return WITNESS_TABLE in seen.tables and (CLIENT_TABLE in seen.tables or not self._runs(seen))
+
+    def _runs(self, seen: NodeState) -> bool:
+        """A unit gets its main process only after its drop-in has loaded the rule."""
+        return seen.units.get(self.unit, UnitState(self.unit)).pid != 0
 
     def _exceptions(self, ports: str) -> str:
         """Build one line per address: nft has different keywords for IPv4 and IPv6."""
