@@ -290,6 +290,8 @@ class NodeActivities:
                 task.data_dir.check_pair(seen, restored=True)
                 if task.swaps_data:
                     task.data_dir.require_swapped(seen)
+                else:
+                    task.data_dir.require_surveyed_data(seen, task.share.data_inode)
             starts = close_peers_first(task, seen, task.step_services.start(seen, waited_s))
             return load_client_block(task, seen) or starts or open_peers(task, seen)
 

@@ -195,8 +195,11 @@ def check_started_member(cluster: RollingCluster) -> None:
 
 def start_failed_member(cluster: RollingCluster) -> None:
     name, (restart,) = cluster.task.member, list_restarts(cluster, undoes=False)
-    seen = cluster.claim(name, restart.look())
+    node_plan = cluster.task.get_node_plan()
+    data = node_plan.get_data_dir(cluster.task.operation)
+    seen = cluster.claim(name, restart.look() | data.look())
     if restart.mark not in seen.paths:
+        data.require_surveyed_data(seen, node_plan.data_inode)
         if (state := restart.process.seen(seen).state) != "failed":
             raise Refusal(f"{restart.process.unit} is {state} by now, and no longer failed")
         cluster.converge(name, restart.look(), restart.prepare)

@@ -30,8 +30,9 @@ def needs_start(task: NodeStepInput, seen: NodeState, *, has_own_bar: bool) -> b
 
 
 def keep_empty_member_stopped(task: NodeStepInput, seen: NodeState) -> NodeStepInput:
-    """Return the input without the start of etcd, if the database was deleted under the running member."""
+    """Return the input without the start of etcd, if the member had a database and has none now."""
     etcd = task.share.etcd
-    if not task.undoes_restore or etcd.before != "active" or seen.has_database(task.share.data_dir):
+    had_data = etcd.before == "active" or (etcd.before == "activating" and task.share.data_inode)
+    if not task.undoes_restore or not had_data or seen.has_database(task.share.data_dir):
         return task
     return replace(task, share=replace(task.share, etcd=replace(etcd, before="inactive")))

@@ -91,3 +91,26 @@ def test_drill_removes_only_its_own_keys_below_the_prefix_of_a_mistake(users_key
     with cluster.at(node_plan("a").target) as etcd:
         remove_written_keys(etcd, Mistake(prefix="/app/", writes=2))
     assert tuple(cluster.keys()) == users_keys
+
+
+def test_undo_starts_no_member_that_had_no_quorum_and_has_lost_its_data(tmp_path: Path) -> None:
+    runner = StepRunner(tmp_path)
+    etcd = replace(node_plan("a").etcd, before="activating")
+    runner.plan = plan_with(etcd=etcd, data_inode=inode(runner.machine, LIVE))
+    run_steps(runner, "claim", "stage", "bar", "fence")
+    unmount_data(runner.machine)
+    fence = runner.plan.get_step("fence")
+    runner.run(fence, fence.undo)
+    assert runner.machine.units["etcd.service"].state == "inactive"
+
+
+def test_start_without_a_swap_needs_the_surveyed_data(tmp_path: Path) -> None:
+    runner = StepRunner(tmp_path)
+    clients = ClientFirewall("etcd.service", (2379,), firewall=False)
+    whole = plan_with(clients=clients, data_inode=inode(runner.machine, LIVE))
+    steps = tuple(map(whole.get_step, ("claim", "fence", "start")))
+    runner.plan = replace(whole, chosen=replace(whole.chosen, steps=steps))
+    run_steps(runner, "claim", "fence", "start", "fence")
+    unmount_data(runner.machine)
+    with pytest.raises(Refusal, match="is its disk mounted"):
+        run_steps(runner, "start")

@@ -483,11 +483,12 @@ class TestMembers:
         ]
         assert [row.learner for row in membership.cluster.members()] == [False, False, False]
 
-    def test_replacement_stops_before_removal_that_would_lose_quorum(self) -> None:
+    @pytest.mark.parametrize("step", ["weigh", "remove"])
+    def test_replacement_stops_before_removal_that_would_lose_quorum(self, step: str) -> None:
         membership = MembershipSteps()
         membership.cluster.silent = {"a", "c"}
         with pytest.raises(Unreachable, match="without a the quorum would be lost: 1 of 2"):
-            membership.run("weigh")
+            membership.run(step)
 
     def test_learner_that_never_catches_up_fails_promotion(self) -> None:
         membership = MembershipSteps()

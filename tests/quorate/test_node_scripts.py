@@ -18,14 +18,14 @@ from quorate.remote.batch import build_batch_script
 from quorate.remote.command import build_write_commands
 from quorate.remote.login_shell import encode_line
 from quorate.remote.output_markers import OutputMarkers
-from quorate.scenario.fault import HiddenFiles, NetworkCut, StoppedProcess, WipedMember
+from quorate.scenario.fault import _HIDE, _UNHIDE, HiddenFiles, NetworkCut, StoppedProcess, WipedMember
 from tests.support.demo_cluster import node
 from tests.support.node_scripts import find_scripts, find_shell_constants
 
 POD = "/etc/kubernetes/manifests/etcd.yaml"
 PROCESSES = ("etcd.service", POD, "k3s.service", "rke2-server.service", "k0scontroller.service")
 # Other code builds the whole script of these, so `build_composed_scripts` has an example of each.
-COMPOSED = {"commands.look", "commands.do", "static_pod._stop", "fault.set", "fault.compare"}
+COMPOSED = {"commands.look", "commands.do", "static_pod._stop", "fault.clear", "fault._run", "fault.compare"}
 RUN_BY_BASH = ("speed_test._WRITES", "etcd_server.DISARM_SCRIPT", "etcd_server._RANGE")
 ALLOWED = {
     "SC1007": "`a= b=` empties two variables",
@@ -54,6 +54,7 @@ def build_composed_scripts():
         stopped = StoppedProcess(get_process(name), "timer", 60, "/claim")
         yield from (WipedMember(stopped, "/data", "a").script, HiddenFiles(stopped, ("/a", "/b"), "a").script)
         yield get_process(name).build_log_query()
+    yield from (_HIDE, _UNHIDE, stopped.back.removal)
     yield from (NetworkCut((2380,), "timer", 60).script, stop_container("etcd", "pod", 5))
     yield from (build_listener_wait((2379,), 5).argv[-1], _BUNDLE_SCRIPT.format(node="a", rows=""))
     tool, copies = RestoreTool("", "3.6.14", "image"), ImagePrograms("image", ("etcd",), "/home").list_copy_commands()

@@ -22,8 +22,8 @@ def rollback(
     """Undo a held operation.
 
     The cluster returns to its state before the operation. The plan marks the step from which no rollback is possible.
-    A restore can be rolled back as long as no client was admitted, and the restored data is kept on the nodes. After
-    a successful rollback, the exit code is 9.
+    A restore can be rolled back as long as no client was admitted or has written, and the restored data is kept on
+    the nodes. After a successful rollback, the exit code is 9.
 
     If the operation still runs, use `quorate cancel`. To end a held operation and leave the nodes as they are, use
     `quorate abort`. To take back a wrong change of objects or keys, use `quorate revert`.
