@@ -11,6 +11,7 @@ from temporalio import activity
 from activities.attempt import AttemptThreads
 from activities.cluster.queries import ask_all, ask_any_member, try_asking
 from activities.cluster.tunnels import ForwardedApis
+from activities.drill.mistaken_deletion import remove_written_keys
 from activities.drill.sandbox_member import SandboxMembers
 from activities.drill.sandbox_programs import require_sandbox_programs
 from activities.engine.services import Services
@@ -263,7 +264,7 @@ class DrillActivities:
             etcd.delete(build_refused_key(request))
             etcd.delete(build_watch_key(request))
             for mistake in list_written_mistakes(request):
-                etcd.delete_prefix(mistake.prefix)
+                remove_written_keys(etcd, mistake)
 
         ask_any_member(partial(self.services.etcds.at, ticket=ticket), request.targets, clean)
 
@@ -299,7 +300,7 @@ def build_claim_ticket(task: FaultInput) -> Ticket:
 
 
 def list_written_mistakes(request: DrillRequest) -> tuple[Mistake, ...]:
-    """List the mistakes that delete only keys of the drill."""
+    """List the mistakes for which the drill writes keys."""
     return tuple(each.mistake for each in request.scenario.stages if each.mistake and each.mistake.writes)
 
 

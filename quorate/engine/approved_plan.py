@@ -132,6 +132,7 @@ class NodePlan:
     owner: str
     mode: str
     tool: str
+    data_inode: NotApproved[str] = ""  # of the directory that is swapped, if it has a database; measured
     mounted: Added[bool] = False  # the data directory is a mount point: only the `member` directory in it is swapped
     wal_dir: Added[str] = ""
     wal_owner: Added[str] = ""

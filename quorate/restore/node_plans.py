@@ -54,9 +54,9 @@ def build_node_plan(
     quorum = whole.has_quorum
     unit = seen.units.get(settings.etcd.process, UnitState(settings.etcd.process))
     where = seen.get_directory_state(settings.etcd.data_dir)
-    looks = get_directory_ownership(
-        seen, f"{where.real}/member" if where.mounted else where.real, where.real
-    ) or DirectoryOwnership(unit.owner)
+    live_path = f"{where.real}/member" if where.mounted else where.real
+    live = seen.paths.get(live_path)
+    looks = get_directory_ownership(seen, live_path, where.real) or DirectoryOwnership(unit.owner)
     tool = find_restore_tool(settings.etcd, seen)
     needed = list_image_programs(tool, source.scratch if source and source.member == member.name else None)
     wal = seen.get_directory_state(settings.etcd.wal_dir).real if settings.etcd.wal_dir else ""
@@ -95,6 +95,7 @@ def build_node_plan(
         unlists=find_listed_urls(settings, seen, gone),
         elections=tuple(list_leader_elections(settings, seen)),
         peers=build_peer_firewall(settings, member, unit),
+        data_inode=live.inode if live and seen.has_database(settings.etcd.data_dir) else "",
     )
 
 

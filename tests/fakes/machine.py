@@ -429,7 +429,7 @@ def nft(machine: Machine, argv: tuple[str, ...], _: str) -> int:
     if argv[-1] == "/usr/sbin/nft":
         machine.tables |= set(re.findall(r"^table (\S+ \S+) {", machine.files[argv[-2]], re.MULTILINE))
         return 0
-    machine.tables.remove(" ".join(argv[-2:]))
+    (machine.tables.add if argv[1] == "add" else machine.tables.remove)(" ".join(argv[-2:]))
     return 0
 
 
