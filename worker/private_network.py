@@ -2,13 +2,12 @@
 
 `worker/runtime/temporal_server.py` starts this file as a program, with nothing but the standard library:
 
-    python private_network.py DESCRIPTOR SOCKET PORT PROGRAM ARGUMENT…
+    python private_network.py private|open SOCKET PORT PROGRAM ARGUMENT…
 
 The process becomes PROGRAM, so its id and its exit code are PROGRAM's. A child process accepts connections on SOCKET,
-as an HTTP proxy does (CONNECT), and relays them to PORT on the loopback device of the namespace. PRIVATE is then
-written to DESCRIPTOR. If this machine permits no namespace, there is no SOCKET, nothing is written, and PROGRAM is
-reachable on the machine's own loopback device. Without arguments the program only tests this: exit 0 if a namespace
-is available, else 1.
+as an HTTP proxy does (CONNECT), and relays them to PORT on the loopback device of the namespace. If there is no
+namespace, PROGRAM does not run. Only with `open` it runs on the machine's own loopback device, without a SOCKET.
+Without arguments the program only tries the namespace: exit 0 if it is available, else 1.
 
 A client may also begin with HTTP/2 instead of CONNECT, because grpc cannot use a proxy on a Unix socket.
 """
@@ -28,39 +27,29 @@ CLONE_NEWUSER = 0x10000000  # sched.h
 CLONE_NEWNET = 0x40000000
 PR_SET_PDEATHSIG = 1  # prctl.h
 SIOCGIFFLAGS, SIOCSIFFLAGS, IFF_UP = 0x8913, 0x8914, 1  # if.h
-PRIVATE_REPLY = b"private"
+PRIVATE, OPEN = "private", "open"
 HTTP2_START = b"PRI * HTTP/2.0\r\n\r\n"
 REQUEST_BYTES = 8192
 CHUNK_BYTES = 65536
 libc = ctypes.CDLL(None, use_errno=True)
 
 
-def main(reply_descriptor: int, path: Path, port: int, argv: list[str]) -> None:
+def main(mode: str, path: Path, port: int, argv: list[str]) -> None:
     """Become the program, with a relay as its child."""
     os.umask(0o077)
     # Opened now, because its owner may be unable to find it later.
     program = os.open(argv[0], os.O_RDONLY | os.O_CLOEXEC)
     path.unlink(missing_ok=True)
     owner = path.parent.stat()
-    is_private = try_entering_network()
-    listener = listen_on_socket(path, owner) if is_private else None
-    if is_private:
-        os.write(reply_descriptor, PRIVATE_REPLY)
-    os.close(reply_descriptor)
+    listener = None
+    if mode != OPEN:
+        enter_network()
+        listener = listen_on_socket(path, owner)
     switch_account(owner)
     parent = os.getpid()
     if listener and os.fork() == 0:
         relay_connections(listener, port, parent)
     os.execve(program, argv, os.environ)  # noqa: S606 - the server
-
-
-def try_entering_network() -> bool:
-    try:
-        enter_network()
-    except OSError as error:
-        sys.stderr.write(f"other accounts can reach this server: no network namespace: {error.strerror}\n")
-        return False
-    return True
 
 
 def enter_network() -> None:
@@ -152,5 +141,6 @@ def copy_bytes(source: socket.socket, target: socket.socket) -> None:
 
 if __name__ == "__main__":
     if len(sys.argv) == 1:
-        sys.exit(0 if try_entering_network() else 1)
-    main(int(sys.argv[1]), Path(sys.argv[2]), int(sys.argv[3]), sys.argv[4:])
+        enter_network()
+    else:
+        main(sys.argv[1], Path(sys.argv[2]), int(sys.argv[3]), sys.argv[4:])

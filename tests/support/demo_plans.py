@@ -76,7 +76,13 @@ def plan(operation: str = "restore-1", names: str = "abc", people: int = 1) -> P
     )
 
 
-TEMPORARY_ETCD = TemporaryEtcd("etcd.service", "/usr/local/bin/etcd", "a", "etcd", LIVE)
+CLIENT_TLS = (
+    "--cert-file=/etc/etcd/pki/server.crt",
+    "--key-file=/etc/etcd/pki/server.key",
+    "--trusted-ca-file=/etc/etcd/pki/ca.crt",
+    "--client-cert-auth=true",
+)
+TEMPORARY_ETCD = TemporaryEtcd("etcd.service", "/usr/local/bin/etcd", "a", "etcd", LIVE, tls=CLIENT_TLS)
 
 
 def plan_from_member(how: str = REPLAY) -> Plan:
@@ -100,10 +106,7 @@ JOINING_ETCD = JoiningEtcd(
         "--listen-client-urls=https://127.0.0.1:12379",
         "--listen-peer-urls=https://10.0.0.1:2380",
         "--advertise-client-urls=https://10.0.0.1:2379",
-        "--cert-file=/etc/etcd/pki/server.crt",
-        "--key-file=/etc/etcd/pki/server.key",
-        "--trusted-ca-file=/etc/etcd/pki/ca.crt",
-        "--client-cert-auth=true",
+        *CLIENT_TLS,
         "--peer-cert-file=/etc/etcd/pki/peer.crt",
         "--peer-key-file=/etc/etcd/pki/peer.key",
         "--peer-trusted-ca-file=/etc/etcd/pki/ca.crt",

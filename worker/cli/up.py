@@ -8,8 +8,10 @@ import typer
 from quorate.advice import NO_ADVICE, advise
 from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.options import OutputOption
+from worker.cli.common.other_users import ask_about_other_users
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.cli.views.terminal import join_lines
+from worker.service.exit_codes import FINDINGS
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings
@@ -46,6 +48,7 @@ def up(
     settings = cli.open_settings()
     if standby:
         check_standby_possible(settings)
+    ask_about_other_users(settings)
     if not detach:
         from worker.daemon.main import run_daemon  # it loads Temporal and every adapter
 
@@ -53,31 +56,37 @@ def up(
         return 0
     with json_errors(cli, output, {"daemon": None, "log": str(get_log_path(settings))}):
         summary = ensure_daemon(settings, standby=standby)
-    print_running_daemon(cli, settings, output, summary)
-    return 0
+    return print_running_daemon(cli, settings, output, summary)
 
 
-def print_running_daemon(cli: CliContext, settings: "Settings", output: OutputForm, summary: str) -> None:
-    """Print the daemon's state, a warning if its key is not trusted, and the results of first backups."""
+def print_running_daemon(cli: CliContext, settings: "Settings", output: OutputForm, summary: str) -> int:
+    """Print the daemon's state, its warnings and the results of first backups. Return the exit code."""
     from worker.cli.views.daemon import describe_first_backup, format_daemon_state
     from worker.key_checks import list_trust_warnings
     from worker.runtime.daemon_status import read_daemon_state
+    from worker.service.daemon.missing_backups import find_missing_backups
     from worker.service.daemon.start import wait_for_first_backups
     from worker.service.json.daemon import running_daemon_json
 
     warnings = list_trust_warnings(settings)
     if output is OutputForm.JSON:
         first_backups = wait_for_first_backups(settings, print_warning)
+        missing = find_missing_backups(settings, cli.build_wiring, first_backups)
+        warnings += tuple(missing.values())
         warnings += tuple(each.evidence for each in check_scheduled_clusters(cli, settings, first_backups))
         print_json(running_daemon_json(read_daemon_state(settings, summary), warnings, first_backups))
-        return
+        return FINDINGS if missing else 0
     print_text(format_daemon_state(read_daemon_state(settings, summary)))
     for warning in warnings:
         print_text(f"warning: {warning}")
     first_backups = wait_for_first_backups(settings, print_text)
     for backup in first_backups:
         print_text(describe_first_backup(backup))
+    missing = find_missing_backups(settings, cli.build_wiring, first_backups)
+    for name in sorted(missing.keys() - {each.cluster for each in first_backups if not each.snapshot}):
+        print_text(join_lines([f"warning: {missing[name]}"]))
     print_diagnosis(cli, settings, first_backups)
+    return FINDINGS if missing else 0
 
 
 def print_diagnosis(cli: CliContext, settings: "Settings", first_backups: Sequence["FirstBackup"]) -> None:

@@ -20,6 +20,9 @@ OWN_FILES = (
     "operations",
     "uploads",
     "spool",
+    "unsent",
+    "undelivered",
+    "regressions",
     "console",
     "signing.key",
     "*.db*",
@@ -56,6 +59,8 @@ def enter_state_directory(state: Path, config: Path) -> None:
         )
     if is_open_to_others(status) and is_own_directory(state):
         state.chmod(PRIVATE_MODE)
+    elif is_open_to_others(status):
+        os.umask(0o077)  # the directory does not protect its files, so each needs a private mode of its own
     if os.geteuid() == 0 and status.st_uid != 0:
         write_files_as(status)
 

@@ -17,7 +17,12 @@ from quorate.node.data.directory_swap import DirectoryOwnership
 from quorate.node.data.free_space import build_space_check, compute_staging_bytes
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.join.member_join_trial import MemberJoinTrial
-from quorate.node.programs.temporary_etcd import CLIENT_PORT, find_etcd_program, list_client_tls_flags
+from quorate.node.programs.temporary_etcd import (
+    CLIENT_PORT,
+    find_etcd_program,
+    is_login_unknown,
+    list_client_tls_flags,
+)
 from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import get_parent
@@ -154,6 +159,11 @@ def build_joining_etcd(
         raise BadInput(
             f"the node of {member.name} has no etcd program ({settings.etcd.process}), neither installed nor in "
             "an image, so it could not join"
+        )
+    if is_login_unknown(settings, member, unit):
+        raise BadInput(
+            f"the certificates of etcd on {member.name} are unknown, so it would serve the data without a login "
+            f"while it joins; write them into the flags of {settings.etcd.process}"
         )
     flags = tuple(list_join_flags(member, unit.host_flags, others))
     return JoiningEtcd(settings.etcd.process, binary, unit.user, flags)

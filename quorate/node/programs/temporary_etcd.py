@@ -1,8 +1,8 @@
 """Run etcd on a copy of a stopped member's data, to replay its WAL; the original data is not touched.
 
-This etcd listens only on loopback, on its own ports, with the member's certificates. `--force-new-cluster` makes it a
-cluster of one, so that it never connects to its peers. The database alone is not enough: if the member was killed,
-acknowledged writes are only in the WAL.
+This etcd listens for clients on loopback, on its own port, and demands the same certificates as the member. It has no
+peer port. `--force-new-cluster` makes it a cluster of one, so that it never connects to its peers. The database alone
+is not enough: if the member was killed, acknowledged writes are only in the WAL.
 """
 
 from collections.abc import Mapping
@@ -28,6 +28,9 @@ from quorate.remote.command import Command
 from quorate.remote.disk_sync import get_parent
 
 CLIENT_PORT, PEER_PORT = 12379, 12380
+# etcd has to listen for peers, and before 3.6 it serves all keys there. This is a socket in its working directory,
+# which is the copy and has mode 0700. etcd 3.4 accepts only a name of the form HOST:PORT, and no path.
+PEER_SOCKET_URL = "unix://peer:0"
 POLL_S = 0.2
 CLIENT_TLS_FLAGS = (
     "cert-file",
@@ -36,6 +39,8 @@ CLIENT_TLS_FLAGS = (
     "client-cert-auth",
     "client-cert-file",
     "client-key-file",
+    "client-crl-file",
+    "client-cert-allowed-hostname",
 )
 
 
@@ -85,7 +90,6 @@ class TemporaryEtcd:
 
     def argv(self, operation: str) -> tuple[str, ...]:
         client = f"{'https' if self.tls else 'http'}://127.0.0.1:{CLIENT_PORT}"
-        peer = f"http://127.0.0.1:{PEER_PORT}"
         return (
             self.binary,
             f"--name={self.name}",
@@ -93,7 +97,7 @@ class TemporaryEtcd:
             "--force-new-cluster",
             f"--listen-client-urls={client}",
             f"--advertise-client-urls={client}",
-            f"--listen-peer-urls={peer}",
+            f"--listen-peer-urls={PEER_SOCKET_URL}",
             *self.tls,
         )
 
@@ -215,7 +219,8 @@ class DataReplay:
         properties = ("--property=Type=notify", "--property=TimeoutStartSec=infinity")
         run = ("systemd-run", "--quiet", "--no-block", f"--unit={self.unit}", *properties)
         user = (f"--uid={self.scratch.user}",) if self.scratch.user else ()
-        return Command((*run, *user, *self.scratch.argv(self.operation)), given=(self.copy,))
+        in_copy = f"--property=WorkingDirectory={self.copy}"
+        return Command((*run, in_copy, *user, *self.scratch.argv(self.operation)), given=(self.copy,))
 
 
 def build_temporary_etcd(settings: Cluster, member: Member, node: NodeState) -> TemporaryEtcd:
@@ -238,7 +243,7 @@ def build_temporary_etcd(settings: Cluster, member: Member, node: NodeState) -> 
             f"the node of {member.name} has no etcd program ({settings.etcd.process}) to replay its data{remedy}"
         )
     flags = unit.host_flags
-    if settings.distribution and not list_client_tls_flags(flags):
+    if is_login_unknown(settings, member, unit):
         raise BadInput(
             f"the certificates of etcd on {member.name} are unknown, so a copy of its data would be served without "
             f"TLS; start {settings.etcd.process} there, or restore a backup"
@@ -269,6 +274,15 @@ def find_etcd_program(settings: Cluster, node: NodeState) -> str:
     program = PurePosixPath(unit.argv[0] if unit.argv and not get_etcd_process(settings).runs_from_image else "")
     wrapped = UNREADABLE_FLAG_KEY in unit.flags and CONFIG_FILE_FLAG not in unit.flags
     return str(program) if program.is_absolute() and program.name.startswith(IMAGE_ETCD) and not wrapped else ""
+
+
+def is_login_unknown(settings: Cluster, member: Member, unit: UnitState) -> bool:
+    """Tell whether the member may demand a certificate of its clients, by flags that Quorate cannot read."""
+    if settings.distribution:
+        return not list_client_tls_flags(unit.flags)
+    uses_tls = any(url.startswith("https:") for url in member.client_urls)
+    has_login = settings.etcd.auth or get_tls_setting(unit.flags, "trusted-ca-file")
+    return uses_tls and not (has_login or unit.whole)
 
 
 def get_copy_location(data_dir: str, where: DirectoryState | None) -> str:

@@ -21,15 +21,20 @@ def check_confirmation(cli: CliContext, verb: str, cluster: str, confirm: str) -
 
 def ask_for_name(question: str, cluster: str, fields: dict[str, Any]) -> None:
     """Ask for the cluster's name. NotApproved for any other answer."""
-    print_warning(f"\n{question} {cluster}? Type its name to confirm: ", end="")
-    try:
-        answer = input().strip()
-    except EOFError:
-        print_warning("")
-        answer = ""
-    except KeyboardInterrupt:
-        print_warning("")  # new line after the ^C
-        raise Detached("nothing was started") from None
+    answer = ask_question(f"\n{question} {cluster}? Type its name to confirm: ")
     if answer != cluster:
         fields["outcome"] = "refused"
         raise NotApproved(f"{answer!r} is not {cluster!r}; nothing was started")
+
+
+def ask_question(question: str) -> str:
+    """Return the line that the person types; "" at the end of the input."""
+    print_warning(question, end="")
+    try:
+        return input().strip()
+    except EOFError:
+        print_warning("")
+        return ""
+    except KeyboardInterrupt:
+        print_warning("")  # new line after the ^C
+        raise Detached("nothing was started") from None

@@ -24,6 +24,7 @@ from worker.cli.common.diagnosed_advice import replace_inspection
 from worker.cli.common.dry_run import advise_real_command, end_dry_run
 from worker.cli.common.follow import OperationFollower, print_result
 from worker.cli.common.operation_options import SOURCE_PARAMETERS, SharedOptions, is_source_named
+from worker.cli.common.other_users import ask_about_other_users
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.cli.views.plan import render_plan
 from worker.cli.views.terminal import format_next
@@ -111,6 +112,7 @@ def check_requester(cli: CliContext, request: OperationRequest[Any]) -> None:
 
 
 def start_missing_daemon(cli: CliContext, settings: Settings) -> None:
+    ask_about_other_users(settings)
     ensure_daemon(settings)
     print_warning(f"No daemon ran, so one was started. It stays until you run `{cli.format_advice(advise('down'))}`.")
 

@@ -21,7 +21,12 @@ from worker.daemon.monitoring.metrics_server import MetricBoard
 from worker.daemon.monitoring.obstacle_watch import ObstacleWatch
 from worker.daemon.monitoring.pacing import Pacing
 from worker.daemon.monitoring.periodic_checks import PeriodicCheck
-from worker.daemon.monitoring.webhook_notifications import DeadMansSwitch, NotificationOutbox, WebhookReceiver
+from worker.daemon.monitoring.webhook_notifications import (
+    OUTBOX_FILE,
+    DeadMansSwitch,
+    NotificationOutbox,
+    WebhookReceiver,
+)
 from worker.inventory_file import Settings
 from worker.runtime.inventory_status import read_inventory_status
 from worker.runtime.wiring import Wiring
@@ -37,7 +42,7 @@ class Notifier:
     ) -> None:
         self.wiring, self.board, self.clusters, self.obstacles = wiring, board, clusters, obstacles
         self.records, self.temporal, self.readiness = clusters.records, clusters.temporal, obstacles.readiness
-        self.outbox = NotificationOutbox(wiring.settings.state / "notices.json")
+        self.outbox = NotificationOutbox(wiring.settings.state / OUTBOX_FILE)
         self.late_starts = LateStartWatch(wiring, self.records.list_runs)
         self.inventory_notice = InventoryNotice()
         self.receivers: tuple[WebhookReceiver, ...] = ()

@@ -23,6 +23,7 @@ from quorate.monitoring.notifications import (
 from quorate.ports import SecretResolver, WebhookSender
 from worker.runtime import temporal_server
 
+OUTBOX_FILE = "notices.json"  # in the state directory
 GIVE_UP_AFTER_S = 86400.0  # older notifications are dropped
 FORGET_AFTER_S = 7 * 86400.0  # how long the id of a sent notification is kept
 BACKOFF_S, BACKOFF_MAX_S = 5.0, 300.0

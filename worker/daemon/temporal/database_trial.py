@@ -27,7 +27,7 @@ UNNAMED_VERSION = "0.0.0-DEV"  # a build of the Go module, which release 0.1.0 r
 PINNED_VERSION = temporal_server.SERVER_PACKAGE.partition("==")[2]
 
 
-def try_server(binary: Path, version: str, database: Path, database_version: str) -> None:
+def try_server(binary: Path, version: str, database: Path, database_version: str, is_private: bool) -> None:  # noqa: FBT001
     """Try the server on a copy of the database. If it fails, Refusal names the version that works."""
     directory = database.parent / "temporal-trial"
     shutil.rmtree(directory, ignore_errors=True)
@@ -36,7 +36,7 @@ def try_server(binary: Path, version: str, database: Path, database_version: str
         for path in database.parent.glob(f"{database.name}*"):
             if not path.name.endswith("-shm"):
                 shutil.copy(path, directory / path.name)
-        fault = find_server_fault(binary, version, directory, directory / database.name)
+        fault = find_server_fault(binary, version, directory, directory / database.name, is_private=is_private)
     except OSError as error:
         raise Unreachable(f"Temporal {version} could not be tested on a copy of {database}: {error}") from error
     finally:
@@ -52,14 +52,13 @@ def try_server(binary: Path, version: str, database: Path, database_version: str
         )
 
 
-def find_server_fault(binary: Path, version: str, directory: Path, database: Path) -> str:
+def find_server_fault(binary: Path, version: str, directory: Path, database: Path, *, is_private: bool) -> str:
     """Start the server on the database and use it. Return why that failed; empty if it worked."""
     port = temporal_server.find_free_port()
     log_path = directory / "temporal.log"
     with log_path.open("ab") as log_file:
-        process, is_private = temporal_server.launch_server(
-            binary, directory, database, port, TRIAL_NAMESPACE, log_file
-        )
+        command = temporal_server.build_server_command(binary.absolute(), database, port, TRIAL_NAMESPACE)
+        process = temporal_server.launch_server(command, directory, port, log_file, is_private=is_private)
     server = temporal_server.TemporalServer(
         process.pid, temporal_server.read_start_time(process.pid), port, version, is_private
     )

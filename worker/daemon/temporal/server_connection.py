@@ -9,8 +9,9 @@ import structlog
 from temporalio.api.workflowservice.v1 import UpdateNamespaceRequest
 from temporalio.client import Client
 
-from quorate.errors import Denied, Unreachable
+from quorate.errors import Denied, Refusal, Unreachable
 from worker.daemon.process.task_threads import poll_in_thread
+from worker.daemon.start_refusal import notify_refused_start
 from worker.daemon.state_guard import StateGuard
 from worker.daemon.temporal.database_trial import try_server
 from worker.inventory_file import Settings
@@ -19,6 +20,7 @@ from worker.runtime import temporal_connection, temporal_server
 CONNECT_TIMEOUT_S = 5.0  # for a server that is just starting; after that the supervisor restarts the daemon
 RETENTION_S = 90 * 86400
 SERVER_CHECK_S = 0.5
+REFUSED_PAUSE_S = 10.0  # a person has to change the machine
 FIRST_WAL_CHECK_S = 10.0  # the daemon connects first
 WAL_RESTART_PAUSE_S = 600.0  # a restart does not help if another program reads the database
 log = structlog.get_logger("quorate.daemon")
@@ -30,7 +32,11 @@ async def connect_to_server(settings: Settings, stack: AsyncExitStack, guard: St
         client = await wait_for_connection(settings, settings.inventory.temporal.address)
         await check_namespace(settings, client)
         return client
-    server = await asyncio.to_thread(temporal_server.ensure_server, settings, try_server)
+    try:
+        server = await asyncio.to_thread(temporal_server.ensure_server, settings, try_server)
+    except Refusal as refusal:
+        await asyncio.to_thread(notify_refused_start, settings, refusal)
+        raise
     guard.watch_server(server)
     log.info("temporal", pid=server.pid, address=server.address, version=server.version)
     database = temporal_server.find_database(settings.state, server.version)
@@ -71,6 +77,9 @@ async def keep_server_alive(settings: Settings, guard: StateGuard, database: Pat
                 guard.watch_server(await asyncio.to_thread(temporal_server.ensure_server, settings, try_server))
             except Unreachable as error:
                 log.error("temporal did not start", error=str(error))  # noqa: TRY400 - the reason, not our stack
+            except Refusal as refusal:  # the watch of Temporal notifies the webhooks
+                log.error("temporal did not start", error=str(refusal), next=refusal.next)  # noqa: TRY400
+                await asyncio.sleep(REFUSED_PAUSE_S)
 
 
 def stop_own_server(settings: Settings, keep_alive_task: asyncio.Task[None]) -> None:

@@ -83,7 +83,8 @@ def write_new_file(path: Path, pieces: Iterator[bytes]) -> None:
     part = path.with_name(f".{path.name}.part")
     with map_write_errors(path):
         try:
-            with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+            part.unlink(missing_ok=True)  # an existing file would keep its owner and its mode
+            with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
                 for piece in pieces:
                     file.write(piece)
                 file.flush()

@@ -2,27 +2,17 @@
 
 import asyncio
 import os
-import pwd
-from pathlib import Path
 
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.errors import QuorateError
 from quorate.text.quantities import format_size
 from worker.inventory_file import Settings
-from worker.runtime import daemon_status, temporal_server
+from worker.runtime import daemon_status, server_access, temporal_server
 from worker.runtime.health_file import read_daemon_obstacles
 from worker.service.doctor.check import DoctorCheck, build_failure, build_warning, run_check
 from worker.service.server_query import query_server_or_none
 from worker.state import state_disk
 from worker.state.state_directory import is_open_to_others
-
-NO_LOGIN = ("nologin", "false", "sync", "halt", "shutdown")
-# Name, the value that forbids ordinary accounts a network namespace, and the value that permits it.
-KERNEL_SWITCHES = (
-    ("kernel.apparmor_restrict_unprivileged_userns", "1", "0"),
-    ("kernel.unprivileged_userns_clone", "0", "1"),
-    ("user.max_user_namespaces", "0", "10000"),
-)
 
 
 async def check_own_machine(settings: Settings) -> list[DoctorCheck]:
@@ -87,13 +77,27 @@ def check_embedded_server(settings: Settings) -> list[DoctorCheck]:
 
 def check_server_access(settings: Settings) -> DoctorCheck:
     """Check who can reach our server. It has no authentication: any client can start and cancel operations."""
-    if is_server_private(settings):
+    server = temporal_server.read_last_server(settings.state)
+    is_running = bool(server and server.is_alive)
+    if (server and is_running and server.private) or (not is_running and can_daemon_be_private(settings)):
         return DoctorCheck("temporal", "access", ok=True, evidence="only this account and root can reach the server")
-    if not (accounts := list_other_accounts()):
-        message = "every local account can reach the server, but at present no other account can log in"
-        return DoctorCheck("temporal", "access", ok=True, evidence=message, is_note=True)
-    message = f"these local accounts can reach the server, and start and cancel operations: {', '.join(accounts)}"
-    return DoctorCheck("temporal", "access", ok=False, evidence=message, advice=advise_private_server(settings))
+    if reason := server_access.explain_no_other_users(settings.state):
+        message = f"the server listens on the loopback address without a login, and {reason}"
+        return DoctorCheck("temporal", "access", ok=True, evidence=message, is_note=not server_access.is_in_container())
+    if can_daemon_be_private(settings):
+        message = "every account of this machine can order and read operations until the daemon is restarted"
+        return DoctorCheck("temporal", "access", ok=False, evidence=message, advice=daemon_status.RESTART_ADVICE)
+    consequence = "the daemon that runs will not start again" if is_running else "the daemon does not start"
+    message = f"{consequence}: {server_access.describe_open_server(settings.state)}"
+    start = daemon_status.RESTART_ADVICE if is_running else advise("up", "--detach")
+    advice = server_access.advise_private_server(start)
+    return DoctorCheck("temporal", "access", ok=False, evidence=message, advice=advice)
+
+
+def can_daemon_be_private(settings: Settings) -> bool:
+    """Tell whether the daemon gets a namespace. Root gets one even where the owner of the state directory does not."""
+    is_foreign = settings.state.exists() and settings.state.stat().st_uid != os.geteuid()
+    return not (is_foreign and server_access.list_needed_settings()) and server_access.can_be_private()
 
 
 def check_state_directory(settings: Settings) -> DoctorCheck:
@@ -101,7 +105,7 @@ def check_state_directory(settings: Settings) -> DoctorCheck:
     directory = settings.state
     if directory.is_dir() and is_open_to_others(directory.stat()):
         message = (
-            "other accounts can read the state directory; Quorate has left its mode, because it has other files too"
+            "other accounts can list the state directory; Quorate has left its mode, because it has other files too"
         )
         return DoctorCheck(
             "state",
@@ -134,35 +138,4 @@ async def describe_temporal(settings: Settings, address: str) -> str:
     return (
         f"the server answers; its namespace {settings.inventory.temporal.namespace} keeps finished "
         f"operations for {retention_s / 86400:.0f} d"
-    )
-
-
-def list_other_accounts() -> tuple[str, ...]:
-    """List accounts that can log in, except for ours and root."""
-    return tuple(
-        each.pw_name
-        for each in pwd.getpwall()
-        if each.pw_uid not in {0, os.geteuid()} and each.pw_shell and Path(each.pw_shell).name not in NO_LOGIN
-    )
-
-
-def is_server_private(settings: Settings) -> bool:
-    """Tell whether the running server, or else the next one, is closed to other accounts."""
-    server = temporal_server.read_last_server(settings.state)
-    if server and server.is_alive:
-        return bool(server.private)
-    return temporal_server.can_be_private()
-
-
-def advise_private_server(settings: Settings) -> Advice:
-    """Advise how the embedded server gets a network namespace of its own."""
-    quorate = f"quorate --config {settings.path}"
-    for name, forbidding_value, permitting_value in KERNEL_SWITCHES:
-        switch = Path("/proc/sys", *name.split("."))
-        if switch.is_file() and switch.read_text().strip() == forbidding_value:
-            return Advice(
-                f"sudo sysctl -w {name}={permitting_value}", comment=f"then {quorate} down; {quorate} up --detach"
-            )
-    return Advice(
-        f"{quorate} down; sudo {quorate} up --detach", comment="or set a server with TLS in temporal.address"
     )

@@ -239,8 +239,7 @@ def write_kit(target: Path, data: bytes) -> None:
     """Write the file completely or not at all; never overwrite another."""
     part = target.with_name(f".{target.name}.{os.getpid()}.part")
     try:
-        with part.open("xb") as file:
-            os.fchmod(file.fileno(), 0o600)
+        with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
             file.write(data)
             os.fsync(file.fileno())
         os.link(part, target)
