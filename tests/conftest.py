@@ -1,8 +1,9 @@
 """The real Temporal dev server, one for all tests that need it."""
 
 import gc
+import os
 import signal
-from collections.abc import AsyncIterator, Generator
+from collections.abc import AsyncIterator, Generator, Iterator
 from pathlib import Path
 
 import hypothesis
@@ -11,6 +12,7 @@ from temporalio.testing import WorkflowEnvironment
 
 import worker.__main__  # noqa: F401 - the environment that a command has, before anybody loads grpc
 from deploy.lab.binaries import TEMPORAL, make_recipe
+from worker.runtime.server_access import STATEMENT_VARIABLE, can_be_private
 from worker.runtime.temporal_connection import DATA_CONVERTER
 
 # A failed assertion in a helper shows its values, too. By module: the plugin in `suite` is imported already.
@@ -26,6 +28,22 @@ def pytest_configure() -> None:
     """A shell's background job ignores Ctrl-C, and so would the commands that tests interrupt."""
     if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+@pytest.fixture(scope="session", autouse=True)
+def permit_open_server() -> None:
+    """Let the daemons of the tests start on a machine that forbids namespaces."""
+    if not can_be_private():
+        os.environ[STATEMENT_VARIABLE] = "1"
+
+
+@pytest.fixture(autouse=True)
+def keep_umask() -> Iterator[None]:
+    """A command that runs in this process changes the umask if its state directory is open to other accounts."""
+    umask = os.umask(0o022)
+    os.umask(umask)
+    yield
+    os.umask(umask)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -55,7 +55,7 @@ def protect_cluster(workstation: Workstation) -> None:
     inventory = yaml.safe_load(config.read_text()) | {"console": {"listen": "127.0.0.1:0"}}
     inventory["clusters"][SPEC.name]["approval"] = {"people": 2, "approvers": ["ann", "kim", "lee"]}
     config.write_text(yaml.safe_dump(inventory))
-    workstation.show_command("quorate up --detach")
+    workstation.start_daemon()
     workstation.show_command(f"quorate snapshots verify {SPEC.name} --restore --on-member")
 
 

@@ -65,7 +65,7 @@ def protect_cluster(teller: Teller, workstation: Workstation) -> None:
     )
     workstation.create_home()
     workstation.show_command(workstation.init_command)
-    workstation.show_command("quorate up --detach")
+    workstation.start_daemon()
     workstation.wait_for_first_backup(NAME)
 
 

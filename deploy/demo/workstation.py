@@ -70,6 +70,13 @@ class Workstation:
         print(f"\n$ {command}", flush=True)
         check_exit_code(command, self.run_command(command), exit_code)
 
+    def start_daemon(self) -> None:
+        """Start the daemon, which may ask about other users. Its first backup may take longer than `up` waits."""
+        command = "quorate up --detach"
+        print(f"\n$ {command}", flush=True)
+        done = self.run_command(command, stdin=None)
+        check_exit_code(command, done, FINDINGS if done.returncode == FINDINGS else 0)
+
     def capture_screen(self, command: str, exit_code: int = 0) -> str:
         """Return the command and all that it printed."""
         done = self.run_command(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
@@ -83,14 +90,18 @@ class Workstation:
         return answer
 
     def run_command(
-        self, command: str, stdout: int | None = None, stderr: int | None = None
+        self,
+        command: str,
+        stdout: int | None = None,
+        stderr: int | None = None,
+        stdin: int | None = subprocess.DEVNULL,
     ) -> subprocess.CompletedProcess[str]:
-        """Run a command that cannot ask questions. Only `init` gets the AWS variables: the daemon needs none."""
+        """Run a command, by default without input. Only `init` gets the AWS variables: the daemon needs none."""
         return subprocess.run(
             ["bash", "-c", command],
             cwd=self.home,
             env=self.environment | (self.aws_variables if command.startswith("quorate init") else {}),
-            stdin=subprocess.DEVNULL,
+            stdin=stdin,
             stdout=stdout,
             stderr=stderr,
             text=True,

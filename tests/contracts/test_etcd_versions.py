@@ -1,12 +1,16 @@
 """What an upgrade assumes about real etcd programs: their flags, the cluster's version, and authentication."""
 
+import contextlib
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from quorate.etcd.members import EtcdTarget
 from quorate.node.flags.unknown_flags import FLAG_ADDED_IN, FLAG_DROPPED_IN
 from quorate.node.programs.etcd_release import build_flag_trial, build_v2_tool_query
+from quorate.node.programs.temporary_etcd import CLIENT_PORT, TemporaryEtcd
 from tests.support.etcd_processes import MINORS, make_programs, prepare_etcd, run_etcd
 from tests.support.waiting import wait_until
 from worker.runtime.temporal_server import find_free_port
@@ -73,3 +77,37 @@ def test_3_4_tells_a_client_with_a_certificate_whether_authentication_is_enabled
 @pytest.mark.parametrize(("minor", "has_check"), [("3.4", False), ("3.5", True), ("3.6", False)])
 def test_only_etcdutl_of_3_5_looks_for_v2_keys(minor: str, has_check: bool) -> None:
     assert bool(run(*build_v2_tool_query(str(make_programs(minor) / "etcdutl")).argv)) == has_check
+
+
+def list_listening_ports(pid: int) -> list[int]:
+    sockets = set()
+    for path in Path(f"/proc/{pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            sockets.add(str(path.readlink()))
+    rows = (
+        line.split() for table in Path(f"/proc/{pid}/net").glob("tcp*") for line in table.read_text().splitlines()
+    )
+    return [int(row[1].rpartition(":")[2], 16) for row in rows if row[3] == "0A" and f"socket:[{row[9]}]" in sockets]
+
+
+@pytest.mark.parametrize("minor", MINORS)
+def test_temporary_etcd_has_only_one_port_and_demands_a_certificate_there(minor: str, tmp_path: Path) -> None:
+    with run_etcd(minor, tmp_path, tls=True) as cluster, cluster.first.at() as etcd:
+        revision = etcd.put("/registry/secrets/a", b"secret")
+    member, port = cluster.first, find_free_port()
+    tls = tuple(word for word in member.argv if word.startswith(("--client-cert", "--trusted", "--cert", "--key")))
+    temporary = TemporaryEtcd("etcd.service", member.argv[0], "a", "", str(tmp_path / "a"), tls=tls)
+    copy = (tmp_path / "a").rename(temporary.copy("op"))
+    member.argv = [word.replace(f":{CLIENT_PORT}", f":{port}") for word in temporary.argv("op")]
+    member.target = replace(member.target, url=f"https://127.0.0.1:{port}")
+    try:
+        with contextlib.chdir(copy):
+            cluster.start()
+        assert member.process
+        assert list_listening_ports(member.process.pid) == [port]
+        assert [path.parent for path in tmp_path.rglob("*") if path.is_socket()] == [copy]
+        with member.at() as etcd:
+            assert etcd.linearizable_revision() == revision
+        assert not replace(member, target=EtcdTarget("a", member.target.url, member.target.ca)).serves()
+    finally:
+        cluster.kill()

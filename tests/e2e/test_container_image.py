@@ -51,12 +51,20 @@ def test_image_has_ssh_and_pages_but_no_root_and_no_development_tools(image: str
     assert "temporal" in programs and not {"pytest", "mypy", "ruff"} & set(programs)
 
 
+@pytest.mark.parametrize(("network", "is_private"), [("bridge", True), ("host", False)])
+def test_only_a_container_with_its_own_network_counts_as_private(image: str, network: str, is_private: bool) -> None:
+    script = "import pathlib, worker.runtime.server_access as a; print(a.needs_statement(pathlib.Path('state')))"
+    options = (*LOCKED_DOWN, f"--network={network}", "--entrypoint=python")
+    assert run_docker("run", "--rm", *options, image, "-c", script) == str(not is_private)
+
+
 def test_image_backs_up_and_restores_a_lab(image: str, lab: Lab, tmp_path: Path) -> None:
     home = make_account_directory(tmp_path / "quorate", lab.folder / "ssh/id_ed25519")
     variables = {
         "AWS_ACCESS_KEY_ID": lab.s3.access_key,
         "AWS_SECRET_ACCESS_KEY": lab.s3.secret_key,
         "AWS_EC2_METADATA_DISABLED": "true",
+        "QUORATE_NO_OTHER_USERS": "1",  # it uses the host's network
     }
     (tmp_path / "s3.env").write_text("".join(f"{name}={value}\n" for name, value in variables.items()))
     # The lab's S3 server listens only on the loopback address of this machine. The label lets the lab remove us.

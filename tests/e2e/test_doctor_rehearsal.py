@@ -94,7 +94,7 @@ def test_environment_of_the_daemon_counts_and_is_named(user):
     user.protect()
     proxy = f"no_proxy= NO_PROXY= http_proxy=http://127.0.0.1:{find_free_port()}"
     user.type(f"{proxy} quorate doctor")
-    user.type(f"quorate down && {proxy} quorate up --detach")
+    user.type(f"quorate down && {proxy} quorate up --detach", exit_code=3)  # it cannot read the store
     assert "http_proxy" in list_failures(user)["store"]
 
 

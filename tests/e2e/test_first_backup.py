@@ -35,9 +35,9 @@ def list_outcomes(product: QuorateCli) -> list[str]:
     return [each["outcome"] for each in product.json("schedule", "history", "demo")["runs"]]
 
 
-def restart(product: QuorateCli) -> dict[str, Any]:
+def restart(product: QuorateCli, exit_code: int = 0) -> dict[str, Any]:
     product.down()
-    return product.json("up", "--detach")
+    return product.json("up", "--detach", exit_code=exit_code)
 
 
 def test_up_takes_first_backup_and_prints_it(quorate: QuorateCli) -> None:
@@ -57,7 +57,8 @@ def test_up_prints_first_backup_also_if_the_follower_takes_it(quorate: QuorateCl
 @pytest.mark.long
 def test_store_with_backup_gets_no_first_backup(quorate: QuorateCli) -> None:
     edit_cluster(quorate, backup={"store": "here", "schedule": RARELY})
-    assert quorate.json("up", "--detach")["first_backups"] == []
+    started = quorate.json("up", "--detach", exit_code=3)
+    assert (started["first_backups"], "demo has no backup that counts" in started["warnings"]) == ([], True)
     quorate.backup()
     edit_cluster(quorate, backup={"store": "here", "schedule": RARELY, "first_at_once": True})
     assert restart(quorate)["first_backups"] == []
@@ -67,7 +68,7 @@ def test_store_with_backup_gets_no_first_backup(quorate: QuorateCli) -> None:
 @pytest.mark.long
 def test_up_waits_for_no_backup_of_a_dead_cluster_and_takes_it_later(quorate: QuorateCli, etcd: EtcdCluster) -> None:
     etcd.kill()
-    (backup,) = quorate.json("up", "--detach")["first_backups"]
+    (backup,) = quorate.json("up", "--detach", exit_code=3)["first_backups"]
     assert (backup["outcome"], list_outcomes(quorate)) == ("not-started", [])
     assert quorate.run("up", "--detach").stdout.endswith(quorate.run().stdout.rpartition("next: ")[2])
     etcd.start()
@@ -82,7 +83,7 @@ def test_failed_first_backup_is_not_repeated_and_is_reported_until_a_backup_exis
     key.path.write_text(make_age_key(key.path).text)
     quorate.up()
     wait_until(lambda: list_outcomes(quorate) == ["failed"], 300, 1.0)
-    (backup,) = restart(quorate)["first_backups"]
+    (backup,) = restart(quorate, exit_code=3)["first_backups"]
     assert (backup["outcome"], backup["earlier"]) == ("failed", True)
     assert "The last scheduled run ended as failed" in quorate.run("up", "--detach").stdout
     assert list_outcomes(quorate) == ["failed"]
@@ -95,14 +96,14 @@ def test_failed_first_backup_is_not_repeated_and_is_reported_until_a_backup_exis
 def test_first_backup_waits_for_readable_store_and_for_resume(quorate: QuorateCli) -> None:
     blocker = quorate.config.parent / "store" / "demo"
     blocker.symlink_to(blocker)
-    (backup,) = quorate.json("up", "--detach")["first_backups"]
+    (backup,) = quorate.json("up", "--detach", exit_code=3)["first_backups"]
     assert (backup["outcome"], "the store cannot be read" in backup["reason"]) == ("not-started", True)
     quorate.json("schedule", "pause", "demo", "--reason", "not yet")
     (schedule,) = (each for each in quorate.json("doctor", exit_code=6)["checks"] if each["id"] == "schedule")
     assert (schedule["warning"], schedule["next"].endswith("schedule resume demo")) == (True, True)
     blocker.unlink()
     blocker.mkdir()
-    assert restart(quorate)["first_backups"] == []
+    assert restart(quorate, exit_code=3)["first_backups"] == []
     assert list_outcomes(quorate) == []
     quorate.json("schedule", "resume", "demo")
     assert [each["outcome"] for each in restart(quorate)["first_backups"]] == ["verified"]
@@ -120,3 +121,10 @@ def test_daemon_with_untrusted_key_names_line_that_ends_warning(quorate: Quorate
     assert line["trust"][0] == SIGNING_KEY.public_key
     edit_cluster(quorate, **line)
     assert restart(quorate)["warnings"] == []
+
+
+@pytest.mark.long
+def test_up_ends_with_findings_if_the_only_backup_is_not_trusted(quorate: QuorateCli) -> None:
+    quorate.json("up", "--detach")
+    edit_cluster(quorate, trust=[SIGNING_KEY.public_key])
+    assert "demo has no backup that counts" in restart(quorate, exit_code=3)["warnings"]

@@ -7,17 +7,22 @@ import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
+import yaml
 
 from tests.support.e2e.quorate_cli import QuorateCli, install_for_one_member
 from tests.support.fast_command import QUORATE
+from tests.support.terminal_session import run_on_terminal
 from tests.support.waiting import wait_until
-from worker.runtime import temporal_server
+from tests.support.webhook_server import run_webhook_server
+from worker.runtime import server_access, temporal_server
 from worker.state.state_directory import is_own_directory
 
 pytestmark = pytest.mark.server
 NOWHERE = "http://127.0.0.1:1"
+needs_namespaces = pytest.mark.skipif(not server_access.can_be_private(), reason="this machine forbids namespaces")
 WITHOUT_NAMESPACES = """
 echo 0 > /proc/sys/user/max_user_namespaces
 exec setpriv --bounding-set=-sys_admin --inh-caps=-sys_admin "$@"
@@ -53,6 +58,7 @@ def relay(product: QuorateCli) -> int:
     return int(child)
 
 
+@needs_namespaces
 def test_temporal_server_listens_only_on_private_socket(quorate: QuorateCli) -> None:
     quorate.up()
     assert server(quorate).private
@@ -67,6 +73,7 @@ def test_temporal_server_listens_only_on_private_socket(quorate: QuorateCli) -> 
     wait_until(lambda: known(quorate, operation), deadline_s=120, poll_s=0.5)
 
 
+@needs_namespaces
 def test_temporal_server_of_first_release_is_replaced_with_its_operations(
     quorate: QuorateCli, temporal_binary: Path
 ) -> None:
@@ -136,15 +143,68 @@ def temporal_of(text: str) -> str:
     return next(line.partition("binary: ")[2] for line in text.splitlines() if "binary: " in line)
 
 
+@pytest.fixture
+def restricted(quorate: QuorateCli, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The command line of Quorate on a machine with other users, where it gets no namespace."""
+    if server_access.is_in_container() and server_access.has_own_network():
+        pytest.skip("this container counts as private")
+    monkeypatch.delenv(server_access.STATEMENT_VARIABLE, raising=False)
+    if not server_access.can_be_private():
+        return [str(QUORATE), "--config", str(quorate.config)]
+    if not shutil.which("setpriv"):
+        pytest.skip("needs setpriv")
+    inside = ["unshare", "--user", "--map-root-user", "sh", "-ec", WITHOUT_NAMESPACES, "sh"]
+    return [*inside, str(QUORATE), "--config", str(quorate.config)]
+
+
+def read_answer(*argv: str) -> tuple[int, dict[str, Any]]:
+    done = subprocess.run([*argv, "-o", "json"], capture_output=True, stdin=subprocess.DEVNULL, check=False)
+    return done.returncode, json.loads(done.stdout)
+
+
+def read_access_check(command: list[str]) -> dict[str, Any]:
+    (access,) = (each for each in read_answer(*command, "doctor")[1]["checks"] if each["about"] == "access")
+    return dict(access)
+
+
 @pytest.mark.long
-@pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("setpriv"), reason="takes a right away from root")
-def test_doctor_names_accounts_without_network_namespaces(quorate: QuorateCli) -> None:
-    inside = ["unshare", "--user", "--map-root-user", "sh", "-ec", WITHOUT_NAMESPACES, "sh", str(QUORATE)]
-    asked = [*inside, "--config", str(quorate.config)]
-    up = subprocess.run([*asked, "up", "--detach"], capture_output=True, text=True, check=False)
-    assert up.returncode == 0, up.stderr
-    assert server(quorate).private is False
+def test_daemon_without_a_namespace_refuses_and_notifies_until_the_user_has_made_the_statement(
+    quorate: QuorateCli, restricted: list[str]
+) -> None:
+    with run_webhook_server() as hook:
+        (url := quorate.config.with_name("url")).write_text(hook.url)
+        notify = {"notify": {"webhooks": [{"url": f"file:{url}"}]}}
+        quorate.config.write_text(quorate.config.read_text() + yaml.safe_dump(notify))
+        for _ in range(2):
+            code, answer = read_answer(*restricted, "up", "--detach")
+            assert (code, temporal_server.read_last_server(quorate.state)) == (4, None)
+        assert [each["outcome"] for each in hook.bodies] == ["blocked"]
+        subprocess.run(["sh", "-c", answer["error"]["message"].split("`")[1]], check=True)
+        assert read_answer(*restricted, "up", "--detach")[0] == 0
+        wait_until(lambda: "resolved" in [each["outcome"] for each in hook.bodies], 120, 0.5)
     assert known(quorate, began(quorate))
-    checks = json.loads(subprocess.run([*asked, "doctor", "-o", "json"], capture_output=True, check=False).stdout)
-    (access,) = [each for each in checks["checks"] if each["about"] == "access"]
-    assert "every local account" in access["said"] or "can reach the server" in access["said"]
+
+
+@pytest.mark.long
+def test_open_server_without_the_statement_fails_doctor_and_is_not_adopted(
+    quorate: QuorateCli, restricted: list[str]
+) -> None:
+    server_access.record_statement(quorate.state)
+    assert read_answer(*restricted, "up", "--detach")[0] == 0
+    assert (server(quorate).private, read_access_check(restricted)["ok"]) == (False, True)
+    (quorate.state / server_access.STATEMENT_FILE).unlink()  # as with a daemon of 0.5.0
+    assert not read_access_check(restricted)["ok"]
+    quorate.kill("daemon")
+    wait_until(lambda: read_answer(*restricted, "up", "--detach")[0] == 4)
+    assert not server(quorate).is_alive
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("answer", "exit_code"), [("", 4), ("yes", 0)])
+def test_up_on_a_terminal_asks_whether_the_machine_has_other_users(
+    quorate: QuorateCli, restricted: list[str], answer: str, exit_code: int
+) -> None:
+    code, screen = run_on_terminal(
+        ["up", "--detach"], [("Type yes", answer)], quorate.config.parent, os.environ, program=restricted
+    )
+    assert (code, (quorate.state / server_access.STATEMENT_FILE).exists()) == (exit_code, bool(answer)), screen

@@ -9,7 +9,7 @@ from quorate.backup.bundle import collect_program_flags, list_flag_paths
 from quorate.cluster.supervision import explain_unsupervised
 from quorate.discovery.inventory_draft import check_member
 from quorate.discovery.node_survey import VisitedNode, list_client_credentials
-from quorate.errors import Refusal
+from quorate.errors import BadInput, Refusal
 from quorate.node.facts.containers import build_runtime_script
 from quorate.node.facts.effective_flags import build_flags_script
 from quorate.node.facts.probe import PathState, parse_probe_output
@@ -27,6 +27,14 @@ RELATIVE = (
     *("--peer-client-cert-file=ssl/dial.crt", "--peer-client-key-file=ssl/dial.key"),
 )
 CLUSTER = settings()
+
+
+def test_no_etcd_is_started_for_a_member_whose_certificates_may_be_in_an_unknown_variable() -> None:
+    node, member = etcd_node("a", flags=("$TLS_FLAGS",)), CLUSTER.members[0]
+    with pytest.raises(BadInput, match="certificates of etcd on a are unknown"):
+        build_temporary_etcd(CLUSTER, member, node)
+    with pytest.raises(BadInput, match="certificates of etcd on a are unknown"):
+        build_joining_etcd(CLUSTER, member, node, {})
 
 
 def test_relative_paths_are_those_of_the_working_directory_everywhere() -> None:

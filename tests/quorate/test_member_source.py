@@ -187,7 +187,7 @@ def test_replay_copies_data_then_starts_temporary_etcd() -> None:
     assert [act.argv[0] for act in first] == ["rm", "sh", "mkdir", "chown", "cp", "mv"]
     (run,) = DATA_REPLAY.start(here(STOPPED, LIVE, COPY), 0)  # type: ignore[misc]
     assert run.argv[0] == "systemd-run"
-    assert "--force-new-cluster" in run.argv
+    assert {"--force-new-cluster", f"--property=WorkingDirectory={COPY}"} <= set(run.argv)
     assert isinstance(DATA_REPLAY.start(here(scratch("activating"), LIVE, COPY), 0), Wait)
     assert DATA_REPLAY.start(here(scratch("active"), LIVE, COPY, ports=(12379,)), 0) == ()
 

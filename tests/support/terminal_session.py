@@ -19,11 +19,12 @@ def run_on_terminal(
     folder: Path,
     environment: Mapping[str, str],
     timeout_s: float = TIMEOUT_S,
+    program: Sequence[str] = (str(QUORATE),),
 ) -> tuple[int, str]:
     """Type each answer when its question appears. Return the exit code and the whole screen."""
     ours, theirs = pty.openpty()
     process = subprocess.Popen(
-        [QUORATE, *words], stdin=theirs, stdout=theirs, stderr=theirs, cwd=folder, env=environment
+        [*program, *words], stdin=theirs, stdout=theirs, stderr=theirs, cwd=folder, env=environment
     )
     os.close(theirs)
     screen, answered_at, waiting, deadline = b"", 0, list(answers), time.monotonic() + timeout_s

@@ -35,11 +35,13 @@ def test_readable_state_directory_is_made_private(tmp_path: Path) -> None:
     assert mode(tmp_path) == 0o700
 
 
-def test_state_directory_with_files_of_others_keeps_its_mode(tmp_path: Path) -> None:
+def test_state_directory_with_files_of_others_keeps_its_mode_and_gets_private_files(tmp_path: Path) -> None:
     (tmp_path / "somebody-elses.txt").touch()
     tmp_path.chmod(0o1777)
     enter_state_directory(tmp_path, CONFIG)
     assert mode(tmp_path) == 0o777
+    (tmp_path / "daemon.log").write_text("")
+    assert mode(tmp_path / "daemon.log") == 0o600
 
 
 def test_missing_state_directory_is_not_created(tmp_path: Path) -> None:

@@ -108,7 +108,7 @@ def read_last_server(state: Path) -> TemporalServer | None:
 def ensure_server(settings: Settings, try_server: TryServer) -> TemporalServer:
     """Adopt a healthy server. Stop any other first, because two servers would open the same file without an error.
 
-    Refusal if other accounts could reach the server. An open one that an earlier version has left is stopped then too.
+    Refusal if other accounts could reach the server. An open one that still runs is stopped then too.
     """
     previous = read_last_server(settings.state)
     if previous and previous.private and is_healthy(settings.state, previous):
@@ -130,7 +130,9 @@ def is_healthy(state: Path, server: TemporalServer) -> bool:
     return server.is_alive and (is_socket_open(state) if server.private else is_port_open(server.port))
 
 
-def start_server(settings: Settings, previous: TemporalServer | None, try_server: TryServer, *, is_private: bool) -> TemporalServer:
+def start_server(
+    settings: Settings, previous: TemporalServer | None, try_server: TryServer, *, is_private: bool
+) -> TemporalServer:
     """Start a server, on its former port if that is free, so that waiting clients find it again.
 
     Another version than the one that wrote the database is tried on a copy first.

@@ -213,7 +213,7 @@ def run_runbook(
             assert running.reach(*following), running.finish()
             quorate.kill("temporal")
             quorate.kill("daemon")
-            wait_until(lambda: quorate.run("up", "--detach", "-o", "json").returncode == 0, 300, 0.5)
+            wait_until(lambda: quorate.run("up", "--detach", "-o", "json").returncode in {0, 3}, 300, 0.5)
         return running.finish(exit_code)
 
 

@@ -54,7 +54,7 @@ class Quorate:
         return {**os.environ, "QUORATE_CONFIG": self.site.config, "PYTHONPATH": str(get_measured_tree())}
 
     def _fine(self, code: int, words: tuple[str, ...], fine: tuple[int, ...], said: str = "") -> None:
-        if code not in fine:
+        if code not in fine and (words[:1], code) != (("up",), 3):  # the daemon runs, and has no backup yet
             raise StoryError(
                 f"`quorate {' '.join(words)}` ended with {code}, expected {fine[0]} {said[-1500:]}".strip()
             )

@@ -51,7 +51,7 @@ class Product:
 
     def up(self) -> None:
         """A daemon that was just killed may need a second try. The text would end with a diagnosis of the nodes."""
-        if not poll_until(lambda: self.run("up", "--detach", "-o", "json").returncode == 0, UP_S, 0.5):
+        if not poll_until(lambda: self.run("up", "--detach", "-o", "json").returncode in {0, 3}, UP_S, 0.5):
             raise LabError(f"`quorate up --detach` does not succeed; see {self.state / 'daemon.log'}")
 
     def down(self) -> None:

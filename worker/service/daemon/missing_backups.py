@@ -9,7 +9,7 @@ from worker.runtime.first_backup_status import FirstBackup
 if TYPE_CHECKING:
     from worker.runtime.wiring import Wiring
 
-CLUSTERS_MAX = 10  # a person waits for the answer
+CLUSTERS_MAX, ANSWER_S = 10, 30.0  # a person waits for the answer
 
 
 def find_missing_backups(
@@ -19,19 +19,29 @@ def find_missing_backups(
 
     The stores of a large fleet are not read. There, only the first backups tell.
     """
-    names = [name for name, cluster in settings.inventory.clusters.items() if cluster.backup.schedule]
+    clusters = settings.inventory.clusters
+    names = [name for name, cluster in clusters.items() if cluster.backup.schedule]
     if not names or len(names) > CLUSTERS_MAX:
         return {each.cluster: describe_missing_backup(each.cluster) for each in first_backups if not each.snapshot}
     from activities.cluster.queries import ask_all  # these load the adapters
-    from quorate.errors import NoAnswer
-    from worker.service.backups.lookup import list_counting_backups
+    from worker.service.backups.lookup import find_discount_reasons
 
     wiring = build_wiring()
-    answers = ask_all(names, lambda name: list_counting_backups(wiring, name))
+
+    def has_backup(name: str) -> bool:
+        """The new machines of a lost site have the backups of the cluster that they replace."""
+        owners = (name, clusters[name].backup.restore_from)
+        for owner in filter(None, owners):
+            index = wiring.read_joined_index(settings.get_store(name), owner)
+            discounted = find_discount_reasons(wiring, name, index)
+            if any(each.counts and each.id not in discounted for each in index.manifests):
+                return True
+        return False
+
     return {
-        name: f"it is unknown whether {name} has a backup: {answer}" if answer else describe_missing_backup(name)
-        for name, answer in answers.items()
-        if isinstance(answer, NoAnswer) or not answer
+        name: describe_missing_backup(name) if answer is False else f"the backups of {name} are unknown: {answer}"
+        for name, answer in ask_all(names, has_backup, ANSWER_S).items()
+        if answer is not True
     }
 
 

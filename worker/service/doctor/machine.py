@@ -83,7 +83,9 @@ def check_server_access(settings: Settings) -> DoctorCheck:
         return DoctorCheck("temporal", "access", ok=True, evidence="only this account and root can reach the server")
     if reason := server_access.explain_no_other_users(settings.state):
         message = f"the server listens on the loopback address without a login, and {reason}"
-        return DoctorCheck("temporal", "access", ok=True, evidence=message, is_note=not server_access.is_in_container())
+        return DoctorCheck(
+            "temporal", "access", ok=True, evidence=message, is_note=not server_access.is_in_container()
+        )
     if can_daemon_be_private(settings):
         message = "every account of this machine can order and read operations until the daemon is restarted"
         return DoctorCheck("temporal", "access", ok=False, evidence=message, advice=daemon_status.RESTART_ADVICE)
@@ -95,7 +97,7 @@ def check_server_access(settings: Settings) -> DoctorCheck:
 
 
 def can_daemon_be_private(settings: Settings) -> bool:
-    """Tell whether the daemon gets a namespace. Root gets one even where the owner of the state directory does not."""
+    """Tell whether the daemon gets a namespace. Root gets one even where the account of the daemon does not."""
     is_foreign = settings.state.exists() and settings.state.stat().st_uid != os.geteuid()
     return not (is_foreign and server_access.list_needed_settings()) and server_access.can_be_private()
 

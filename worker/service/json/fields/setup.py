@@ -50,8 +50,8 @@ UP = JsonObject(
         Field(
             "warnings",
             "list",
-            "One sentence for each cluster whose `trust` lacks the signing key of this daemon. Only `up` has this "
-            "field.",
+            "One sentence for each cluster whose `trust` lacks the signing key of this daemon, or of which no backup "
+            "counts. Only `up` has this field.",
         ),
         Field(
             "first_backups",
