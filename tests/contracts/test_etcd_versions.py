@@ -94,6 +94,7 @@ def list_listening_ports(pid: int) -> list[int]:
 def test_temporary_etcd_has_only_one_port_and_demands_a_certificate_there(minor: str, tmp_path: Path) -> None:
     with run_etcd(minor, tmp_path, tls=True) as cluster, cluster.first.at() as etcd:
         revision = etcd.put("/registry/secrets/a", b"secret")
+        etcd.put("/later", b"")  # a killed member may not know that its last entry is committed
     member, port = cluster.first, find_free_port()
     tls = tuple(word for word in member.argv if word.startswith(("--client-cert", "--trusted", "--cert", "--key")))
     temporary = TemporaryEtcd("etcd.service", member.argv[0], "a", "", str(tmp_path / "a"), tls=tls)
@@ -107,7 +108,7 @@ def test_temporary_etcd_has_only_one_port_and_demands_a_certificate_there(minor:
         assert list_listening_ports(member.process.pid) == [port]
         assert [path.parent for path in tmp_path.rglob("*") if path.is_socket()] == [copy]
         with member.at() as etcd:
-            assert etcd.linearizable_revision() == revision
+            assert etcd.linearizable_revision() >= revision
         assert not replace(member, target=EtcdTarget("a", member.target.url, member.target.ca)).serves()
     finally:
         cluster.kill()

@@ -243,7 +243,7 @@ def build_temporary_etcd(settings: Cluster, member: Member, node: NodeState) -> 
             f"the node of {member.name} has no etcd program ({settings.etcd.process}) to replay its data{remedy}"
         )
     flags = unit.host_flags
-    if is_login_unknown(settings, member, unit):
+    if (settings.distribution and not list_client_tls_flags(flags)) or is_login_unknown(settings, member, unit):
         raise BadInput(
             f"the certificates of etcd on {member.name} are unknown, so a copy of its data would be served without "
             f"TLS; start {settings.etcd.process} there, or restore a backup"
@@ -278,8 +278,6 @@ def find_etcd_program(settings: Cluster, node: NodeState) -> str:
 
 def is_login_unknown(settings: Cluster, member: Member, unit: UnitState) -> bool:
     """Tell whether the member may demand a certificate of its clients, by flags that Quorate cannot read."""
-    if settings.distribution:
-        return not list_client_tls_flags(unit.flags)
     uses_tls = any(url.startswith("https:") for url in member.client_urls)
     has_login = settings.etcd.auth or get_tls_setting(unit.flags, "trusted-ca-file")
     return uses_tls and not (has_login or unit.whole)
