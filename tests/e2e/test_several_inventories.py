@@ -142,7 +142,8 @@ def test_two_inventories_stay_apart_also_through_a_takeover(sites):
     second_daemon, second_standby = second.install("daemon"), second.install("standby")
     second_daemon.up()
     for standby in (first_standby, second_standby):
-        assert standby.json("up", "--standby", "--detach")["daemon"] == "stands by"
+        started = standby.run("up", "--standby", "--detach", "-o", "json")  # a backup may not count yet
+        assert (started.returncode in {0, 3}, json.loads(started.stdout)["daemon"]) == (True, "stands by")
     second.wait_for_backups(second_daemon)
 
     first_daemon.kill("daemon")

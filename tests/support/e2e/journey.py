@@ -58,7 +58,7 @@ class Journey:
 
     def start_daemon(self) -> None:
         """Start the daemon after it was killed. Its lock may stay for a moment. JSON waits for no diagnosis."""
-        wait_until(lambda: self.try_command("up", "--detach", "-o", "json") == 0, poll_s=0.5)
+        wait_until(lambda: self.try_command("up", "--detach", "-o", "json") in {0, 3}, poll_s=0.5)
 
     def try_command(self, *words: str) -> int:
         """Run a command that may have to be repeated, and return its exit code."""
@@ -79,7 +79,8 @@ class Journey:
         )
         self.console_url = move_console(self.machine)
         write_fields(self.machine.cli, {"clusters": {"prod": self.settings}})
-        self.type(written.next)
+        started = self.machine.run_command(written.next)
+        assert started.returncode in {0, 3}, "a busy machine may need longer for the backup than `up` waits"
         self.machine.wait_for_first_backup("prod")
 
     def check_protection(self) -> None:

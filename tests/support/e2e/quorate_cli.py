@@ -14,6 +14,7 @@ from deploy.lab.lab import Lab, Node, node_exec
 from deploy.lab.spec import S3, Etcd
 from tests.support.fast_command import QUORATE, run_quorate
 
+DAEMON_RUNS = (0, 3)  # the exit codes of `up --detach`, with and without a backup
 LEFTOVERS = (
     "/var/lib/etcd/*.quorate-* /var/lib/quorate/*/claim /var/lib/quorate/fence/* /etc/systemd/system/*/00-quorate*"
 )
@@ -44,7 +45,7 @@ class QuorateCli:
 
     def up(self) -> None:
         done = self.run("up", "--detach", "-o", "json")  # only the text ends with a diagnosis
-        assert done.returncode == 0, done.stdout + done.stderr
+        assert done.returncode in DAEMON_RUNS, done.stdout + done.stderr
 
     def down(self) -> None:
         self.run("down")

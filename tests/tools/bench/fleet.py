@@ -66,7 +66,7 @@ def measure_fleet(say: Say) -> Iterator[Row]:
 
 
 def daemon_rows(config: Path, say: Say) -> Iterator[Row]:
-    run_quorate(config, "up", "--detach")
+    run_quorate(config, "up", "--detach", fine=(0, 3))
     try:
         say(f"bench: a daemon with {CLUSTERS} clusters runs; its first minute is not measured")
         time.sleep(SETTLES_S)
