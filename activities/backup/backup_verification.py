@@ -1,5 +1,6 @@
 """Verify backups in the store: fetch, compare, and store a mark with the result."""
 
+import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -12,13 +13,23 @@ from activities.continuous.change_log import open_change_log
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.streams.snapshot_reader import verify_snapshot
-from quorate.backup.catalogue import Manifest
+from quorate.advice import advise
+from quorate.backup.catalogue import Manifest, read_small_object
 from quorate.backup.manifest_signature import find_untrusted_backups
-from quorate.backup.marks import Mark, MarkKind, date_after_overruled, write_mark
+from quorate.backup.marks import (
+    UNMARKED,
+    Mark,
+    MarkKind,
+    MarkName,
+    date_after_overruled,
+    read_mark_states,
+    write_mark,
+)
 from quorate.converge import Heartbeat
 from quorate.errors import Corrupt, QuorateError
 from quorate.ports import ObjectStore
 from quorate.remote.command import Ticket
+from quorate.runbooks.prove import PROVE_WORKFLOW
 from quorate.runbooks.verify import (
     DueVerifications,
     VerifyRequest,
@@ -28,7 +39,9 @@ from quorate.runbooks.verify import (
     build_verify_result,
     find_due_verifications,
     get_newest_counting_id,
+    is_snapshot_due,
 )
+from quorate.text.control_characters import show_on_one_line
 
 
 @dataclass(frozen=True)
@@ -42,24 +55,40 @@ class VerifyActivities:
 
     @activity.defn(name="snapshots.verify", no_thread_cancel_exception=True)
     def verify(self, task: VerifyStepInput) -> VerifyResult:
-        """Verify all chosen backups, then prove the change log. A retry fetches only what has no mark."""
+        """Verify all chosen backups, then prove the change log. A snapshot with a recent mark is not fetched."""
         ticket = build_ticket(task)
         return self._verify(task, ticket, self.services.tick)
 
-    def proved(self, store: ObjectStore, manifest: Manifest, identities: tuple[str, ...], ticket: Ticket) -> None:
-        """Mark the backup as verified. If it is damaged twice in a row, mark it as quarantined and raise Corrupt."""
+    def verify_backup(
+        self, store: ObjectStore, manifest: Manifest, identities: tuple[str, ...], ticket: Ticket
+    ) -> str:
+        """Verify a backup, store marks with the result, and return what is wrong with its bundle.
+
+        If the snapshot is damaged twice in a row, mark it as quarantined and raise Corrupt. The mark `verified` comes
+        last, so that a backup stays due until all its parts were read.
+        """
+        if reason := find_failed_proof(store, manifest):
+            retry = advise("snapshots verify", manifest.id, "--restore")
+            raise Corrupt(f"its restore in the sandbox has failed ({reason}), and only `{retry}` can end that")
         try:
             verify_snapshot(store, self.services.cipher, manifest, identities)
         except Corrupt:
             self._again(store, manifest, identities, ticket)  # the network may have caused the first failure
+        defect = self._verify_bundle(store, manifest, identities, ticket)
         self._mark(store, manifest, MarkKind.VERIFIED, ticket)
+        return defect
 
-    def bundle(self, store: ObjectStore, manifest: Manifest, identities: tuple[str, ...]) -> str:
-        """Return what is wrong with the bundle, or an empty text.
-
-        It does not lead to a quarantine, because the snapshot is sound.
-        """
-        return bundle_defect(store, self.services.cipher, manifest, identities)
+    def _verify_bundle(
+        self, store: ObjectStore, manifest: Manifest, identities: tuple[str, ...], ticket: Ticket
+    ) -> str:
+        """Mark a bundle whose state has changed. Damage leads to no quarantine, because the snapshot is sound."""
+        if manifest.bundle is None:
+            return ""
+        defect = bundle_defect(store, self.services.cipher, manifest, identities)
+        state = read_mark_states(list_mark_keys(store, manifest)).get(manifest.directory, UNMARKED)
+        if bool(defect) != state.bundle_damaged:
+            self._mark(store, manifest, MarkKind.BUNDLE_DAMAGED if defect else MarkKind.BUNDLE_SOUND, ticket, defect)
+        return defect
 
     def _again(self, store: ObjectStore, manifest: Manifest, identities: tuple[str, ...], ticket: Ticket) -> None:
         try:
@@ -70,15 +99,12 @@ class VerifyActivities:
 
     def _due(self, store: ObjectStore, request: VerifyRequest) -> DueVerifications:
         index = self.services.read_backup_index(store, request.store, request.cluster)
-        now = datetime.fromtimestamp(self.services.clock.time(), UTC)
-        return find_due_verifications(
-            index, request.verify_within_s, self._find_untrusted(index.manifests, request), now
-        )
+        doubted = self._find_untrusted(index.manifests, request)
+        return find_due_verifications(index, request.verify_within_s, doubted, self._read_clock())
 
     def _verify(self, task: VerifyStepInput, ticket: Ticket, tick: Heartbeat) -> VerifyResult:
         request = task.request
         store = self.services.stores.at(request.store, ticket)
-        left = set(self._due(store, request).snapshots) if ticket.attempt > 1 else set(task.due.snapshots)
         index = self.services.read_backup_index(store, request.store, request.cluster)
         manifests = {each.id: each for each in index.manifests}
         sound: list[Manifest] = []
@@ -90,11 +116,12 @@ class VerifyActivities:
                 continue  # removed by retention meanwhile
             tick(f"verifying {id_}")
             try:
-                if id_ in left:
-                    self.proved(store, manifest, request.identities, ticket)
-                sound.append(manifest)
-                if why := self.bundle(store, manifest, request.identities):
-                    bundles[id_] = why
+                is_due = is_snapshot_due(index, manifest, request.verify_within_s, self._read_clock())
+                check = self.verify_backup if is_due else self._verify_bundle
+                if defect := check(store, manifest, request.identities, ticket):
+                    bundles[id_] = defect
+                else:
+                    sound.append(manifest)
             except Corrupt as error:
                 broken[id_] = str(error)
             except QuorateError as error:
@@ -102,6 +129,8 @@ class VerifyActivities:
         if task.due.snapshots:  # they have new marks
             index = self.services.read_backup_index(store, request.store, request.cluster)
         good = get_newest_counting_id(index, self._find_untrusted(index.manifests, request))
+        if good in manifests and index.standing(manifests[good]).archived:
+            unread[good] = "the store has moved it to an archive"
         result = build_verify_result(task, sound, broken, unread, good, bundles)
         if not request.proves_log:
             return result
@@ -115,6 +144,26 @@ class VerifyActivities:
         return find_untrusted_backups(manifests, request.trust, self.services.signatures)
 
     def _mark(self, store: ObjectStore, manifest: Manifest, kind: MarkKind, ticket: Ticket, reason: str = "") -> None:
-        at = datetime.fromtimestamp(self.services.clock.time(), UTC)
-        mark = Mark(manifest.directory, kind, at, ticket.actor, ticket.operation, reason)
+        mark = Mark(manifest.directory, kind, self._read_clock(), ticket.actor, ticket.operation, reason)
         write_mark(store, date_after_overruled(store, mark), self.services.load_key())
+
+    def _read_clock(self) -> datetime:
+        return datetime.fromtimestamp(self.services.clock.time(), UTC)
+
+
+def list_mark_keys(store: ObjectStore, manifest: Manifest) -> list[str]:
+    return [each.key for each in store.ls(f"{manifest.directory}/marks/")]
+
+
+def find_failed_proof(store: ObjectStore, manifest: Manifest) -> str:
+    """Return why a proof has quarantined the backup; "" if none has. Matching hashes do not refute that."""
+    keys = list_mark_keys(store, manifest)
+    if not (at := read_mark_states(keys).get(manifest.directory, UNMARKED).quarantined):
+        return ""
+    try:
+        text = read_small_object(store, MarkName(manifest.directory, MarkKind.QUARANTINED, at).key)
+        content = json.loads(text.partition(b"\n")[0])
+        is_of_proof = content["operation"].rpartition("-")[0] == PROVE_WORKFLOW
+        return show_on_one_line(content["reason"]) if is_of_proof else ""
+    except (Corrupt, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        return ""  # Quorate has not written this mark

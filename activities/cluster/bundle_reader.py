@@ -8,7 +8,7 @@ from activities.streams.encryption import decrypt_stream
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, ManifestBundle
 from quorate.engine.approved_plan import BundleRef, SnapshotRef
-from quorate.errors import BadInput, Corrupt, QuorateError, Refusal
+from quorate.errors import BadInput, Corrupt, Denied, Missing, Refusal
 from quorate.ports import Cipher, ObjectStore
 from quorate.site.bundle_contents import BundleContents, parse_bundle
 from quorate.site.server_files import find_newest_token
@@ -33,7 +33,8 @@ def hash_bundle(
 def bundle_defect(store: ObjectStore, cipher: Cipher, manifest: Manifest, identities: tuple[str, ...]) -> str:
     """Return how the bundle differs from the stored one, or an empty text. The snapshot may be sound all the same.
 
-    A difference counts only after a second reading, because the network may have caused the first one.
+    A difference counts only after a second reading, because the network may have caused the first one. A bundle
+    that cannot be read now is not known to be damaged, so that error is raised.
     """
     if manifest.bundle is None:
         return ""
@@ -44,8 +45,12 @@ def compare_bundle(store: ObjectStore, cipher: Cipher, manifest: Manifest, ident
     wanted = get_bundle(manifest)
     try:
         packed, sent = hash_bundle(store, cipher, wanted.key, manifest.recipients, identities)
-    except QuorateError as error:
+    except (Corrupt, Missing) as error:
         return str(error)
+    except Denied:  # a damaged header looks like a wrong key
+        packed, sent = hash_bundle(store, cipher, wanted.key, manifest.recipients, ())
+        if packed == wanted.stored_sha256:
+            raise
     if packed != wanted.stored_sha256 or sent not in {wanted.sha256, ""}:
         return f"{wanted.key} has sha256 {packed[:12]}…, but its manifest says {wanted.stored_sha256[:12]}…"
     return ""

@@ -518,6 +518,7 @@ def build_listing(index: BackupIndex, untrusted: Mapping[str, str]) -> BackupLis
         index.manifests,
         untrusted=dict(untrusted),
         quarantined=dict(index.quarantined),
+        damaged_bundles=index.damaged_bundles,
         proved_at=get_last_proof_time(index),
         listed_at=time.time(),
     )

@@ -318,6 +318,11 @@ class BackupIndex:
             each.id: describe_quarantine(at) for each in self.manifests if (at := self.standing(each).quarantined)
         }
 
+    @property
+    def damaged_bundles(self) -> frozenset[str]:
+        """The ids of the backups whose bundle is missing or damaged. Their snapshots still count."""
+        return frozenset(each.id for each in self.manifests if self.standing(each).bundle_damaged)
+
     def sound(self, doubted: Collection[str] = ()) -> tuple[Manifest, ...]:
         """Return the backups that are neither doubted nor quarantined, oldest first; suspect ones are included."""
         out = {*doubted, *self.quarantined}
@@ -428,6 +433,9 @@ def build_backup_index(
             damaged[key] = str(error)
         except Archived as error:
             archived[key] = str(error)
+    for each in manifests:
+        if each.bundle and sizes.get(each.bundle.key) != each.bundle.stored_bytes:
+            marks[each.directory] = replace(marks.get(each.directory, UNMARKED), bundle_damaged=True)
     kept = {
         find_snapshot_directory(each) for each in (*damaged, *archived, *(each.manifest_key for each in manifests))
     }

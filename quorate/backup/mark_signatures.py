@@ -21,6 +21,7 @@ from quorate.ports import ObjectStore, StoredObject
 ENDED_BY = {
     MarkKind.PROTECTED: {MarkKind.UNPROTECTED},
     MarkKind.QUARANTINED: {MarkKind.VERIFIED, MarkKind.RESTORED},
+    MarkKind.BUNDLE_DAMAGED: {MarkKind.BUNDLE_SOUND},
 }
 
 
@@ -62,7 +63,7 @@ class MarkCheck:
 
 
 def list_releasing_runs(names: Iterable[MarkName]) -> Iterator[list[MarkName]]:
-    """List the marks that release leftovers, or end a protection or a quarantine. One signed mark of a run does."""
+    """List the marks that release leftovers, or end a protection or known damage. One signed mark of a run does."""
     by_snapshot: dict[str, list[MarkName]] = {}
     for name in names:
         by_snapshot.setdefault(name.directory, []).append(name)

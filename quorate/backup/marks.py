@@ -26,12 +26,15 @@ class MarkKind(StrEnum):
     """The kind of a mark.
 
     `verified`: fetched, opened and compared again; `restored`: an etcd started from it has the right content;
-    `quarantined`: it was not as it should be; `pruned`: its removal has begun.
+    `quarantined`: it was not as it should be; `pruned`: its removal has begun. `bundle-damaged` and `bundle-sound`
+    say nothing about the snapshot, and releases up to 0.5.0 ignore them.
     """
 
     VERIFIED = "verified"
     RESTORED = "restored"
     QUARANTINED = "quarantined"
+    BUNDLE_DAMAGED = "bundle-damaged"
+    BUNDLE_SOUND = "bundle-sound"
     PROTECTED = "protected"
     UNPROTECTED = "unprotected"
     PRUNED = "pruned"
@@ -41,6 +44,8 @@ OVERRULED_KINDS = {
     MarkKind.PROTECTED: {MarkKind.UNPROTECTED},
     MarkKind.UNPROTECTED: {MarkKind.PROTECTED},
     MarkKind.QUARANTINED: {MarkKind.VERIFIED, MarkKind.RESTORED},
+    MarkKind.BUNDLE_DAMAGED: {MarkKind.BUNDLE_SOUND},
+    MarkKind.BUNDLE_SOUND: {MarkKind.BUNDLE_DAMAGED},
     MarkKind.VERIFIED: {MarkKind.QUARANTINED},
     MarkKind.RESTORED: {MarkKind.QUARANTINED},
 }
@@ -93,6 +98,7 @@ class MarkState:
     protected: bool = False
     pruned: bool = False
     archived: bool = False
+    bundle_damaged: bool = False  # by a mark, or because the listing lacks the bundle or shows another size
 
     def after(self, kind: MarkKind, at: datetime) -> "MarkState":
         match kind:
@@ -102,6 +108,8 @@ class MarkState:
                 return replace(self, verified=at, restored=at, quarantined=None)
             case MarkKind.QUARANTINED:
                 return replace(self, quarantined=at)
+            case MarkKind.BUNDLE_DAMAGED | MarkKind.BUNDLE_SOUND:
+                return replace(self, bundle_damaged=kind is MarkKind.BUNDLE_DAMAGED)
             case MarkKind.PROTECTED | MarkKind.UNPROTECTED:
                 return replace(self, protected=kind is MarkKind.PROTECTED)
             case MarkKind.PRUNED:
@@ -111,6 +119,7 @@ class MarkState:
     def words(self) -> tuple[str, ...]:
         """States that differ from a normal backup."""
         states = {"quarantined": self.quarantined, "protected": self.protected, "archived": self.archived}
+        states["bundle damaged"] = self.bundle_damaged
         return tuple(word for word, state in states.items() if state)
 
 

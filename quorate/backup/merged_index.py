@@ -57,4 +57,5 @@ def merge_marks(states: Sequence[MarkState]) -> MarkState:
         protected=any(each.protected for each in states),
         pruned=all(each.pruned for each in states),
         archived=all(each.archived for each in states),
+        bundle_damaged=any(each.bundle_damaged for each in states),
     )

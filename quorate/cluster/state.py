@@ -49,6 +49,7 @@ class BackupListing:
     listed_at: float = field(default=0.0, compare=False)  # 0 if unknown
     unread_stores: dict[str, str] = field(default_factory=dict)  # by name, why it gave no answer
     gaps: tuple[StoreGap, ...] = ()  # as this machine has recorded them
+    damaged_bundles: frozenset[str] = frozenset()  # the ids of their backups
 
     @property
     def counting(self) -> tuple[Manifest, ...]:

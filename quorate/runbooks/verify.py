@@ -68,7 +68,7 @@ class LogProofs:
 
 @dataclass(frozen=True, slots=True)
 class VerifyResult:
-    """The JSON result. `outcome` is `sound`, `unsound` after damage, or `degraded` if a check was impossible."""
+    """The JSON result. `outcome` is `sound`, `unsound` after damage, or `degraded` after any other finding."""
 
     operation: str
     outcome: str
@@ -103,12 +103,15 @@ def find_due_verifications(
 ) -> DueVerifications:
     """Choose what to verify. Untrusted snapshots are not fetched: they do not count, sound or not.
 
-    Archived ones cannot be fetched.
+    Archived ones cannot be fetched. A backup with known damage is always due.
     """
-    limit = now - timedelta(seconds=within_s)
-    readable = (each for each in index.manifests if not index.standing(each).archived)
-    ages = [(get_verification_time(index, each), each.id) for each in readable if each.id not in doubted]
-    old = [id_ for at, id_ in sorted(ages) if at <= limit]
+    readable = (each for each in index.manifests if not index.standing(each).archived and each.id not in doubted)
+    due = (
+        each
+        for each in readable
+        if index.standing(each).bundle_damaged or is_snapshot_due(index, each, within_s, now)
+    )
+    old = [id_ for _, id_ in sorted((get_verification_time(index, each), each.id) for each in due)]
     why = tuple(f"{id_} was not verified: {reason}" for id_, reason in sorted(doubted.items(), reverse=True))
     marks = [
         f"the mark {key} is not trusted: {reason}" for key, reason in sorted(index.unsigned.items(), reverse=True)
@@ -143,6 +146,12 @@ def select_due_pairs(
     return due[:VERIFICATIONS_MAX]
 
 
+def is_snapshot_due(index: BackupIndex, manifest: Manifest, within_s: float, now: datetime) -> bool:
+    """Tell whether a snapshot has to be fetched. With 0, one is due even if a wrong clock has dated its mark."""
+    is_old = get_verification_time(index, manifest) <= now - timedelta(seconds=within_s)
+    return is_old or not within_s or index.standing(manifest).quarantined is not None
+
+
 def get_verification_time(index: BackupIndex, manifest: Manifest) -> datetime:
     """Return when a snapshot was last verified. Every one is read back before it is published.
 
@@ -158,12 +167,13 @@ def get_newest_counting_id(index: BackupIndex, doubted: Collection[str]) -> str:
     return found.id if found else ""
 
 
-def list_verify_notes(task: VerifyStepInput) -> Iterator[str]:
+def list_verify_notes(task: VerifyStepInput, newest: str) -> Iterator[str]:
     yield from task.due.doubted
     if task.due.later:
         yield f"{task.due.later} more are due and left for the next run"
-    if not task.due.snapshots:
-        yield f"nothing was due: every backup was verified in the last {task.request.verify_within_s / 86400:g} days"
+    if newest and not task.due.snapshots:
+        days = task.request.verify_within_s / 86400
+        yield f"nothing was due: every trusted backup that is not archived was verified in the last {days:g} days"
 
 
 def build_verify_result(
@@ -182,6 +192,7 @@ def build_verify_result(
         *(f"{id_} is quarantined: {why}{instead}" for id_, why in quarantined.items()),
         *(f"{id_} was not verified: {why}" for id_, why in unread.items()),
         *(f"{id_} is sound, but its bundle is not: {why}" for id_, why in bundles.items()),
+        *(() if good or quarantined else (f"the store has no backup of {task.request.cluster} that counts",)),
     )
     return VerifyResult(
         operation=task.request.operation,
@@ -191,7 +202,7 @@ def build_verify_result(
         newest=good,
         verified_bytes=sum(each.size_bytes for each in sound),
         findings=found,
-        notes=tuple(list_verify_notes(task)),
+        notes=tuple(list_verify_notes(task, good)),
     )
 
 

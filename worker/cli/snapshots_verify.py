@@ -53,7 +53,7 @@ def verify(
     and records the result. The exit code is 7 if the backup is damaged.
 
     If you name a cluster, the daemon verifies every backup that was not verified within `backup.verify_within`. The
-    exit code is then 3 if one is damaged.
+    exit code is then 3 if one is damaged, or if no backup counts.
 
     With --restore, the daemon starts an etcd from the backup in the sandbox. For a cluster, it takes the newest
     backup that counts.

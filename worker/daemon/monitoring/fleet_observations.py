@@ -120,6 +120,7 @@ def reduce_listing(listing: BackupListing, listed_at: float) -> BackupListing:
         manifests=tuple(each for each in listing.manifests if each.id in ids),
         untrusted={key: listing.untrusted[key] for key in ids & listing.untrusted.keys()},
         quarantined={key: listing.quarantined[key] for key in ids & listing.quarantined.keys()},
+        damaged_bundles=listing.damaged_bundles & ids,
         proved_at=listing.proved_at,
         compared_at=listed_at,
         unread_stores=listing.unread_stores,

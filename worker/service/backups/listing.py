@@ -87,6 +87,7 @@ class BackupList:
     @property
     def has_findings(self) -> bool:
         is_incomplete = any(each.gaps or each.unread_stores for each in self.clusters.values())
+        is_incomplete |= any(each.index.damaged_bundles for each in self.clusters.values())
         return is_incomplete or bool(self.damaged_objects or self.archived_objects or self.discount_reasons)
 
 

@@ -10,7 +10,7 @@ from quorate.backup.catalogue import Manifest
 from quorate.backup.manifest_signature import find_signature_problem
 from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
-from quorate.errors import Corrupt, Failed, Refusal
+from quorate.errors import Corrupt, Refusal
 from quorate.remote.command import Ticket
 from worker.runtime.wiring import Wiring
 from worker.service.backups.lookup import list_holding_stores
@@ -22,22 +22,21 @@ from worker.service.records.record_lookup import record_outcome
 def verify_snapshot(
     wiring: Wiring, snapshot: str, actor: str, *, store: str, fields: dict[str, Any], warn: Callable[[str], None]
 ) -> Manifest:
-    """Verify a snapshot and its bundle. Corrupt if the snapshot is damaged; `latest` then skips it."""
+    """Verify a snapshot and its bundle. Corrupt if one is damaged; `latest` skips only a damaged snapshot."""
     manifest, _ = find_trusted_snapshot(wiring, snapshot, None, store, fields=fields, warn=warn)
     cluster, ticket = manifest.cluster, Ticket(make_operation_id("verify"), 1, 1, "verify", actor)
     identities = wiring.settings.get_cluster(cluster).backup.identities
     fields.update(operation=ticket.operation, cluster=cluster)
-    try:
-        with record_outcome(wiring, ticket.operation, "sound", fields):
-            names, _ = list_holding_stores(wiring, manifest, store)
-            audited_store = wiring.open_audited_store(cluster, names[0], ticket)
-            wiring.verify_activities.proved(audited_store, manifest, identities, ticket)
-            if problem := wiring.verify_activities.bundle(audited_store, manifest, identities):
-                message = f"{manifest.id} is sound, but its bundle is not: {problem}"
-                raise Failed(message, next=advise("backup", cluster))
-    except Corrupt as error:
-        message = f"{manifest.id} is quarantined, and `latest` skips it: {error}"
-        raise Corrupt(message, next=advise("snapshots ls", cluster)) from error
+    with record_outcome(wiring, ticket.operation, "sound", fields):
+        names, _ = list_holding_stores(wiring, manifest, store)
+        audited_store = wiring.open_audited_store(cluster, names[0], ticket)
+        try:
+            defect = wiring.verify_activities.verify_backup(audited_store, manifest, identities, ticket)
+        except Corrupt as error:
+            message = f"{manifest.id} is quarantined, and `latest` skips it: {error}"
+            raise Corrupt(message, next=advise("snapshots ls", cluster)) from error
+        if defect:
+            raise Corrupt(f"{manifest.id} is sound, but its bundle is not: {defect}", next=advise("backup", cluster))
     fields.update(list_sound_fields(manifest))
     return manifest
 

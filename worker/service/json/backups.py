@@ -66,6 +66,7 @@ def marks_json(marks: "MarkState") -> dict[str, Any]:
         "verified_at": marks.verified.isoformat() if marks.verified else None,
         "restored_at": marks.restored.isoformat() if marks.restored else None,
         "quarantined_at": marks.quarantined.isoformat() if marks.quarantined else None,
+        "bundle_damaged": marks.bundle_damaged,
         "protected": marks.protected,
     }
 

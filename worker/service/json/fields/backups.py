@@ -60,6 +60,7 @@ SNAPSHOTS_LS = JsonObject(
                 Field("verified_at", "string?", "The last time at which it was fetched and verified again."),
                 Field("restored_at", "string?", "The last time at which a restore proved it."),
                 Field("quarantined_at", "string?", "The time at which it was found to be damaged."),
+                Field("bundle_damaged", "boolean", "True if its bundle is missing, or was found to be damaged."),
                 Field("protected", "boolean", "True if the retention may not remove it."),
                 Field(
                     "doubted",
