@@ -117,3 +117,8 @@ class LeftoverRemoval:
 def list_live_paths(data_dir: str) -> tuple[str, ...]:
     """Paths that an operation renames: the data directory, or `member` in it if it is a mount point."""
     return data_dir, f"{data_dir}/member"
+
+
+def list_real_live_paths(node: NodeState, directories: Iterable[str]) -> tuple[str, ...]:
+    """List those of the data and of a separate log, wherever links lead."""
+    return tuple(live for each in directories for live in list_live_paths(node.get_directory_state(each).real))

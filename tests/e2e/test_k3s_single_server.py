@@ -12,7 +12,7 @@ from tests.support.e2e.labs import run_lab
 from tests.support.e2e.new_machine import set_up_machine
 from tests.support.e2e.quorate_cli import run_on_node
 from tests.support.etcd_mirror import serve_etcd_release
-from worker.daemon.monitoring import credential_renewal
+from worker.daemon.monitoring import credential_watch
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
 
@@ -70,8 +70,8 @@ def test_own_certificates_follow_those_of_the_server(machine, monkeypatch):
     wiring = Wiring(load_settings(machine.cli.config), chain="cli")
     before = wiring.credential_expiry.read_expiries(wiring.settings.get_cluster("prod"))
     run_on_node(machine.lab, f"systemctl stop k3s && k3s certificate rotate && {RESTART}")
-    monkeypatch.setattr(credential_renewal, "RENEW_BEFORE_S", 400 * 86400)
-    credential_renewal.renew_own_credentials(wiring, "prod")
+    monkeypatch.setattr(credential_watch, "RENEW_BEFORE_S", 400 * 86400)
+    credential_watch.renew_own_credentials(wiring, "prod")
     wiring.hosts.close()
     after = wiring.credential_expiry.read_expiries(wiring.settings.get_cluster("prod"))
     assert {kind for kind in before if after[kind] > before[kind]} == {"etcd-client", "kubeconfig"}

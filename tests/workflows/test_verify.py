@@ -3,6 +3,7 @@
 import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -22,7 +23,7 @@ from quorate.errors import BadInput
 from quorate.inventory.backup_policy import Retention
 from quorate.runbooks.backup_shrink_check import find_backup_baseline
 from quorate.runbooks.prune import PruneRequest, PruneResult
-from quorate.runbooks.verify import VerifyRequest, VerifyResult, find_due_verifications
+from quorate.runbooks.verify import RUNBOOK, VerifyRequest, VerifyResult, find_due_verifications
 from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import STORE_SETTINGS
 from tests.support.endings import deny_snapshots
@@ -89,6 +90,28 @@ def test_quarantined_backup_is_released_after_successful_verify(backups: TwoBack
     backups.clock.now += 60
     assert backups.run().verified == (backups.second,)
     assert backups.index.quarantined == {}
+
+
+def test_verification_without_a_backup_that_counts_is_no_success(backups: TwoBackups) -> None:
+    backups.store.objects.clear()
+    result = backups.run()
+    assert (RUNBOOK.get_ending(result.outcome).exit_code, result.notes) == (3, ())
+    assert result.findings == ("the store has no backup of prod that counts",)
+
+
+def test_young_backup_in_quarantine_stays_due(backups: TwoBackups) -> None:
+    backups.break_(backups.second)
+    backups.run()
+    backups.request = replace(backups.request, verify_within_s=365 * 86400.0)
+    assert backups.run().quarantined == (backups.second,)
+
+
+def test_matching_hashes_do_not_end_the_quarantine_of_a_proof(backups: TwoBackups) -> None:
+    directory = backups.index.manifests[-1].directory
+    mark = Mark(directory, MarkKind.QUARANTINED, BACKUP_TIME, "ada", "prove-1", "a key differs")
+    write_mark(backups.store, mark, SIGNING_KEY)
+    result = backups.run()
+    assert (result.outcome, result.newest, "a key differs" in result.findings[0]) == ("unsound", backups.first, True)
 
 
 def test_unreadable_backup_is_reported_but_not_quarantined(backups: TwoBackups) -> None:

@@ -11,7 +11,8 @@ from worker.service.json.open_operation import acceptance_json
 def accept(ctx: typer.Context, operation: OperationId, output: OutputOption = OutputForm.TABLE) -> int:
     """Accept what an operation has made worse.
 
-    Quorate then stops reporting it as a finding. The record of the operation stays as it is.
+    Quorate then stops reporting it as a finding. The record of the operation stays as it is. This also ends the
+    finding about data on a node that the operation has removed.
 
     To let a plan run that waits for a second person, use `quorate approve`. To take over an operation whose daemon is
     lost, use `quorate adopt`.

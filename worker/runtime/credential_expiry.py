@@ -1,13 +1,15 @@
-"""Read when Quorate's own credentials expire: certificates for etcd, for Kubernetes and for SSH."""
+"""Read when Quorate's own credentials expire: certificates for etcd, for Kubernetes and for SSH, and a SAS."""
 
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import UTC, datetime
+from urllib.parse import parse_qs
 
 from cryptography.hazmat.primitives.serialization import SSHCertificate, load_ssh_public_identity
 
 from activities.adapters.local.kubeconfig_files import read_kubeconfig
 from quorate.errors import QuorateError
-from quorate.inventory.models import Cluster
+from quorate.inventory.models import Cluster, Inventory
 from quorate.kubernetes.kubeconfig import read_token_expiry
 from quorate.node.facts.certificates import Certificate, list_in_use
 from quorate.node.tls.authority_files import PEM_BLOCK
@@ -36,16 +38,22 @@ class CredentialExpiry:
         expiries["ssh"] = min((expiry for expiry in ssh_expiries if expiry is not None), default=None)
         return {kind: expiry for kind, expiry in expiries.items() if expiry is not None}
 
+    def read_with_stores(self, inventory: Inventory, cluster: Cluster) -> dict[str, float]:
+        """Return the same, and as `sas` the first end of a SAS for the cluster's stores."""
+        tokens = (self._read_secret(inventory.stores[each].dated_token or "") for each in cluster.backup.stores)
+        ends = [end.timestamp() for each in tokens if (end := read_sas_end(each.decode(errors="replace")))]
+        return self.read_expiries(cluster) | ({"sas": min(ends)} if ends else {})
+
     def _read_kubeconfig_expiry(self, reference: str) -> float | None:
         try:
             kubeconfig = read_kubeconfig(self.secrets, reference)
         except QuorateError:
             return None
-        return (
-            self._read_pem_expiry(kubeconfig.certificate.data)
-            if kubeconfig.certificate
-            else read_token_expiry(kubeconfig.token.data)
-        )
+        if not kubeconfig.certificate:
+            return read_token_expiry(kubeconfig.token.data)
+        parts = {"client": kubeconfig.certificate, "authority": kubeconfig.authority}
+        files = {name: self._parse_certificates(each.data) for name, each in parts.items()}
+        return min((each.not_after for _, each in list_in_use(files)), default=None)
 
     def _read_secret(self, reference: str) -> bytes:
         try:
@@ -54,12 +62,10 @@ class CredentialExpiry:
             return b""
 
     def _list_certificates(self, reference: str) -> tuple[Certificate, ...]:
-        pems = PEM_BLOCK.findall(self._read_secret(reference).decode(errors="replace"))
-        return tuple(filter(None, map(self.certificates.read, pems)))
+        return self._parse_certificates(self._read_secret(reference))
 
-    def _read_pem_expiry(self, data: bytes) -> float | None:
-        certificate = self.certificates.read(data.decode(errors="replace"))
-        return certificate.not_after if certificate else None
+    def _parse_certificates(self, data: bytes) -> tuple[Certificate, ...]:
+        return tuple(filter(None, map(self.certificates.read, PEM_BLOCK.findall(data.decode(errors="replace")))))
 
 
 def read_ssh_expiry(data: bytes) -> float | None:
@@ -71,3 +77,12 @@ def read_ssh_expiry(data: bytes) -> float | None:
         if isinstance(identity, SSHCertificate) and identity.valid_before < FOR_EVER
         else None
     )
+
+
+def read_sas_end(sas: str) -> datetime | None:
+    """Return the end of a SAS; None if it names none, as with a stored access policy."""
+    try:
+        end = datetime.fromisoformat(parse_qs(sas.strip().removeprefix("?"))["se"][0])
+    except (KeyError, ValueError):
+        return None
+    return end if end.tzinfo else end.replace(tzinfo=UTC)

@@ -95,9 +95,9 @@ def write_like(path: Path, target: Path, data: bytes) -> None:
 
 
 def remove_older(path: Path) -> None:
-    """Remove what earlier rotations have kept: one generation is enough for an undo."""
+    """Remove what earlier rotations and renewals have kept: one generation is enough for an undo."""
     for each in path.parent.iterdir():
-        if each.name.startswith(f"{path.name}.before-rotate-certificates-"):
+        if each.name.startswith((f"{path.name}.before-rotate-certificates-", f"{path.name}.before-renew-")):
             each.unlink()
 
 

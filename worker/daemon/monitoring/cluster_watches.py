@@ -15,7 +15,7 @@ from activities.adapters.etcd.status_probe import TlsContexts
 from quorate.errors import Failed
 from quorate.etcd.revision_clock import RevisionSample
 from worker.daemon.monitoring.cluster_monitor import ClusterMonitor, build_cluster_monitor
-from worker.daemon.monitoring.credential_renewal import renew_own_credentials
+from worker.daemon.monitoring.credential_watch import CredentialWatch
 from worker.daemon.monitoring.daily_log_proof import DailyLogProof
 from worker.daemon.monitoring.fleet_watch import FleetWatch
 from worker.daemon.monitoring.left_out_watch import LeftOutWatch
@@ -43,6 +43,7 @@ class WatchedCluster:
     remedies: RemedyWatch | None
     catalogue_checks: tuple[PeriodicCheck, ...]
     checks: tuple[PeriodicCheck, ...]  # all of them
+    credentials: CredentialWatch
 
 
 class ClusterWatches:
@@ -100,8 +101,18 @@ class ClusterWatches:
         removal = RecordRemoval(monitor, self.records.history) if inventory.records else None
         left_out = LeftOutWatch(self.wiring, monitor.board, name, cluster)
         catalogue_checks = tuple(self._list_catalogue_checks(monitor))
-        checks = (*catalogue_checks, *self._list_other_checks(monitor, remedies, removal))
-        watched = WatchedCluster(relevant_settings, monitor, left_out, remedies, catalogue_checks, checks)
+        credentials = CredentialWatch(self.wiring, name)
+        renewal = PeriodicCheck(
+            f"renewal of the credentials of {name}",
+            credentials.renew_or_notify,
+            self.pacing.credentials_s,
+            "renewals",
+            spread=True,
+        )
+        checks = (*catalogue_checks, *self._list_other_checks(monitor, remedies, removal), renewal)
+        watched = WatchedCluster(
+            relevant_settings, monitor, left_out, remedies, catalogue_checks, checks, credentials
+        )
         if self.pacing.start_spread:
             spread_first_runs(watched, removal, self.pacing)
         return watched
@@ -139,9 +150,6 @@ class ClusterWatches:
             f"credentials of {name}",
             spread=True,
         )
-        if monitor.cluster.has_server_token:
-            renew = partial(renew_own_credentials, monitor.wiring, name)
-            yield PeriodicCheck(f"renewal of the credentials of {name}", renew, pacing.credentials_s, "renewals")
         if monitor.cluster.backup.continuous:
             yield PeriodicCheck(f"closed ports of {name}", monitor.check_closed_ports, pacing.poll_s, "closed ports")
             proof = DailyLogProof(

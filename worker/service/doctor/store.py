@@ -4,8 +4,7 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta
-from urllib.parse import parse_qs
+from datetime import datetime, timedelta
 
 from activities.adapters.stores.variables import describe_store_variables
 from activities.backup.store_rehearsal import open_rehearsal
@@ -15,6 +14,7 @@ from quorate.inventory.backup_policy import Backup
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, ObjectStores
+from worker.runtime.credential_expiry import read_sas_end
 from worker.runtime.rehearsal_wiring import build_rehearsal_services
 from worker.service.doctor.check import (
     DoctorCheck,
@@ -112,15 +112,6 @@ def check_store(stores: ObjectStores, settings: Store, cluster: str, policy: Bac
     elif lock:
         evidence = f"the lock works: a sample could not be removed from {settings.url} ({lock} mode)"
         yield DoctorCheck("lock", cluster, ok=True, evidence=evidence)
-
-
-def read_sas_end(sas: str) -> datetime | None:
-    """Return the end of a SAS; None if it names none, as with a stored access policy."""
-    try:
-        end = datetime.fromisoformat(parse_qs(sas.strip().removeprefix("?"))["se"][0])
-    except (KeyError, ValueError):
-        return None
-    return end if end.tzinfo else end.replace(tzinfo=UTC)
 
 
 def check_sas_end(sas: str, now: datetime) -> str:

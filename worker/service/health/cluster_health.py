@@ -26,6 +26,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.daemon_absence import add_missing_daemon, advise_adoption
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.membership import select_members
+from quorate.diagnosis.own_credentials import diagnose_own_credentials
 from quorate.diagnosis.quorum import get_quorum_state, mark_claim_running
 from quorate.diagnosis.remedy_wait import add_remedy_wait
 from quorate.diagnosis.rules import collect_advice, collect_findings
@@ -40,6 +41,7 @@ from quorate.etcd.revision_clock import NO_QUORUM, RevisionSample
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState
 from quorate.ports import ApiHealthReader
+from worker.runtime.former_nodes import find_former_node_findings
 from worker.runtime.open_regressions import find_regression_findings
 from worker.runtime.wiring import Wiring
 from worker.service.health.cluster_summary import (
@@ -324,12 +326,15 @@ def build_cluster_health(
     diagnosis = (add_remedy_wait(each, waits) for each in collect_findings(context))
     follower, stored_log = read_log_state(wiring, context, is_detailed=is_detailed)
     stored = stored_log if isinstance(stored_log, StoredLog) else StoredLog()
+    expiries = wiring.credential_expiry.read_with_stores(wiring.settings.inventory, context.settings)
     findings = (
         *diagnosis,
         *find_log_findings(context, follower),
         *diagnose_quarantines(stored),
         *find_regression_findings(wiring, context),
+        *diagnose_own_credentials(expiries, context.now.timestamp()),
         *find_due_drills(drills),
+        *find_former_node_findings(wiring, context),
     )
     loss = estimate_current_loss(wiring, context, follower or stored)
     return ClusterHealth(context, findings, loss, drills=drills, follower=follower, stored_log=stored_log)

@@ -1,6 +1,7 @@
 """Steer an operation: resolve its hold, cancel it, or accept what it has made worse."""
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -92,12 +93,19 @@ async def control_operation(
 
 
 def accept_regressions(settings: "Settings", operation: str) -> list[str]:
-    """End the findings about what the operation has made worse, and return their messages."""
+    """End the findings about what the operation has made worse or left on former nodes, and describe them."""
+    from worker.state.recorded_nodes import RecordedNodes  # it loads the diagnosis
+
     records = RegressionRecords(settings.operations, settings.state)
-    if "/" in operation or not (open_records := records.list_open_of_operation(operation)):
+    nodes = RecordedNodes(settings.operations, settings.state)
+    open_records = () if "/" in operation else records.list_open_of_operation(operation)
+    former_nodes = () if "/" in operation else nodes.list_unlisted(operation, settings.inventory, time.time())
+    if not (open_records or former_nodes):
         raise BadInput(f"nothing is known to be worse since {operation}", next=advise("status"))
     try:
         records.close(open_records)
+        nodes.settle(former_nodes)
     except OSError as error:
         raise Failed(f"the acceptance cannot be noted in {settings.state}: {error}") from error
-    return [each.regression.message for each in open_records]
+    copies = (f"the former node {each.name} may still have a copy of the database" for each in former_nodes)
+    return [*(each.regression.message for each in open_records), *copies]

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from quorate.errors import BadInput
-from worker.service.doctor.store import read_sas_end
+from worker.runtime.credential_expiry import read_sas_end
 from worker.service.setup.dialog import advise_repeat
 from worker.service.setup.files import expand_path
 
