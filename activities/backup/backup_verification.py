@@ -21,6 +21,7 @@ from quorate.backup.marks import (
     Mark,
     MarkKind,
     MarkName,
+    MarkState,
     date_after_overruled,
     read_mark_states,
     write_mark,
@@ -60,34 +61,34 @@ class VerifyActivities:
         return self._verify(task, ticket, self.services.tick)
 
     def verify_backup(
-        self, store: ObjectStore, manifest: Manifest, identities: tuple[str, ...], ticket: Ticket
+        self, store: ObjectStore, manifest: Manifest, marks: MarkState, identities: tuple[str, ...], ticket: Ticket
     ) -> str:
         """Verify a backup, store marks with the result, and return what is wrong with its bundle.
 
         If the snapshot is damaged twice in a row, mark it as quarantined and raise Corrupt. The mark `verified` comes
         last, so that a backup stays due until all its parts were read.
         """
-        if reason := find_failed_proof(store, manifest):
+        if marks.quarantined and (reason := find_failed_proof(store, manifest, marks.quarantined)):
             retry = advise("snapshots verify", manifest.id, "--restore")
             raise Corrupt(f"its restore in the sandbox has failed ({reason}), and only `{retry}` can end that")
         try:
             verify_snapshot(store, self.services.cipher, manifest, identities)
         except Corrupt:
             self._again(store, manifest, identities, ticket)  # the network may have caused the first failure
-        defect = self._verify_bundle(store, manifest, identities, ticket)
+        defect = self._verify_bundle(store, manifest, marks, identities, ticket)
         self._mark(store, manifest, MarkKind.VERIFIED, ticket)
         return defect
 
     def _verify_bundle(
-        self, store: ObjectStore, manifest: Manifest, identities: tuple[str, ...], ticket: Ticket
+        self, store: ObjectStore, manifest: Manifest, marks: MarkState, identities: tuple[str, ...], ticket: Ticket
     ) -> str:
         """Mark a bundle whose state has changed. Damage leads to no quarantine, because the snapshot is sound."""
-        if manifest.bundle is None:
-            return ""
-        defect = bundle_defect(store, self.services.cipher, manifest, identities)
-        state = read_mark_states(list_mark_keys(store, manifest)).get(manifest.directory, UNMARKED)
-        if bool(defect) != state.bundle_damaged:
-            self._mark(store, manifest, MarkKind.BUNDLE_DAMAGED if defect else MarkKind.BUNDLE_SOUND, ticket, defect)
+        if defect := bundle_defect(store, self.services.cipher, manifest, identities):
+            keys = (each.key for each in store.ls(f"{manifest.directory}/marks/"))  # `marks` counts the listing too
+            if not read_mark_states(keys).get(manifest.directory, UNMARKED).bundle_damaged:
+                self._mark(store, manifest, MarkKind.BUNDLE_DAMAGED, ticket, defect)
+        elif marks.bundle_damaged:
+            self._mark(store, manifest, MarkKind.BUNDLE_SOUND, ticket)
         return defect
 
     def _again(self, store: ObjectStore, manifest: Manifest, identities: tuple[str, ...], ticket: Ticket) -> None:
@@ -118,7 +119,7 @@ class VerifyActivities:
             try:
                 is_due = is_snapshot_due(index, manifest, request.verify_within_s, self._read_clock())
                 check = self.verify_backup if is_due else self._verify_bundle
-                if defect := check(store, manifest, request.identities, ticket):
+                if defect := check(store, manifest, index.standing(manifest), request.identities, ticket):
                     bundles[id_] = defect
                 else:
                     sound.append(manifest)
@@ -151,15 +152,8 @@ class VerifyActivities:
         return datetime.fromtimestamp(self.services.clock.time(), UTC)
 
 
-def list_mark_keys(store: ObjectStore, manifest: Manifest) -> list[str]:
-    return [each.key for each in store.ls(f"{manifest.directory}/marks/")]
-
-
-def find_failed_proof(store: ObjectStore, manifest: Manifest) -> str:
-    """Return why a proof has quarantined the backup; "" if none has. Matching hashes do not refute that."""
-    keys = list_mark_keys(store, manifest)
-    if not (at := read_mark_states(keys).get(manifest.directory, UNMARKED).quarantined):
-        return ""
+def find_failed_proof(store: ObjectStore, manifest: Manifest, at: datetime) -> str:
+    """Return the reason of that quarantine if a proof has caused it, which matching hashes do not refute."""
     try:
         text = read_small_object(store, MarkName(manifest.directory, MarkKind.QUARANTINED, at).key)
         content = json.loads(text.partition(b"\n")[0])

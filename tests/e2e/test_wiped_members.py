@@ -116,7 +116,7 @@ def test_expired_client_certificate_is_not_reported_as_lost_quorum(bare: Quorate
         cert.write_bytes(old.cert)
         key.write_bytes(old.key)
         unseen = told(bare)
-        assert list(unseen) == ["unreadable"]
+        assert list(unseen) == ["unreadable", "credential-expiring"]
         assert f"it refuses the client certificate {cert}, which expired on" in unseen["unreadable"]["message"]
         refused = bare.restore(exit_code=4)
         assert "unreadable" in refused["error"]["message"]

@@ -13,7 +13,7 @@ from quorate.continuous.moment_choice import MomentChoice
 from quorate.errors import Corrupt, Refusal
 from quorate.remote.command import Ticket
 from worker.runtime.wiring import Wiring
-from worker.service.backups.lookup import list_holding_stores
+from worker.service.backups.lookup import list_holding_stores, read_marks
 from worker.service.backups.moment_lookup import find_snapshot_at, open_snapshot_at
 from worker.service.inputs import make_operation_id
 from worker.service.records.record_lookup import record_outcome
@@ -30,8 +30,9 @@ def verify_snapshot(
     with record_outcome(wiring, ticket.operation, "sound", fields):
         names, _ = list_holding_stores(wiring, manifest, store)
         audited_store = wiring.open_audited_store(cluster, names[0], ticket)
+        marks = read_marks(wiring, manifest, names[0])
         try:
-            defect = wiring.verify_activities.verify_backup(audited_store, manifest, identities, ticket)
+            defect = wiring.verify_activities.verify_backup(audited_store, manifest, marks, identities, ticket)
         except Corrupt as error:
             message = f"{manifest.id} is quarantined, and `latest` skips it: {error}"
             raise Corrupt(message, next=advise("snapshots ls", cluster)) from error
