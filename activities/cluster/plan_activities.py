@@ -25,7 +25,7 @@ from quorate.engine.operation import OperationRequest
 from quorate.engine.options import LayOptions, ReplacementOptions, RestoreOptions, TidyOptions
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import Runbook
-from quorate.errors import Refusal
+from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.defragmentation import list_nospace_members
 from quorate.inventory.models import Cluster
 from quorate.node.data.bootstrap_files import list_bootstrap_paths
@@ -33,7 +33,7 @@ from quorate.node.leftovers import (
     Leftover,
     build_kept_pair_listing,
     build_leftover_listing,
-    list_live_paths,
+    list_real_live_paths,
     parse_kept_pairs,
     parse_leftovers,
 )
@@ -125,11 +125,12 @@ class PlanActivities:
 
     def tidy(self, request: OperationRequest[TidyOptions]) -> TidySurvey:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
-        rows = tidy.decide_leftovers(
-            request, seen, self._kept(request.cluster, request.settings, seen), self.clock.time()
-        )
+        listed = self._kept(request.cluster, request.settings, seen)
+        kept = (each for found in listed.values() if isinstance(found, tuple) for each in found)
+        rows = tidy.decide_leftovers(request, seen, kept, self.clock.time())
         plan = tidy.plan_tidy(request, seen, rows) if any(not row.stays for row in rows) else None
-        return TidySurvey(rows, plan, {name: each.reason for name, each in seen.unreachable.items()})
+        unseen = {name: each.reason for name, each in (seen.nodes | listed).items() if isinstance(each, NoAnswer)}
+        return TidySurvey(rows, plan, unseen)
 
     def remove_leftovers(self, request: OperationRequest[TidyOptions]) -> Plan:
         """Plan the removal; Refusal if every copy stays."""
@@ -177,19 +178,19 @@ class PlanActivities:
         own, given = reader.read_own(request.settings), reader.read_given(request.settings)
         return rotate_certificates.plan_rotation(request, seen, found, own, given)
 
-    def _kept(self, name: str, cluster: Cluster, seen: ClusterState) -> tuple[Leftover, ...]:
+    def _kept(self, name: str, cluster: Cluster, seen: ClusterState) -> dict[str, tuple[Leftover, ...] | NoAnswer]:
         """Return the data, certificates and keys that are kept on every node that answers."""
-        lives = list_live_paths(cluster.etcd.data_dir)
+        lives = {
+            member: list_real_live_paths(node, cluster.etcd.directories) for member, node in seen.reachable.items()
+        }
         keys = list_bootstrap_paths(cluster.etcd.data_dir) if cluster.has_server_token else ()
         pairs = {member: (*list_replaced_files(cluster, node), *keys) for member, node in seen.reachable.items()}
         with ThreadPoolExecutor(PARALLEL) as pool:
             asked = {
-                node.name: pool.submit(try_asking, self._list_leftovers, node, lives, pairs[node.name])
+                node.name: pool.submit(try_asking, self._list_leftovers, node, lives[node.name], pairs[node.name])
                 for node in list_reachable_nodes(name, cluster, seen)
             }
-        return tuple(
-            each for future in asked.values() if isinstance(found := future.result(), tuple) for each in found
-        )
+        return {member: each.result() for member, each in asked.items()}
 
     def _list_leftovers(self, node: Node, lives: tuple[str, ...], pairs: tuple[str, ...]) -> tuple[Leftover, ...]:
         found = parse_leftovers(node.name, self._read(node, build_leftover_listing(lives)), lives)

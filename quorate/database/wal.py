@@ -18,6 +18,7 @@ FRAME_BYTES = 8
 RECORD_BYTES_MAX = 1 << 28
 LOG_FILE_BYTES_MAX = 1 << 30  # etcd begins a new file after 64 MB
 HEAD_BYTES = 512  # of a file, with the ids
+OWNER_BYTES = 64  # the frames of the checksum and of the ids have at most 56
 RECORD_START = re.compile(rb"\0\0\0[\0\x81-\x87]\x08[\x01-\x05]\x10")  # half of the length, and the type
 FIND_LAST_FILE = 'f=$(ls "$0" | grep "[.]wal$" | sort | tail -n 1); [ -n "$f" ] || exit 1; f="$0/$f"; '
 # A bisection finds the last block with data. Three blocks before it are printed too, and four for a log that grows.
@@ -75,6 +76,11 @@ def build_last_segment_command(directory: str) -> Command:
     """
     pack = 'if command -v zstd >/dev/null; then zstd -1 -q -c "$f"; else gzip -1 -c "$f"; fi'
     return Command(("sh", "-c", FIND_LAST_FILE + pack, directory), limit_bytes=LOG_FILE_BYTES_MAX)
+
+
+def build_log_owner_command(directory: str) -> Command:
+    """Print the ids at the beginning of the newest file, compressed, and no entry."""
+    return Command(("sh", "-c", f'{FIND_LAST_FILE}head -c {OWNER_BYTES} "$f" | gzip -1 -c', directory))
 
 
 def build_log_ends_command(directory: str) -> Command:

@@ -22,6 +22,7 @@ from quorate.diagnosis import (
 )
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
+from quorate.diagnosis.kept_data import diagnose_kept_data
 from quorate.diagnosis.kubernetes_api import diagnose_kubernetes_api
 from quorate.diagnosis.member_data import diagnose_data_mismatch, diagnose_deleted_data
 from quorate.diagnosis.merge import merge_findings
@@ -198,11 +199,18 @@ def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
         good = f"; the newest that counts is {newest.id}" if newest else "; none counts"
         message = f"{case.seen.manifests[-1].id} does not count: it is quarantined"
         yield Finding("backup-quarantined", "FAIL", message, why + good, take)
+    yield from diagnose_bundle(case, take)
     if case.seen.manifests and not (last := case.seen.manifests[-1]).counts:
         message = f"{last.id} does not count: it does not look like a backup of this cluster"
         accept = advise(f"backup {case.name} --accept 'why'")
         look = advise("snapshots ls", case.name, comment="if the cluster shrank on purpose", then=accept)
         yield Finding("backup-suspect", "FAIL", message, "; ".join(last.findings), look)
+
+
+def diagnose_bundle(case: DiagnosisContext, take: Advice) -> Iterator[Finding]:
+    if (newest := case.newest) and newest.id in case.seen.backups.damaged_bundles:
+        evidence = "its snapshot can be restored, but not onto new machines, and it cannot replace lost files"
+        yield Finding("bundle-damaged", "WARN", f"the bundle of {newest.id} is missing or damaged", evidence, take)
 
 
 def diagnose_restore_proofs(case: DiagnosisContext) -> Iterator[Finding]:
@@ -250,6 +258,7 @@ FINDING_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
     diagnose_restore_tools,
     diagnose_restore_proofs,
     *control_plane.CONTROL_PLANE_RULES,
+    diagnose_kept_data,
 )
 
 ADVICE_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (

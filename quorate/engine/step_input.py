@@ -138,7 +138,8 @@ class NodeStepInput:
 
     @property
     def leftover_removal(self) -> LeftoverRemoval:
-        return LeftoverRemoval(list_live_paths(self.share.data_dir), self.share.removes)
+        logs = (self.share.wal_dir,) if self.share.wal_dir else ()
+        return LeftoverRemoval((*list_live_paths(self.share.data_dir), *logs), self.share.removes)
 
     @property
     def renewals(self) -> NodeRenewals:

@@ -22,6 +22,7 @@ BLOCKED_OUTCOME, RESOLVED_OUTCOME = "blocked", "resolved"  # of an obstacle to b
 WORSE_OUTCOME = "worse"  # beside the outcome of an operation
 NOT_IN_FORCE_OUTCOME = "not-in-force"  # of an edit of the inventory
 LOG_OUTCOME = "incomplete-log"  # of a finding about the change log
+EXPIRING_OUTCOME = "expiring"  # of one of Quorate's own credentials
 SEVERITY_BY_OUTCOME: dict[str, Severity] = {
     "failed": "critical",
     "suspect": "critical",
@@ -37,6 +38,7 @@ SEVERITY_BY_OUTCOME: dict[str, Severity] = {
     NOT_IN_FORCE_OUTCOME: "warning",
     LOG_OUTCOME: "warning",
     "undone": "warning",
+    EXPIRING_OUTCOME: "warning",
     "degraded": "warning",
     "incomplete": "warning",
     "passed-with-findings": "warning",
@@ -49,6 +51,7 @@ TITLE_BY_OUTCOME = {
     MENDING_OUTCOME: "the daemon has started {kind} as a remedy",
     BLOCKED_OUTCOME: "the daemon cannot take a backup",
     LOG_OUTCOME: "the change log in the store is incomplete",
+    EXPIRING_OUTCOME: "a credential of Quorate ends soon, and the daemon cannot renew it",
     WORSE_OUTCOME: "something is worse after {kind}",
     NOT_IN_FORCE_OUTCOME: "the inventory in force differs from the file",
 }

@@ -10,6 +10,7 @@ from quorate.monitoring.incidents import format_incident
 from quorate.monitoring.metrics import MetricSample
 from quorate.monitoring.notifications import (
     BLOCKED_OUTCOME,
+    EXPIRING_OUTCOME,
     NOT_IN_FORCE_OUTCOME,
     WHY_MAX,
     Notification,
@@ -80,6 +81,7 @@ class Notifier:
         yield from self.temporal.waiting_notifications
         for cluster in self.clusters.by_name.values():
             yield from cluster.remedies.notices if cluster.remedies else ()
+            yield from cluster.credentials.notifications or ()
 
     def is_resolved(self, notification: Notification) -> bool:
         """Return whether the checks have shown that the notification's incident is over."""
@@ -88,8 +90,9 @@ class Notifier:
             return self.inventory_notice.differs_since is None
         if notification.incident in self.obstacles.incident_starts or self.readiness.find_own_obstacle():
             return False
-        if (watched_cluster := self.clusters.by_name.get(notification.cluster)) is None:
-            return True
+        watched_cluster = self.clusters.by_name.get(notification.cluster)
+        if watched_cluster is None or notification.outcome == EXPIRING_OUTCOME:
+            return watched_cluster is None or watched_cluster.credentials.notifications == ()
         if notification.outcome == BLOCKED_OUTCOME and notification.incident.endswith(f"/{OVERDUE_CAUSE}"):
             last_backup = self.obstacles.last_backups.get(notification.cluster)
             return last_backup is not None and last_backup.ended > notification.at

@@ -10,7 +10,7 @@ from quorate.backup import site_loss
 from quorate.backup.catalogue import Manifest, find_newest_backup
 from quorate.cluster.state import ClusterState
 from quorate.distributions.server_token import parse_token_password
-from quorate.errors import QuorateError
+from quorate.errors import Corrupt, QuorateError
 from quorate.inventory.models import Cluster
 from quorate.inventory.writer import format_scalar
 from quorate.kubernetes.kubeconfig import find_server_url
@@ -45,7 +45,8 @@ def check_site_loss(name: str, cluster: Cluster, survey: ClusterState) -> Doctor
         return warn_of_doubt("the store cannot be read")
     if (newest := find_newest_backup(survey.counting, ())) is None:
         return warn_of_loss("the store has no backup that counts", advise("backup", name))
-    if reason := site_loss.explain_missing_keys(cluster, newest):
+    damage = f"the bundle of {newest.id} is missing or damaged" if newest.id in survey.backups.damaged_bundles else ""
+    if reason := damage or site_loss.explain_missing_keys(cluster, newest):
         advice = advise("backup", name, comment="if the warning stays", then=advise("page", CHECK_ID))
         return warn_of_loss(reason, advice)
     if keyless := site_loss.list_keyless_authorities(cluster, newest):
@@ -112,6 +113,9 @@ def check_server_bundle(wiring: Wiring, name: str, cluster: Cluster, survey: Clu
     store, snapshot = wiring.settings.get_store(name), build_snapshot_ref(newest, cluster.backup.identities)
     try:
         contents = open_bundle(wiring.joined_stores.at(store), wiring.cipher, newest.bundle, snapshot)
+    except Corrupt as error:
+        yield build_warning(CHECK_ID, name, f"{unknown}: {error}", advise("snapshots verify", newest.id))
+        return
     except QuorateError as error:
         yield DoctorCheck(CHECK_ID, name, True, f"{unknown}: {error}", is_note=True)
         return
