@@ -58,4 +58,5 @@ def merge_marks(states: Sequence[MarkState]) -> MarkState:
         released=all(each.released for each in states),
         pruned=all(each.pruned for each in states),
         archived=all(each.archived for each in states),
+        bundle_damaged=any(each.bundle_damaged for each in states),
     )

@@ -52,6 +52,7 @@ class BackupListing:
     unread_stores: dict[str, str] = field(default_factory=dict)  # by name, why it gave no answer
     gaps: tuple[StoreGap, ...] = ()  # as this machine has recorded them
     trusted_keys: tuple[str, ...] = ()  # those of `trust`, or else the key of this machine
+    damaged_bundles: frozenset[str] = frozenset()  # the ids of their backups
 
     @property
     def counting(self) -> tuple[Manifest, ...]:

@@ -23,6 +23,7 @@ WORSE_OUTCOME = "worse"  # beside the outcome of an operation
 NOT_IN_FORCE_OUTCOME = "not-in-force"  # of an edit of the inventory
 LOG_OUTCOME = "incomplete-log"  # of a finding about the change log
 UNENCRYPTED_OUTCOME = "unencrypted"  # of an inventory that makes no choice about encryption
+EXPIRING_OUTCOME = "expiring"  # of one of Quorate's own credentials
 SEVERITY_BY_OUTCOME: dict[str, Severity] = {
     "failed": "critical",
     "suspect": "critical",
@@ -39,6 +40,7 @@ SEVERITY_BY_OUTCOME: dict[str, Severity] = {
     NOT_IN_FORCE_OUTCOME: "warning",
     LOG_OUTCOME: "warning",
     "undone": "warning",
+    EXPIRING_OUTCOME: "warning",
     "degraded": "warning",
     "incomplete": "warning",
     "passed-with-findings": "warning",
@@ -52,6 +54,7 @@ TITLE_BY_OUTCOME = {
     BLOCKED_OUTCOME: "the daemon cannot take a backup",
     UNENCRYPTED_OUTCOME: "backups are unencrypted without consent, or refused",
     LOG_OUTCOME: "the change log in the store is incomplete",
+    EXPIRING_OUTCOME: "a credential of Quorate ends soon, and the daemon cannot renew it",
     WORSE_OUTCOME: "something is worse after {kind}",
     NOT_IN_FORCE_OUTCOME: "the inventory in force differs from the file",
 }
