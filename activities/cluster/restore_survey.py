@@ -14,6 +14,7 @@ from activities.cluster.image_trial import add_image_problems
 from activities.cluster.leave_survey import add_leave_gate
 from activities.cluster.link_survey import LinkSurveyor
 from activities.cluster.outage_survey import build_file_reader, read_data_position
+from activities.cluster.outside_survey import OutsideSurveyor, add_outside_members
 from activities.cluster.queries import ask_all
 from activities.cluster.snapshot_files import SnapshotFiles, check_snapshot_file
 from activities.cluster.start_survey import survey_start
@@ -226,8 +227,11 @@ class RestoreSurveyor(ClusterSurveyor):
         seen = self.add_write_times(request.cluster, seen)
         context = build_restore_context(request, seen, file=file_source)
         self._require_temporary_etcd(context)
-        start = survey_start(self, context, self.fold_directory)
-        seen = replace(seen, restore=replace(seen.restore, bootstrap=start))
+        start, outside = run_both(
+            partial(survey_start, self, context, self.fold_directory),
+            OutsideSurveyor(self.hosts, self.etcds, context).survey,
+        )
+        seen = replace(seen, restore=replace(seen.restore, bootstrap=start, outside=outside))
         case = replace(case, seen=seen, now=datetime.now(UTC))
         if (source := context.source) and not source.operation and start and start.damage:
             damage = FailedRestore(request.operation, source.member, is_damage=True)
@@ -239,6 +243,7 @@ class RestoreSurveyor(ClusterSurveyor):
         plan = replace(
             plan, losses=(*plan.losses, *self._warn_of_leased_keys(context), *self._name_unread_stores(request, seen))
         )
+        plan = add_outside_members(plan, context, outside)
         plan, size_bytes = add_leave_gate(plan, self, context, self.fold_directory), context.origin.size_bytes
         stored_bytes = plan.snapshot.stored_bytes or estimate_stored_bytes(size_bytes, seen.counting)
         return self._add_estimate(plan, size_bytes, stored_bytes)

@@ -125,7 +125,7 @@ class SiteSurveyor:
             result = build_check_result(self.surveyor.explain_unusable_kubeconfig(kubeconfig))
             seen = replace(seen, restore=replace(seen.restore, kubeconfig=result))
         entries = (bundle.settings, *filter(None, (self.clusters.get(manifest.cluster),)))
-        ports = tuple(list_old_ports(entries, manifest, bundle, settings))
+        ports = tuple(list_old_ports(entries, (manifest, *seen.counting[-1:]), bundle, settings))
         answers = self._find_answers(ports, nodes, from_here=not is_relayed(entries[-1]))
         lost = tuple(reason for reference, reason in missing.items() if reference not in made)
         survey = SiteSurvey(settings, seen, manifest, bundle, move, new_nodes, ports, answers, tuple(made), lost)

@@ -307,11 +307,14 @@ CAUSE_RULES: tuple[Callable[[SuspectMember], Iterator[OutageCause]], ...] = (
 
 
 def find_outage_causes(settings: Cluster, seen: ClusterState, name: str = "CLUSTER") -> tuple[OutageCause, ...]:
-    """Find all causes, an alarm of the whole cluster first. `name` is the cluster's name in the remedies."""
+    """Find all causes, an alarm of the whole cluster first. `name` is the cluster's name in the remedies.
+
+    A node whose disk is not mounted has only that cause (`missing_mounts.py`): its owner and its space say nothing.
+    """
     suspects = [
         SuspectMember(settings, member, node, seen, name)
         for member in settings.members
-        if isinstance(node := seen.nodes.get(member.name), NodeState)
+        if isinstance(node := seen.nodes.get(member.name), NodeState) and not node.unmounted
     ]
     return (
         *find_nospace_alarm(settings, name, seen),

@@ -31,6 +31,7 @@ CONSEQUENCES = {
     "majority-unreachable": WITHOUT_WRITES,
     "frozen": (*WITHOUT_WRITES, "quorum-lost", "control-plane"),
     "impostor": ("backup-suspect", "backup-other-id", "backup-late", "schedule-run", "log-gap", *WITHOUT_API),
+    "not-mounted": ("quorum-lost", "impostor", "mixed-ids", "data-deleted", "frozen"),
     "nospace": ("quota", *WITHOUT_API),
     "no-daemon": ("backup-late", "log-stuck", "log-behind"),
     "webhook-blocks": ("leader-stale",),

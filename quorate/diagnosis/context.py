@@ -6,6 +6,7 @@ from datetime import datetime
 from quorate.advice import Advice, advise
 from quorate.backup.catalogue import Manifest, find_newest_backup
 from quorate.cluster.answers import NOT_ASKED, get_failure
+from quorate.cluster.missing_mounts import find_mount_causes
 from quorate.cluster.outage_causes import OutageCause, find_outage_causes
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.failed_restores import FailedRestore
@@ -98,10 +99,15 @@ class DiagnosisContext:
 
     @property
     def causes(self) -> tuple[OutageCause, ...]:
-        """All causes of the outage. Missing files hide other causes of their member, which may follow from them."""
-        lost = tuple(find_lost_file_causes(self.name, self.settings, self.seen))
+        """All causes of the outage. A missing mount or file hides the other causes of its member."""
+        files = find_lost_file_causes(self.name, self.settings, self.seen)
+        lost = (*self.mount_causes, *(each for each in files if not self.seen.reachable[each.member].unmounted))
         found = find_outage_causes(self.settings, self.seen, self.name)
         return (*lost, *(each for each in found if each.member not in {one.member for one in lost}))
+
+    @property
+    def mount_causes(self) -> tuple[OutageCause, ...]:
+        return tuple(find_mount_causes(self.name, self.settings, self.seen))
 
     @property
     def frozen(self) -> dict[str, tuple[str, ...]]:
@@ -132,6 +138,7 @@ class DiagnosisContext:
         state = get_process(unit.unit).describe_bar() if unit.assert_failed and unit.gone else unit.state
         data = "its data exists" if self.has_data(node) else f"no database in {self.settings.etcd.data_dir}"
         data = "its database is empty" if name in self.seen.outage.blank_members else data
+        data = f"its data cannot be seen: {node.unmounted[0].describe()}" if node.unmounted else data
         reason = find_exit_reason(node.signs.words) if unit.state in {"failed", "activating"} else ""
         verb = "has" if state == "failed" else "is"
         return f"{name}: {unit.unit} {verb} {state}, {data}" + (f"; last log line: {reason}" if reason else "")

@@ -24,6 +24,7 @@ from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row, get_member_list
 from quorate.node.controllers.controller_hold import HOLD_FILE_NAME
 from quorate.node.supervision.process_kind import FROZEN_STATE
+from quorate.remote.mounts import NOT_MOUNTED
 from quorate.runbooks.freeze import are_controllers_held, list_held_servers
 
 
@@ -50,7 +51,18 @@ def diagnose_outage_causes(case: DiagnosisContext) -> Iterator[Finding]:
         "it would also keep a restored cluster down, and removing it loses no data: remove it first, then look again"
     )
     for cause in case.causes:
-        yield Finding("cause-not-removed", "FAIL", str(cause), evidence, cause.advice)
+        if cause.id != NOT_MOUNTED:
+            yield Finding("cause-not-removed", "FAIL", str(cause), evidence, cause.advice)
+
+
+def diagnose_missing_mounts(case: DiagnosisContext) -> Iterator[Finding]:
+    """Report disks that are not mounted, those with a running etcd first: it has to stop before any disk returns."""
+    evidence = (
+        "the disk may still have all of etcd's data, and would cover what is written beneath its mount point: "
+        "do NOT restore or replace anything before it is mounted"
+    )
+    for cause in sorted(case.mount_causes, key=lambda each: each.member not in case.seen.answering):
+        yield Finding("not-mounted", "FAIL", str(cause), evidence, cause.advice)
 
 
 def diagnose_impostor(case: DiagnosisContext) -> Iterator[Finding]:

@@ -133,8 +133,9 @@ def select_steady_checks(request: DrillRequest) -> tuple[SteadyCheck, ...]:
 
 
 def find_claim_owner(situation: DrillSituation) -> str:
-    """Describe claimed nodes, and nodes without a login, where no fault could be lifted; "" if there are none."""
+    """Describe claimed nodes, and nodes without a login or without their disk; "" if there are none."""
     held = [f"{name} belongs to operation {operation}" for name, operation in situation.holders.items()]
+    held += filter(None, (situation.missing_mounts,))
     return "; ".join((*held, *(f"{name} refuses the login: {why}" for name, why in situation.silent.items())))
 
 

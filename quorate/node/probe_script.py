@@ -7,6 +7,7 @@ from quorate.node.facts import containers, diagnostics, effective_flags, file_li
 from quorate.node.facts.probe import CONTROL_PATH, STAT_MARK, UNIT_PROPERTIES, Probe
 from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.node.supervision.supervised_processes import get_process
+from quorate.remote.mounts import build_mount_script
 
 _STAT = r"stat --printf 'path\t%n\t%F\t%U:%G\t%a\t%d\t%s\t%u:%g\t%i\n'"
 
@@ -29,6 +30,8 @@ read -r x </proc/sys/kernel/random/boot_id; printf 'boot\t%s\n' "$x" """
 def _build_file_lines(probe: Probe) -> Iterator[str]:
     if paths := dict.fromkeys((*probe.paths, *probe.texts)):
         yield f"echo {STAT_MARK}; {_STAT} -- {CONTROL_PATH} {shlex.join(paths)} 2>/dev/null"
+    if probe.directories:
+        yield build_mount_script(probe.directories)
     yield from (_build_directory_line(path) for path in probe.directories)
     for path in map(shlex.quote, probe.texts):
         yield rf"[ -f {path} ] && {{ printf 'text\t%s\t' {path}; head -c 2048 {path} | tr '\n\t' '  '; echo; }}"

@@ -1,4 +1,4 @@
-"""The remote call that every act goes through: lock, claim, preconditions, then the command.
+"""The remote call that every act goes through: lock, claim, preconditions, mounts, then the command.
 
 An attempt that Temporal has given up may still run. Only on the node, under its lock, can it be kept from acting
 after its successor.
@@ -7,8 +7,9 @@ after its successor.
 import shlex
 
 from quorate.advice import advise
-from quorate.errors import Busy, QuorateError, Superseded, Unreachable
+from quorate.errors import Busy, QuorateError, Refusal, Superseded, Unreachable
 from quorate.remote.command import Command, Ticket
+from quorate.remote.mounts import NOT_MOUNTED_PAGE, build_mount_script, parse_missing_mounts
 from quorate.remote.node_output import contain_bad_output
 
 GUARD_PREFIX = "quorate-guard: "
@@ -39,14 +40,17 @@ while [ "$n" -gt 0 ]; do
   esac
   shift; n=$((n - 1))
 done
-exec "$@"
 """
+# A node may have rebooted without its disk since the plan. Even a look would then take the data for missing.
+_MOUNT_GUARD = '\nm=$( {script} ); [ -z "$m" ] || {{ printf "{prefix}%s\\n" "$m" | head -n 1; exit 79; }}\n'
 
 
 def build_guarded_command(directory: str, ticket: Ticket, how: str, command: Command) -> str:
     """Build the whole remote command line, with every word quoted."""
+    script = build_mount_script(ticket.directories)
+    mounts = _MOUNT_GUARD.format(script=script, prefix=GUARD_PREFIX) if ticket.directories else ""
     words = (
-        "sh", "-c", _GUARD, "quorate", directory,
+        "sh", "-c", f'{_GUARD}{mounts}exec "$@"\n', "quorate", directory,
         ticket.holder or ticket.operation, str(ticket.turn), str(ticket.attempt),
         f"{ticket.step} {ticket.verb}".strip(), how,
         str(len(command.given)), *command.given, *command.argv,
@@ -57,7 +61,11 @@ def build_guarded_command(directory: str, ticket: Ticket, how: str, command: Com
 @contain_bad_output
 def parse_guard_refusal(output: str, node: str) -> QuorateError | None:
     """Convert the guard's message into an error; None if only a precondition no longer held."""
-    what, _, rest = output.strip().splitlines()[-1].removeprefix(GUARD_PREFIX).partition(" ")
+    line = output.strip().splitlines()[-1].removeprefix(GUARD_PREFIX)
+    if mounts := parse_missing_mounts([line.split("\t")]):
+        message = f"{node}: {mounts[0].describe()}, so nothing is written or started there; mount the disk"
+        return Refusal(message, next=NOT_MOUNTED_PAGE)
+    what, _, rest = line.partition(" ")
     match what:
         case "claimed":
             return Busy(f"{node} belongs to operation {rest}", next=advise("operations show", rest))

@@ -15,6 +15,7 @@ from quorate.cluster.data_source import (
 )
 from quorate.cluster.deleted_data import is_quorum_ending
 from quorate.cluster.outage_causes import find_outage_causes
+from quorate.cluster.outside_members import OutsideSurvey, describe_running_members, describe_unchecked_members
 from quorate.cluster.power import find_power_doubts
 from quorate.cluster.state import ClusterState
 from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids, list_gates
@@ -40,6 +41,7 @@ from quorate.restore.distribution_gates import SERVER_GATES
 from quorate.restore.file_source import describe_foreign_members
 from quorate.restore.former_members import compare_members
 from quorate.restore.login_rehearsal import list_login_doubts
+from quorate.restore.mount_gate import build_mount_gate
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,6 +154,16 @@ def check_nodes_reachable(case: RestoreCase) -> str:
     if not silent or check_majority_reachable(case):
         return ""
     return "; ".join(each.reason for _name, each in sorted(silent.items()))
+
+
+def check_outside_members(case: RestoreCase) -> str:
+    """Refuse if a member runs that the inventory lacks, since no step would stop it."""
+    return describe_running_members(case.seen.restore.outside or OutsideSurvey(), case.settings.members)
+
+
+def check_unchecked_members(case: RestoreCase) -> str:
+    hidden = case.seen.unreachable.keys() - case.seen.absences.powered_off.keys()
+    return describe_unchecked_members(case.seen.restore.outside or OutsideSurvey(), case.settings.members, hidden)
 
 
 def check_causes_removed(case: RestoreCase) -> str:
@@ -482,6 +494,7 @@ CONTROL_PLANE_GATES: GateTable[RestoreCase] = (
 )
 RESTORE_GATES: GateTable[RestoreCase] = (
     GateRule("claimed", check_unclaimed, Override.ALLOWED),
+    build_mount_gate(lambda case: (case.seen, case.seen.reachable)),
     GateRule("quorum-healthy", check_quorum_lost, Override.ALLOWED),
     GateRule("impostor", check_impostor, Override.ALLOWED),
     GateRule("newcomer", check_newcomer, Override.ALLOWED),
@@ -489,6 +502,8 @@ RESTORE_GATES: GateTable[RestoreCase] = (
     GateRule("unreadable", ignore_origin(check_members_readable), Override.ALLOWED),
     GateRule("majority-unreachable", check_majority_reachable, Override.NEVER),
     GateRule("node-unreachable", check_nodes_reachable, Override.NEVER),
+    GateRule("member-outside", check_outside_members, Override.ALLOWED),
+    GateRule("member-unchecked", check_unchecked_members, Override.ALLOWED),
     GateRule("cause-not-removed", check_causes_removed, Override.ALLOWED),
     GateRule("config-differs", check_configuration, Override.ALLOWED),
     GateRule("certificate", ignore_origin(environment_gates.check_certificates), Override.ALLOWED),
@@ -525,7 +540,7 @@ RESTORE_GATE_IDS = list_gate_ids(RESTORE_GATES)
 NODE_GATE_IDS = frozenset(
     {
         *("node-unreachable", "certificate", "clock-skew", "learner", "second-etcd", "encryption-key-missing"),
-        *("pki-differs", *list_gate_ids(CONTROL_PLANE_GATES)),
+        *("pki-differs", "not-mounted", *list_gate_ids(CONTROL_PLANE_GATES)),
     }
 )
 

@@ -34,6 +34,7 @@ from quorate.node.join.member_join import JoiningEtcd, build_joining_etcd
 from quorate.node.programs.temporary_etcd import find_etcd_program
 from quorate.restore.environment_gates import QUOTA_PART_MAX, find_certificate_problems, get_quota_bytes
 from quorate.restore.gates import find_mount_problem, list_configuration_differences
+from quorate.restore.mount_gate import build_mount_gate
 
 HashesByMember = Mapping[str, HashKV | NoAnswer]
 ADDS_WITH_ONE_DOWN = ((3, 5, 30), (3, 6, 11))
@@ -374,6 +375,7 @@ def check_member_disk_space(context: ReplaceContext) -> str:
 
 
 REPLACE_GATES: GateTable[ReplaceContext] = (
+    build_mount_gate(lambda context: (context.seen, (context.name,))),
     GateRule("no-quorum", check_quorum, Override.NEVER),
     GateRule("mixed-ids", check_other_cluster_ids, Override.NEVER),
     GateRule("impostor", check_other_impostor, Override.NEVER),

@@ -10,6 +10,7 @@ from quorate.kubernetes.kubeadm_config import read_endpoint
 from quorate.node.facts.flag_values import is_same_value
 from quorate.node.speed_test import format_address
 from quorate.restore.environment_gates import check_unknown_clients
+from quorate.restore.mount_gate import build_mount_gate
 from quorate.rolling.api_servers import (
     LOOPBACK_HOSTS,
     check_api_servers_listed,
@@ -191,7 +192,8 @@ def check_disk_speed(figure: SpeedFigure) -> str:
 # A step judges this gate, because the measurement writes to the new node's disk. An override leaves that step out.
 DISK_RULE = GateRule("disk-slow", check_disk_speed, Override.ALLOWED)
 MEMBERSHIP_GATES: GateTable[MembershipContext] = (
-    *omit_gates(CHANGE_GATES, "learner", "member-down", "node-unreachable"),
+    *omit_gates(CHANGE_GATES, "learner", "member-down", "node-unreachable", "not-mounted"),
+    build_mount_gate(lambda case: (case.seen, case.seen.reachable)),
     GateRule("learner", check_learners, Override.NEVER),
     GateRule("member-down", check_voters_up, Override.NEVER),
     GateRule("node-unreachable", check_all_reachable, Override.NEVER),

@@ -19,6 +19,7 @@ from quorate.node.facts.probe import NodeState
 from quorate.node.programs.temporary_etcd import find_etcd_program
 from quorate.node.speed_test import SCRATCH_BYTES, find_quantile
 from quorate.restore.environment_gates import get_quota_bytes
+from quorate.restore.mount_gate import build_mount_gate
 from quorate.rolling.speed_limits import RaftTiming, SpeedFigure, format_ms, read_timing
 
 CONNECTIONS = 100
@@ -148,5 +149,6 @@ def check_room(plan: PreflightPlan) -> str:
 PREFLIGHT_GATES: GateTable[PreflightPlan] = (
     GateRule("production-load", check_production, Override.ALLOWED),
     GateRule("no-quorum", check_quorum, Override.NEVER),
+    build_mount_gate(lambda plan: (plan.seen, plan.measured)),
     GateRule("no-room", check_room, Override.NEVER),
 )

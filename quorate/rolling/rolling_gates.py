@@ -18,6 +18,7 @@ from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.restore.environment_gates import check_crictl, check_duplicate_manifests, check_kubelets
+from quorate.restore.mount_gate import build_mount_gate
 
 RECENT_BACKUP_S = 3600.0
 
@@ -156,6 +157,7 @@ def check_backup_possible(case: RollingContext) -> str:
 
 
 ROLLING_GATES: GateTable[RollingContext] = (
+    build_mount_gate(lambda case: (case.seen, (each.name for each in case.members))),
     GateRule("no-quorum", check_quorum, Override.NEVER),
     GateRule("mixed-ids", check_cluster_ids, Override.NEVER),
     GateRule("impostor", check_impostor, Override.NEVER),

@@ -107,6 +107,7 @@ class DrillSituation:
     holders: dict[str, str] = field(default_factory=dict)  # by node, the operation that claims it
     silent: dict[str, str] = field(default_factory=dict)  # nodes without a working login, and why
     exposed: ApiServerFiles | None = None  # read only if a stage stops the API servers
+    missing_mounts: str = ""  # the evidence of the gate `not-mounted`
 
     @property
     def leader(self) -> str:

@@ -25,6 +25,7 @@ from quorate.node.missing_files import get_lay_path, list_parent_directories
 from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.remote.command import Node, build_node
 from quorate.restore.former_members import list_url_hosts
+from quorate.restore.mount_gate import require_mounts
 from quorate.restore.node_plans import build_node_plan
 from quorate.runbooks.freeze import build_fence_plan, find_frozen_processes, require_unclaimed
 from quorate.runbooks.restore import build_snapshot_ref
@@ -202,6 +203,7 @@ def plan_lay(request: OperationRequest[LayOptions], seen: ClusterState, manifest
         why = node.reason if isinstance(node, NoAnswer) else "it was not asked"
         message = f"{member.name} cannot be inspected: {why}; nothing was changed"
         raise Refusal(message, next=advise("inspect", request.cluster))
+    require_mounts(seen, (member.name,))
     if address := find_foreign_address(manifest, member, node):
         message = f"the files of {member.name} in {manifest.id} are made for {address}, which this machine is not"
         raise Refusal(f"{message}; nothing was changed", next=advise_new_address(request.cluster, seen, member.name))

@@ -14,6 +14,7 @@ from quorate.engine.step_detail import StepDetail
 from quorate.node.facts.probe import UnitState
 from quorate.node.facts.processes import ETCD_PROGRAM
 from quorate.node.supervision.supervised_processes import get_process
+from quorate.restore.mount_gate import build_mount_gate
 from quorate.rolling.rolling_gates import ROLLING_GATES, RollingContext
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
@@ -58,7 +59,8 @@ def check_failed(case: StartContext) -> str:
 
 def check_data(case: StartContext) -> str:
     name = case.request.options.member
-    if name not in case.seen.reachable or case.get_node(name).has_database(case.settings.etcd.data_dir):
+    node = case.seen.reachable.get(name)
+    if node is None or node.unmounted or node.has_database(case.settings.etcd.data_dir):
         return ""
     return f"{name} has no data: `quorate replace-member {case.request.cluster} {name}`"
 
@@ -71,7 +73,8 @@ def check_causes(case: StartContext) -> str:
 
 
 START_GATES: GateTable[StartContext] = (
-    *omit_gates(ROLLING_GATES, "member-down", "members-differ", "no-backup"),
+    *omit_gates(ROLLING_GATES, "member-down", "members-differ", "no-backup", "not-mounted"),
+    build_mount_gate(lambda case: (case.seen, (*case.up, case.request.options.member))),
     GateRule("not-failed", check_failed, Override.NEVER),
     GateRule("no-data", check_data, Override.NEVER),
     GateRule("cause-not-removed", check_causes, Override.ALLOWED),

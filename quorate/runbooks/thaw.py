@@ -12,6 +12,7 @@ from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import Refusal
 from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.node.supervision.supervised_processes import SupervisedProcess
+from quorate.restore.mount_gate import require_mounts
 from quorate.runbooks.freeze import (
     NodeNotes,
     build_fence_node_plans,
@@ -62,6 +63,7 @@ def plan_thaw(request: OperationRequest, seen: ClusterState, notes: NodeNotes) -
     """Plan what is started on each node; Refusal if nothing is frozen. An unreachable node stays frozen."""
     require_unclaimed(request.cluster, seen)
     out = seen.left_out_by
+    require_mounts(seen, seen.reachable.keys() - out.keys())
     held = tuple(each for each in list_held_servers(request.settings, seen) if each not in out)
     if held and not set(find_frozen_processes(request.settings, seen)) - set(out):
         return plan_controller_release(request, seen, notes, held)

@@ -12,6 +12,7 @@ from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.inventory.models import Cluster
 from quorate.node.leftovers import Leftover
+from quorate.restore.mount_gate import require_mounts
 from quorate.runbooks.freeze import build_fence_node_plans, build_fence_plan, find_frozen_processes, require_unclaimed
 
 TIDY_STEPS = (
@@ -42,6 +43,7 @@ def decide_leftovers(
 ) -> tuple[LeftoverDecision, ...]:
     """Decide for each copy whether it stays; Busy if an operation has claimed a node, since a copy may be its own."""
     require_unclaimed(request.cluster, seen)
+    require_mounts(seen, seen.reachable)
     copies = sorted(found, key=lambda each: (each.node, -each.began, each.path))
     newest = {(each.node, each.kind): each.operation for each in reversed(copies)}
     limit_s = request.options.older_than_s or request.settings.keep

@@ -1,6 +1,6 @@
 """The gates of a restore onto new machines. Each check describes what it found, or returns ""."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
@@ -81,10 +81,10 @@ def has_control_plane(settings: Cluster) -> bool:
 
 
 def list_old_ports(
-    entries: tuple[Cluster, ...], manifest: Manifest, bundle: BundleContents, new: Cluster
+    entries: tuple[Cluster, ...], manifests: Iterable[Manifest], bundle: BundleContents, new: Cluster
 ) -> list[str]:
     """List `host:port` of the old members and API servers. Those of the new cluster are left out."""
-    urls = [url for each in manifest.members for url in each.peer_urls]
+    urls = [url for manifest in manifests for each in manifest.members for url in each.peer_urls]
     api_flags = next(iter(bundle.nodes.values())).flags.get(API_SERVER_PROGRAM, {})
     ports: list[tuple[str, object]] = []
     for old in entries:
@@ -280,7 +280,7 @@ SOURCE_GATE_IDS = frozenset(
 )
 SHARED_GATE_IDS = SOURCE_GATE_IDS | {
     *("claimed", "clock-skew", "layout", "no-tool", "tool-unsigned", "suspect", "version", "no-bump", "no-space"),
-    *("quota", "not-forwarded", "no-crictl", "no-kubeconfig"),
+    *("quota", "not-forwarded", "no-crictl", "no-kubeconfig", "not-mounted"),
     *list_gate_ids(SERVER_GATES),
 }
 

@@ -174,6 +174,7 @@ def plan_site_restore(request: OperationRequest[RestoreOptions], survey: SiteSur
         changes=tuple(describe_site_changes(survey)),
         seen=(*plan.seen, *describe_old_site(survey)),
         added_members=tuple(each.name for each in settings.members),
+        silent_ports=() if survey.answers else survey.old_ports,
         former_hosts=survey.move.list_former_names(),
         afterwards=tuple(list_followups(request.cluster, survey, node_plans)),
     )

@@ -10,8 +10,9 @@ import pytest
 
 from deploy.lab.lab import Lab, node_exec
 from deploy.lab.pki import create_authority
+from tests.support.e2e.etcd_keys import etcdctl_argv, put_key
 from tests.support.e2e.labs import run_daemon
-from tests.support.e2e.next_commands import type_command
+from tests.support.e2e.next_commands import format_session, type_command
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.waiting import wait_until
 
@@ -120,6 +121,58 @@ def test_removable_outage_cause_is_first_finding_and_refuses_restore(
     assert message in first["message"]
     assert message in next(gate["evidence"] for gate in refusals if gate["id"] == "cause-not-removed")
     wait_until(lambda: alone.run("inspect", alone.cluster).returncode == 0)
+
+
+DISK, POINT = "/srv/disk", "/var/lib/etcd"
+FSTAB_LINE = f"{DISK} {POINT} none bind,nofail 0 0"
+
+
+@pytest.fixture
+def on_disk(alone: QuorateCli) -> Iterator[QuorateCli]:
+    """The data lies on a mount of /etc/fstab, and has a key that no backup has."""
+    move = f"systemctl stop etcd; mv {POINT} {DISK}; mkdir {POINT}; echo '{FSTAB_LINE}' >>/etc/fstab"
+    on_node(alone.lab, f"{move}; mount {POINT}; {RESTART}")
+    put_key(alone, "/before-backup")
+    alone.backup()
+    put_key(alone, "/only-on-disk")
+    yield alone
+    back = f"systemctl stop etcd; umount {POINT}; rm -rf {POINT}; mv {DISK} {POINT}; sed -i '\\|{DISK}|d' /etc/fstab"
+    on_node(alone.lab, f"{back}; {RESTART}")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("owner", "doctor_code"), [("root", 6), ("etcd", 3)], ids=["etcd cannot start", "etcd starts empty"]
+)
+def test_next_lines_mount_the_disk_and_lose_nothing(on_disk: QuorateCli, owner: str, doctor_code: int) -> None:
+    made = on_disk.lab
+    on_node(made, f"systemctl stop etcd; umount {POINT}; chown {owner} {POINT}; {RESTART} || true")
+    assert on_disk.json("inspect", on_disk.cluster, exit_code=3)["findings"][0]["id"] == "not-mounted"
+    assert "not-mounted" in {gate["id"] for gate in on_disk.restore(exit_code=4)["refusals"]}
+    checks = on_disk.json("doctor", on_disk.cluster, exit_code=doctor_code)["checks"]
+    assert any(f"{POINT} is not mounted" in each["said"] for each in checks)
+    trail = [type_command(on_disk, "quorate")]
+    while trail[-1].exit_code and len(trail) < 12:
+        trail.append(type_command(on_disk, trail[-1].next))
+        if "--confirm" in trail[-1].next:
+            trail.append(type_command(on_disk, trail[-1].next))
+        trail.append(type_command(on_disk, "quorate"))
+    assert not any("restore" in each.command for each in trail), format_session(tuple(trail))
+    assert "/only-on-disk" in on_node(made, f"{' '.join(etcdctl_argv())} get /only-on-disk"), format_session(
+        tuple(trail)
+    )
+
+
+@pytest.mark.long
+def test_restore_is_held_if_the_disk_vanishes_after_the_plan(on_disk: QuorateCli) -> None:
+    """The disk goes away when the restore bars etcd, as it would by a reboot at that step."""
+    made, wait = on_disk.lab, "until [ -e /var/lib/quorate/fence/etcd.service ]; do sleep 0.02; done"
+    on_node(made, f"systemd-run --collect sh -c '{wait}; umount -l {POINT}'")
+    held = on_disk.restore("--override-gate", "quorum-healthy", "--reason", "it is a test", exit_code=10)
+    assert f"{POINT} is not mounted" in held["error"]["message"]
+    assert on_node(made, f"ls -A {POINT}; pidof etcd; mount {POINT}") == ""
+    assert on_disk.json("retry", held["operation"], exit_code=9)["outcome"] == "undone"
+    assert "/only-on-disk" in on_node(made, f"{' '.join(etcdctl_argv())} get /only-on-disk")
 
 
 @pytest.mark.long

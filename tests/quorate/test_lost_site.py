@@ -207,7 +207,7 @@ def test_answer_of_the_old_site_refuses(survey: SiteSurvey) -> None:
 
 def test_addresses_that_the_new_cluster_has_taken_over_are_not_asked(bundle: BundleContents) -> None:
     new = Cluster.model_validate(build_entry({"x": OLD["a"], "y": OLD["b"]}))
-    ports = list_old_ports((bundle.settings,), MANIFEST, bundle, new)
+    ports = list_old_ports((bundle.settings,), (MANIFEST,), bundle, new)
     assert ports == ["10.0.0.11:2379", "10.0.0.11:2380", "10.0.0.11:6443"]
 
 
@@ -306,7 +306,7 @@ def test_api_url_of_no_new_machine_refuses_despite_overrides(survey: SiteSurvey,
     entry["kubernetes"]["api_urls"].insert(0, url)
     copied = replace(survey, settings=Cluster.model_validate(entry))
     assert url in list_refusals(copied, "site-differs", "old-site-answers")["site-differs"]
-    assert "10.0.0.1:2379" in list_old_ports((survey.bundle.settings,), MANIFEST, survey.bundle, copied.settings)
+    assert "10.0.0.1:2379" in list_old_ports((survey.bundle.settings,), (MANIFEST,), survey.bundle, copied.settings)
 
 
 def test_silence_of_an_old_site_behind_a_jump_host_needs_an_override(survey: SiteSurvey) -> None:

@@ -243,7 +243,7 @@ def test_only_another_minor_version_of_k3s_is_refused(version: str, refusals: li
 def test_old_api_servers_are_asked_although_the_inventory_names_only_a_load_balancer() -> None:
     survey = build_survey(pack_server({}))
     old = survey.bundle.settings.model_copy(update={"kubernetes": None})
-    assert "10.0.0.1:6443" in list_old_ports((old,), MANIFEST, survey.bundle, survey.settings)
+    assert "10.0.0.1:6443" in list_old_ports((old,), (MANIFEST,), survey.bundle, survey.settings)
 
 
 @pytest.mark.parametrize(

@@ -65,6 +65,8 @@ def describe_gate(name: str, gate: Gate) -> DoctorCheck:
 
 def check_restore_writes(wiring: Wiring, node: Node, cluster: Cluster, state: NodeState) -> Iterator[DoctorCheck]:
     """Report the first directory in which a restore could not write. It builds beside the data, or inside a mount."""
+    if state.unmounted:  # the gate names it
+        return
     data, *logs = map(state.get_directory_state, cluster.etcd.directories)
     beside_data = data.real if data.mounted else get_parent(data.real)
     beside_logs = (get_parent(each.real) for each in logs if not is_inside(each.real, data.real))
