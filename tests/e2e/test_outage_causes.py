@@ -171,7 +171,8 @@ def test_restore_is_held_if_the_disk_vanishes_after_the_plan(on_disk: QuorateCli
     held = on_disk.restore("--override-gate", "quorum-healthy", "--reason", "it is a test", exit_code=10)
     assert f"{POINT} is not mounted" in held["error"]["message"]
     assert on_node(made, f"ls -A {POINT}; pidof etcd; mount {POINT}") == ""
-    assert on_disk.json("retry", held["operation"], exit_code=9)["outcome"] == "undone"
+    on_disk.json("retry", held["operation"])
+    assert on_disk.json("watch", held["operation"], exit_code=9)["outcome"] == "undone"
     assert "/only-on-disk" in on_node(made, f"{' '.join(etcdctl_argv())} get /only-on-disk")
 
 
