@@ -33,6 +33,7 @@ from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.ports import EtcdClient, EtcdClients, RevisionSamples
 from quorate.remote.command import Command, Ticket
+from quorate.restore.mount_gate import describe_missing_mounts
 from quorate.restore.node_plans import build_supervised_process, list_url_ports
 from quorate.runbooks.drill import (
     DataLoss,
@@ -44,7 +45,7 @@ from quorate.runbooks.drill import (
     WatchInput,
     WatchResult,
 )
-from quorate.scenario.fault import DRILL_OPERATION
+from quorate.scenario.fault import DRILL_OPERATION, HiddenFiles, NetworkCut
 from quorate.scenario.fields import Mistake
 
 T = TypeVar("T")
@@ -123,14 +124,18 @@ class DrillActivities:
         return self._lost(task, ticket)
 
     def _converge_node(self, task: FaultInput, decide: Decide[NodeState, Command], budget_s: float) -> Receipt:
-        host = self.services.hosts.at(task.node, task.laid.look(), build_claim_ticket(task))
+        directories = (
+            () if isinstance(task.laid, NetworkCut | HiddenFiles) else task.request.settings.etcd.directories
+        )
+        ticket = replace(build_claim_ticket(task), directories=directories)
+        host = self.services.hosts.at(task.node, task.laid.look(), ticket)
         return converge(host, decide, budget_s, self.services.clock, self.services.tick).receipt
 
     def _look(self, request: DrillRequest) -> DrillSituation:
         settings = request.settings
         claims = tuple(NodeClaim(settings.lock_dir, whose, "").file for whose in (request.cluster, DRILL_OPERATION))
         look = build_process_probe(settings.etcd.process)
-        look |= Probe(paths=(NFT_PATH,), texts=claims, directories=(settings.etcd.data_dir,))
+        look |= Probe(paths=(NFT_PATH,), texts=claims, directories=settings.etcd.directories)
         nodes = {each.name: each for each in request.nodes}
         seen = ask_all(nodes, lambda name: self.services.hosts.survey(nodes[name], look))
         there = {name: each for name, each in seen.items() if isinstance(each, NodeState)}
@@ -146,6 +151,7 @@ class DrillActivities:
             mounted=tuple(
                 name for name, each in there.items() if each.get_directory_state(settings.etcd.data_dir).mounted
             ),
+            missing_mounts=describe_missing_mounts(there, there),
             holders={name: who for name, each in there.items() if (who := read_claim_owner(each, claims))},
             silent={name: each.reason for name, each in seen.items() if isinstance(each, NoAnswer)},
         )

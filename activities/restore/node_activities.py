@@ -12,6 +12,8 @@ from activities.streams.checksums import verify_sha256
 from activities.streams.encryption import decrypt_stream
 from activities.streams.node_upload import FileSource, send_file, send_program, send_restore_tool
 from activities.streams.shared_reads import SharedReads
+from quorate.advice import advise
+from quorate.cluster.outside_members import describe_opened_ports
 from quorate.continuous.restored_state import RestoredState
 from quorate.converge import ActRun, ConvergeResult, Decide, Receipt, RemainingActs, Wait, converge, require_success
 from quorate.distributions.old_token import TokenFiles
@@ -36,6 +38,11 @@ from quorate.remote.disk_sync import list_missing_syncs
 from quorate.restore.exited_member import START_WAIT_S, build_exit_probe, keep_empty_member_stopped, needs_start
 
 LAST_TURN = 10**9  # above every turn that an operation can reach by adoptions
+# These activities write nothing to etcd's disk and start nothing, so they also run while that disk is not mounted.
+WORK_WITHOUT_DISK = (
+    *("nodes.claim", "nodes.inherit", "nodes.note", "nodes.bar", "nodes.fence", "nodes.release"),
+    *("nodes.shut_out", "nodes.let_in", "nodes.unequip", "certificates."),
+)
 
 
 def define_activity(name: str) -> Callable[..., Callable[..., Receipt]]:
@@ -234,6 +241,7 @@ class NodeActivities:
 
     @define_activity("nodes.swap")
     def swap(self, task: NodeStepInput) -> Receipt:
+        self._require_silent_ports(task)
         return self._durably(task, task.data_dir.look(), task.data_dir.swap, task.data_dir.folders)
 
     @define_activity("nodes.put_back")
@@ -244,6 +252,7 @@ class NodeActivities:
     def start(self, task: NodeStepInput) -> Receipt:
         """Start etcd or the control plane. If a unit does not start, the error quotes its journal."""
         if not task.control:
+            self._require_silent_ports(task)
             self._note_restore(task, is_admitted=False)
         host = self._host(task, task.step_services.look() | task.share.clients.look() | task.data_dir.look_for_pair())
 
@@ -296,6 +305,13 @@ class NodeActivities:
             journal, fatal_lines = (host.do((each,), self.services.tick).ran[0].tail for each in queries)
             damage = task.data_replay.explain_failure(task.share.node.name, fatal_lines)
             raise damage or DidNotConverge(f"{error}; its journal ends: {fatal_lines or journal}") from error
+
+    def _require_silent_ports(self, task: NodeStepInput) -> None:
+        """Raise Refusal if a member has come back that the plan took for gone. Hours may have passed since."""
+        if task.silent_ports:
+            seen = self.services.hosts.survey(task.share.node, Probe(dials=task.silent_ports))
+            if message := describe_opened_ports(task.share.node.name, seen.dials):
+                raise Refusal(message, next=advise("page", "member-outside"))
 
     def _change_block(self, task: NodeStepInput, decide: Decide[NodeState, Command]) -> Receipt:
         """Pass over a node on which the plan of a restore has found no working firewall."""
@@ -502,4 +518,14 @@ def build_restored(task: NodeStepInput) -> RestoreCommand:
 
 def build_node_ticket(task: NodeStepInput | ClusterStepInput) -> Ticket:
     info = activity.info()
-    return Ticket(task.operation, task.turn, info.attempt, task.step, task.actor, task.verb or info.activity_type)
+    verb, directories = task.verb or info.activity_type, list_needed_directories(task, info.activity_type)
+    return Ticket(task.operation, task.turn, info.attempt, task.step, task.actor, verb, directories=directories)
+
+
+def list_needed_directories(task: NodeStepInput | ClusterStepInput, verb: str) -> tuple[str, ...]:
+    """List the directories whose disks have to be mounted. The release of an undone restore may start etcd."""
+    may_start = isinstance(task, NodeStepInput) and task.undoes_restore and verb == "nodes.release"
+    if verb.startswith(WORK_WITHOUT_DISK) and not may_start:
+        return ()
+    node_plans = (task.share,) if isinstance(task, NodeStepInput) else task.shares
+    return tuple(dict.fromkeys(path for each in node_plans for path in (each.data_dir, each.wal_dir) if path))

@@ -8,6 +8,7 @@ from quorate.backup.snapshot_file import FoundSnapshot
 from quorate.backup.undelivered import StoreGap
 from quorate.backup.untrusted_backups import UntrustedBackup, list_untrusted_backups
 from quorate.cluster.answers import NOT_ASKED, Answer, NotAsked, Passed, get_answer, get_failure
+from quorate.cluster.outside_members import OutsideSurvey
 from quorate.continuous.changes import Moment
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.moment_survey import MomentSurvey
@@ -110,6 +111,7 @@ class RestoreChecks:
     fold_room: Answer[Passed] = NOT_ASKED  # whether this machine has the room to fold that moment
     bootstrap: StartFindings | NotAsked = NOT_ASKED  # whether the servers of K3s or RKE2 would start on the data
     etcd_program: Answer[Passed] = NOT_ASKED  # whether `etcd.programs` has an etcd that can replay a server's data
+    outside: OutsideSurvey | NotAsked = NOT_ASKED  # the members that some list names and the inventory lacks
 
 
 @dataclass(frozen=True, slots=True)

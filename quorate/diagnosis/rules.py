@@ -20,6 +20,7 @@ from quorate.diagnosis import (
     timeouts,
     versions,
 )
+from quorate.diagnosis.advisor import CONSEQUENCES
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.diagnosis.kubernetes_api import diagnose_kubernetes_api
@@ -38,6 +39,7 @@ from quorate.diagnosis.store_gaps import diagnose_single_stores
 from quorate.inventory.fields import format_setting_duration
 from quorate.node.facts.probe import NodeState
 from quorate.node.supervision.process_kind import FROZEN_STATE
+from quorate.remote.mounts import NOT_MOUNTED
 from quorate.restore.environment_gates import (
     QUOTA_PART_MAX,
     check_clock_skew,
@@ -45,7 +47,7 @@ from quorate.restore.environment_gates import (
     get_quota_bytes,
 )
 
-FIRST_FINDINGS = ("claimed", FROZEN_STATE)
+FIRST_FINDINGS = ("claimed", NOT_MOUNTED, FROZEN_STATE)
 STOPPED_FINDINGS = ("quorum-lost", "member-lost", "control-plane")
 LIVE_DATA = "the present keys need the space, and no old revision is left"
 QUOTA_PART_CRITICAL = 0.95  # above this, the quota is full within hours
@@ -224,6 +226,7 @@ def diagnose_restore_proofs(case: DiagnosisContext) -> Iterator[Finding]:
 
 FINDING_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
     timeouts.diagnose_timeouts,
+    quorum.diagnose_missing_mounts,
     quorum.diagnose_outage_causes,
     quorum.diagnose_impostor,
     quorum.diagnose_mixed_cluster_ids,
@@ -309,6 +312,15 @@ def explain_servers_without_space(case: DiagnosisContext, findings: list[Finding
     return [replace(alarm, evidence=evidence, advice=advice.with_comment("")), *others]
 
 
+def defer_to_missing_mounts(case: DiagnosisContext, findings: list[Finding]) -> list[Finding]:
+    """Advise nothing else about the cluster's data while a disk is missing, since every loss is only apparent."""
+    first = next((each for each in findings if each.id == NOT_MOUNTED), None)
+    if first is None or case.claim:
+        return findings
+    ids = CONSEQUENCES[NOT_MOUNTED]
+    return [replace(each, advice=first.advice, ways=()) if each.id in ids else each for each in findings]
+
+
 def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
     """Collect all findings: a claim or a freeze first, then failures, then warnings.
 
@@ -331,6 +343,7 @@ def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
         findings = [replace(finding, advice=advise("watch", case.claim)) for finding in findings]
     if frozen := next((finding for finding in findings if finding.id == FROZEN_STATE), None):
         findings = [replace(each, advice=frozen.advice) if each.id in STOPPED_FINDINGS else each for each in findings]
+    findings = defer_to_missing_mounts(members, findings)
     ranked = sorted(findings, key=lambda finding: (finding.id not in FIRST_FINDINGS, finding.level != "FAIL"))
     return merge_findings([replace_refused_finding_advice(case.settings, each) for each in ranked])
 

@@ -98,6 +98,7 @@ class Plan:
     listed_revision: int = 0  # at which the step `list` has saved the key names; 0 if unknown
     estimate: TimeEstimate | None = None  # without one, the times of the steps are guesses
     is_automatic: bool = False  # a remedy or a schedule has asked, so the steps leave out the scans that they can
+    silent_ports: tuple[str, ...] = ()  # `host:port` of members that a restore cannot stop; they must stay silent
 
     def get_expected_s(self, step: Step) -> float:
         return self.estimate.step_s.get(step.key, step.expected_s) if self.estimate else step.expected_s
@@ -294,6 +295,7 @@ class Plan:
             size_bytes=self.size_bytes,
             folded_chain=self.chosen.moment.moment.chain if self.chosen.moment else "",
             had_quorum=self.had_quorum,
+            silent_ports=self.silent_ports,
             bundle=self.chosen.bundle,
         )
 

@@ -49,6 +49,7 @@ class NodeStepInput:
     had_quorum: bool = True  # at the survey
     undoes_restore: bool = False  # then a member that has exited by itself is started too
     frees_staged_data: bool = False  # before etcd starts; never if etcd may have run on that data
+    silent_ports: tuple[str, ...] = ()  # no restored etcd starts if one of them accepts a connection
 
     @property
     def operation_files(self) -> OperationFiles:

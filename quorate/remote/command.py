@@ -44,7 +44,8 @@ class Ticket:
     """The fencing token of an act: with it the node refuses an attempt that a later one has replaced.
 
     `verb` tells doing from undoing. `holder` is the claim's name if only a part of the operation holds the node; once
-    that claim is released it is not taken again.
+    that claim is released it is not taken again. The node also refuses while the disk of one of `directories` is not
+    mounted.
     """
 
     operation: str
@@ -54,6 +55,7 @@ class Ticket:
     actor: str = ""
     verb: str = ""
     holder: str = ""
+    directories: tuple[str, ...] = ()
 
     @property
     def order(self) -> tuple[int, int]:

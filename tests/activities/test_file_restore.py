@@ -65,6 +65,7 @@ class FileRestore:
     def __init__(self, root: Path) -> None:
         self.cluster, self.path, self.inventory = SurveyedCluster(root), root / "snapshot.db", inventory(root)
         self.files, self.settings = SnapshotFiles(LocalNodes(), root), self.inventory.clusters["demo"]
+        self.cluster.backup_run.cluster.silent.add("other")  # nothing answers at the address of the stranger
 
     def request(self, *overrides: str) -> OperationRequest[RestoreOptions]:
         options, store = RestoreOptions(snapshot=str(self.path)), self.inventory.stores["here"]

@@ -13,6 +13,7 @@ from quorate.node.facts.flag_values import normalize_path
 from quorate.node.facts.processes import NodePrograms, PodManifest
 from quorate.node.facts.stored_tool import StoredTool
 from quorate.node.facts.unit_command import is_program, resolve_unit_command
+from quorate.remote.mounts import MissingMount, parse_missing_mounts
 from quorate.remote.node_output import contain_bad_output
 
 UNIT_PROPERTIES = (
@@ -40,7 +41,7 @@ class Probe:
     programs: bool = False  # find the units or pods that run etcd and the control plane, by any name
     signs: DiagnosticsRequest | None = None  # diagnostics for an etcd that is down
     dials: tuple[str, ...] = ()  # `host:port` to connect to from this node
-    directories: tuple[str, ...] = ()  # find their real paths, and whether they can be renamed
+    directories: tuple[str, ...] = ()  # find their real paths and missing mounts, and whether they can be renamed
     mentions: tuple[TextSearch, ...] = ()
     crons: bool = False  # find cron jobs that touch backups
     running: bool = False  # of `programs`, only running processes and manifests
@@ -204,6 +205,7 @@ class NodeState:
     runtimes: dict[str, str] = field(default_factory=dict)  # of units that start a container; read with spaces
     unsupervised: frozenset[str] = frozenset()  # names of members whose etcd runs in no system unit and no pod
     unsupervised_processes: dict[str, UnitState] = field(default_factory=dict)  # the same, by process id
+    unmounted: tuple[MissingMount, ...] = ()  # at or above `directories`
 
     @property
     def holder(self) -> str:
@@ -262,6 +264,7 @@ def parse_probe_output(output: str) -> NodeState:
         runtimes=containers.parse_runtimes(rows),
         unsupervised=frozenset(each.flags.get("name", "default") for each in unsupervised.values()),
         unsupervised_processes=unsupervised,
+        unmounted=parse_missing_mounts(rows),
     )
 
 

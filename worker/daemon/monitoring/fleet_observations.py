@@ -53,6 +53,7 @@ MEMBER_FINDINGS = {
     "timed-out",
     "unreadable",
     "cause-not-removed",
+    "not-mounted",
     "nospace",
     "corrupt",
 }
