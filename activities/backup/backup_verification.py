@@ -15,7 +15,6 @@ from activities.engine.step_ticket import build_ticket
 from activities.streams.snapshot_reader import verify_snapshot
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, read_small_object
-from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.backup.marks import (
     UNMARKED,
     Mark,

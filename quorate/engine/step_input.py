@@ -50,6 +50,7 @@ class NodeStepInput:
     undoes_restore: bool = False  # then a member that has exited by itself is started too
     frees_staged_data: bool = False  # before etcd starts; never if etcd may have run on that data
     swaps_data: bool = False  # the plan gives this member another data directory
+    silent_ports: tuple[str, ...] = ()  # no restored etcd starts if one of them accepts a connection
 
     @property
     def operation_files(self) -> OperationFiles:

@@ -174,7 +174,10 @@ def renew_from_node(wiring: Wiring, node: Node, credential: OwnCredential, sourc
 
 def read_node_files(wiring: Wiring, node: Node, sources: Mapping[str, str]) -> Files:
     """Read files of a node, private keys among them."""
-    return {each: b"".join(wiring.hosts.read(node, Command(("cat", "--", path), is_secret=True))) for each, path in sources.items()}
+    return {
+        each: b"".join(wiring.hosts.read(node, Command(("cat", "--", path), is_secret=True)))
+        for each, path in sources.items()
+    }
 
 
 def require_logins(credential: OwnCredential, offered: OfferedSecrets) -> None:
