@@ -26,7 +26,14 @@ from activities.continuous.moment_search import find_latest_moment, read_moment_
 from activities.engine.services import DEFAULT_FOLD_DIRECTORY
 from activities.streams.pipeline import run_both
 from quorate.advice import advise
-from quorate.backup.catalogue import LATEST, Manifest, find_backup, parse_manifest, read_small_object
+from quorate.backup.catalogue import (
+    LATEST,
+    Manifest,
+    find_backup,
+    find_newest_backup,
+    parse_manifest,
+    read_small_object,
+)
 from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.backup.merged_index import describe_unread_store
 from quorate.backup.snapshot_file import SnapshotFile
@@ -65,7 +72,7 @@ from quorate.restore.estimates import RestoreVolume, estimate_restore, estimate_
 from quorate.restore.file_source import FileSource, build_file_manifest, omit_import, require_same_snapshot
 from quorate.restore.gates import list_doubtful_versions, list_restore_gates
 from quorate.restore.kept_data import find_kept_data
-from quorate.restore.moments import offer_moment_before_shrink
+from quorate.restore.moments import find_newer_moment, offer_moment_before_shrink
 from quorate.restore.removed_members import (
     RemovedMember,
     describe_removed_member,
@@ -219,7 +226,9 @@ class RestoreSurveyor(ClusterSurveyor):
         names_no_source = request.options.moment and request.options.moment.is_default
         if wants_trusted_newest(request):
             require_no_newer_backup(request, seen)
-        if names_no_source and not request.settings.backup.continuous:
+        newest = find_newest_backup(seen.counting, seen.related())
+        has_log = request.settings.backup.continuous or (newest and find_newer_moment(seen, newest.revision))
+        if names_no_source and not has_log:
             request = replace(request, options=replace(request.options, moment=None))
         elif names_no_source and seen.has_quorum and not find_impostor_evidence(seen):
             raise BadInput(

@@ -273,7 +273,8 @@ class ClusterSurveyor:
         if seen.has_quorum and not find_impostor_evidence(seen):
             self.keep_write_stop(name, None)
             return seen
-        return self.add_write_times(name, self.add_latest_moment(name, cluster, store, seen))
+        # Also without continuous backup: `init` leaves that off for a cluster that has lost its data.
+        return self.add_write_times(name, self.add_stored_moment(name, cluster, store, seen))
 
     def _collect_reads(
         self,

@@ -59,6 +59,8 @@ def decide_retention(
     frozen = find_retention_block(index, counting)
     kept = select_kept_backups(counting, policy) | apply_retention_rules(suspects, policy) if policy else {}
     thinned = {each.id for each in suspects}
+    if whole := next((each for each in counting if each.bundle and each.id not in index.damaged_bundles), None):
+        kept.setdefault(whole.id, ("the newest backup whose bundle is sound",))
     proved = next((each.id for each in counting if index.standing(each).restored), "")
     oldest = min(map(age, (each for each in counting if kept.get(each.id))), default=None)
 

@@ -167,6 +167,10 @@ def find_stopped_source(
     if isinstance(reach, LogPosition) and reach.cluster_id:
         holdings = MemberHoldings(name, reach.cluster_id, 0, db.size_bytes, version)
         return MemberSource(name, REPLAY, scratch, is_running=is_running), holdings
+    if node.is_sudo_logged and isinstance(reach, NoAnswer):  # the log is read only on the node, after the consent
+        return MemberSource(name, REPLAY, scratch, is_running=is_running), MemberHoldings(
+            name, "", 0, db.size_bytes, version
+        )
     unread = (
         "it is not a write-ahead log of etcd"
         if isinstance(reach, LogPosition)

@@ -83,11 +83,6 @@ def build_log_owner_command(directory: str) -> Command:
     return Command(("sh", "-c", f'{FIND_LAST_FILE}head -c {OWNER_BYTES} "$f" | gzip -1 -c', directory))
 
 
-def build_log_owner_command(directory: str) -> Command:
-    """Print the ids at the beginning of the newest file, compressed, and no entry."""
-    return Command(("sh", "-c", f'{FIND_LAST_FILE}head -c {OWNER_BYTES} "$f" | gzip -1 -c', directory))
-
-
 def build_log_ends_command(directory: str) -> Command:
     """Print only the beginning and the last records of the newest file, for a distant node."""
     return Command(

@@ -301,18 +301,22 @@ def find_survivor_ahead(case: DiagnosisContext) -> str:
 
 
 def offer_slow_member(case: DiagnosisContext) -> RecoveryOption | None:
-    """Offer a member whose node or log was not read in time: the backup would lose what only it holds.
+    """Offer a member whose node or log was not read in time, or may not be read: the backup would lose what only it holds.
 
     The restore waits longer for it, and judges its data before anything is changed.
     """
     seen, foreign = case.seen, find_foreign_members(case.seen)
     corrupt = {name for name, each in seen.answering.items() if (each.member_id, "CORRUPT") in each.alarms}
     answers = (*seen.nodes.items(), *seen.log_positions.items())
-    slow = {name for name, each in answers if isinstance(each, NoAnswer) and each.late} - {*foreign, *corrupt}
+    logged = {name for name, node in seen.reachable.items() if node.is_sudo_logged and case.has_data(node)}
+    unread = {name for name, each in answers if isinstance(each, NoAnswer) and (each.late or name in logged)}
+    slow = unread - {*foreign, *corrupt}
     if not slow or seen.store_error:
         return None
     name = max(sorted(slow), key=lambda each: seen.answering[each].revision if each in seen.answering else 0)
     what = f"restore from {name}, whose node is slow: its data is compared when the restore is planned"
+    if name in logged:
+        what = f"restore from {name}, whose data is not examined, because sudo would record it"
     advice = advise("restore", case.name, "--from-member", name)
     return build_restore_option("from-member", what, name_member_source(name), advice, name)
 

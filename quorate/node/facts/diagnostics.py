@@ -155,10 +155,10 @@ def build_dial_script(targets: tuple[str, ...]) -> str:
 
     On a busy node the second may be over before the test has begun. That is no sign of a firewall.
     """
-    tries = "\n".join(f"dial {shlex.quote(host)} {port} &" for host, _, port in (t.rpartition(":") for t in targets))
+    tries = "\n".join(f"dial {shlex.join(each.rpartition(':')[::2])} &" for each in targets)
     return rf"""
 dial() {{
-  said=$(timeout {DIAL_S} bash -c "echo began; : </dev/tcp/$1/$2" 2>&1); code=$?
+  said=$(timeout {DIAL_S} bash -c 'echo began; : <"/dev/tcp/$0/$1"' "$1" "$2" 2>&1); code=$?
   case "$code $said" in
     0*) how=open ;; *refused*) how=refused ;; "124 began"*) how=silent ;; 124*|127*|126*) how=untried ;;
     *) how=unreachable ;;
