@@ -228,7 +228,7 @@ class RestoreSurveyor(ClusterSurveyor):
             require_no_newer_backup(request, seen)
         newest = find_newest_backup(seen.counting, seen.related())
         has_log = request.settings.backup.continuous or (newest and find_newer_moment(seen, newest.revision))
-        if names_no_source and not has_log:
+        if names_no_source and not (has_log or seen.writes.has_untrusted_log):
             request = replace(request, options=replace(request.options, moment=None))
         elif names_no_source and seen.has_quorum and not find_impostor_evidence(seen):
             raise BadInput(

@@ -328,6 +328,7 @@ class ClusterSurveyor:
         limit_s = min(self.limits.store_s or math.inf, max(self.limits.log_s, self.timeouts.timeout_s))
         lock, counting_lock = (self.log_listing_locks.setdefault(key, Lock()) for key in (name, f"{name}/keys"))
         moments: list[Moment | None] = []  # it counts also if the look at its keys is late or fails
+        untrusted_ends: list[object] = []
 
         def read_log(_: str) -> MomentSurvey | NotAsked | None:
             if not lock.acquire(timeout=limit_s):
@@ -335,6 +336,7 @@ class ClusterSurveyor:
             try:
                 log = self.open_change_log(name, cluster, store)
                 index = log.read_index()
+                untrusted_ends.extend(index.untrusted_ends)
                 moments.append(find_latest_moment(log, index, seen.backups.foldable, seen.related()))
             finally:
                 lock.release()
@@ -353,7 +355,10 @@ class ClusterSurveyor:
             latest = suspect
         else:
             latest = moments[0]
-        return replace(seen, writes=replace(seen.writes, latest_moment=latest, suspect_moment=suspect))
+        writes = replace(
+            seen.writes, latest_moment=latest, suspect_moment=suspect, has_untrusted_log=bool(untrusted_ends)
+        )
+        return replace(seen, writes=writes)
 
     def find_signers(self, cluster: Cluster) -> TrustedSigners:
         return TrustedSigners(self.signatures, cluster.trust, self.read_own_key())

@@ -102,6 +102,7 @@ class LastWrites:
     follower: FollowerState | NotAsked | None = NOT_ASKED  # None: this machine knows no follower
     earlier_stop: WriteStop | None = None  # as an earlier look from this machine has seen it
     log_head: LogHead | None = None  # as the follower had published it before the members were asked
+    has_untrusted_log: bool = False  # the store has a chain whose signer is not trusted
 
 
 @dataclass(frozen=True, slots=True)

@@ -301,7 +301,7 @@ def find_survivor_ahead(case: DiagnosisContext) -> str:
 
 
 def offer_slow_member(case: DiagnosisContext) -> RecoveryOption | None:
-    """Offer a member whose node or log was not read in time, or may not be read: the backup would lose what only it holds.
+    """Offer a member whose node or log was not read in time, or may not be read: a backup would lose its writes.
 
     The restore waits longer for it, and judges its data before anything is changed.
     """

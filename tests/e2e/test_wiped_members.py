@@ -1,5 +1,6 @@
 """Members that were wiped, and a cluster that we cannot read: whoever follows the advice keeps the data."""
 
+import json
 import shlex
 import subprocess
 from datetime import UTC, datetime, timedelta
@@ -11,7 +12,8 @@ import yaml
 
 from deploy.lab.lab import digest, load, node_exec
 from deploy.lab.pki import create_authority
-from tests.support.e2e.etcd_keys import get_key, put_key
+from tests.support.e2e.backup_policy import temporary_backup_policy
+from tests.support.e2e.etcd_keys import find_highest_revision, get_key, put_key
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.fast_command import QUORATE
 from tests.support.waiting import wait_until
@@ -64,7 +66,7 @@ def test_advice_after_two_wiped_members_restores_from_survivor(bare: QuorateCli)
     followed(bare, serving["impostor"]["next"])
     frozen = told(bare)
     assert "do not thaw it" in frozen["frozen"]["evidence"]
-    assert [way["member"] for way in frozen["frozen"]["ways"]] == [names[2], ""]
+    assert [way["member"] for way in frozen["frozen"]["ways"]] == [names[2], "", names[0]]
     refused = bare.json("plan", "restore", bare.cluster, "--from-member", names[0], exit_code=4)
     assert "newcomer" in [gate["id"] for gate in refused["refusals"]]
     assert {each["next"] for each in frozen.values()} == {frozen["frozen"]["next"]}
@@ -127,3 +129,57 @@ def test_expired_client_certificate_is_not_reported_as_lost_quorum(bare: Quorate
         cert.write_bytes(good[0])
         key.write_bytes(good[1])
     assert bare.json("inspect", bare.cluster)["findings"] == []
+
+
+def roll_back_machines(product: QuorateCli, lost_key: str) -> int:
+    """Copy the data of all members, write a key, and put the copies back. Return the revision that is lost."""
+
+    def restart_members(script: str) -> None:
+        for command in ("systemctl kill -s STOP etcd", f"{script}; systemctl kill -s KILL etcd"):
+            for node in range(3):
+                run_on_node(product.lab, command, node)
+        for node in range(3):
+            run_on_node(product.lab, "systemctl restart --no-block etcd", node)
+        wait_until(lambda: put_works(product), poll_s=0.2)
+
+    restart_members("rm -rf /root/old; cp -a /var/lib/etcd/default/member /root/old")
+    for _ in range(5):
+        put_key(product, lost_key)
+    revision = find_highest_revision(product)
+    verify = ("snapshots", "verify", product.cluster, "--revision", str(revision))
+    wait_until(lambda: product.run(*verify).returncode == 0, 60, poll_s=1)
+    restart_members("rm -rf /var/lib/etcd/default/member; cp -a /root/old /var/lib/etcd/default/member")
+    assert get_key(product, lost_key) == ""
+    return revision
+
+
+def list_outcomes(product: QuorateCli) -> list[str]:
+    listed = product.run("snapshots", "ls", product.cluster, "-o", "json").stdout
+    return [each["outcome"] for each in json.loads(listed)["snapshots"]]
+
+
+def test_advice_after_a_rollback_of_all_machines_restores_the_last_state_before_it(bare: QuorateCli) -> None:
+    with temporary_backup_policy(bare.lab, continuous={"every": "1s"}):
+        wait_until(
+            lambda: bare.run("snapshots", "verify", bare.cluster, "--at", "latest").returncode == 0, 60, poll_s=1
+        )
+        revision = roll_back_machines(bare, "before-the-rollback")
+        wait_until(lambda: "suspect" in list_outcomes(bare), 60, poll_s=1)
+        for _ in range(10):
+            put_key(bare, "after-the-rollback")
+        assert bare.json("backup", bare.cluster, exit_code=3)["outcome"] == "suspect"
+        followed(bare, told(bare)["impostor"]["next"])
+        frozen = told(bare)["frozen"]
+        assert [way["id"] for way in frozen["ways"]] == ["moment", "backup", "suspect-state"]
+        assert all("went back" in way["loses"] for way in frozen["ways"])
+        assert f"--revision {revision}" in frozen["next"]
+        followed(bare, frozen["next"])
+        assert (get_key(bare, "before-the-rollback"), get_key(bare, "after-the-rollback")) == ("x", "")
+        wait_until(lambda: bare.run("backup", bare.cluster).returncode == 0, 60, poll_s=1)
+
+        roll_back_machines(bare, "given-up")
+        assert "--accept" in told(bare)["impostor"]["evidence"]
+        accept = ("backup", bare.cluster, "--accept", "it is a test")
+        wait_until(lambda: "accepts that" in bare.run(*accept).stdout, 60, poll_s=1)
+        wait_until(lambda: bare.run("backup", bare.cluster).returncode == 0, 60, poll_s=1)
+        assert json.loads(bare.run("inspect", bare.cluster, "-o", "json").stdout)["quorum"]["state"] == "holds"

@@ -1,0 +1,167 @@
+"""Data that has gone back behind Quorate's records stays suspect until a restore or an accepted backup."""
+
+from dataclasses import replace
+
+import pytest
+
+from activities.backup.setback_check import FOLLOWER_WAIT_S, SetbackCheck
+from quorate.backup.catalogue import BackupIndex, Setback, find_newest_backup, load_backup_index, load_manifests
+from quorate.backup.marks import UNMARKED, MarkKind
+from quorate.backup.retention import RetentionContext, decide_retention
+from quorate.cluster.records import ClusterRecords
+from quorate.cluster.state import Lineage
+from quorate.continuous.follower_state import ChainEnd, FollowerState
+from quorate.engine.operation import OperationResult, StepRecord
+from quorate.engine.operation_records import encode_result
+from quorate.engine.runbook import Outcome
+from quorate.inventory.backup_policy import Retention
+from tests.fakes.etcd import CLUSTER, FakeCluster
+from tests.support.backup_steps import BackupRun
+from tests.support.manifests import BACKUP_TIME, prod_manifest
+
+CHAIN = f"000001-20270115T080000Z-{CLUSTER}"
+BUMPED = 10**9
+
+
+class Backups(BackupRun):
+    """Backups of one name, a minute apart, with what the daemon's machine has recorded."""
+
+    follower = None
+    heights = ()  # of the revision clock: time, cluster id and revision
+
+    @property
+    def snapshots(self):
+        def read_clock(_cluster, since):
+            return {id_: revision for at, id_, revision in self.heights if at >= since}
+
+        return replace(super().snapshots, setbacks=SetbackCheck(lambda _cluster: self.follower, read_clock))
+
+    def take(self, revision, cluster_id=CLUSTER, accepted=""):
+        self.clock.now += 60
+        self.cluster, self.accepted = FakeCluster(id=cluster_id, revision=revision - 1), accepted
+        self.cluster.add("/key", b"value")
+        return self.carry_out().outcome
+
+    def follow(self, revision, **more):
+        now = self.clock.now + 30
+        self.follower = FollowerState("prod", now, CHAIN, "a", stored_revision=revision, stored_at=now, **more)
+
+    def restore(self, before, after, *, admit="done", outcome=Outcome.RESTORED):
+        self.clock.now += 60
+        steps, name = (StepRecord("admit", "a", admit, self.clock.now),), f"restore-{self.clock.now:.0f}"
+        result = OperationResult(
+            name, outcome, "prod/x", 1, steps=steps, cluster_id=after, previous_cluster_id=before
+        )
+        self.store.objects[f"prod/operations/{name}/outcome.json"] = encode_result(result).encode()
+
+    @property
+    def latest(self):
+        return find_newest_backup(load_manifests(self.store, "prod"), ()).revision
+
+
+@pytest.fixture
+def backups():
+    made = Backups()
+    assert made.take(300) == "verified"
+    return made
+
+
+def test_backups_stay_suspect_after_the_cluster_has_passed_the_revision_of_the_log(backups):
+    backups.follow(500)
+    assert backups.take(310) == "suspect"
+    backups.follower = None  # as on another machine: only the store remembers
+    assert (backups.take(900), backups.latest) == ("suspect", 300)
+    assert load_manifests(backups.store, "prod")[-1].setback == Setback(CLUSTER, 500)
+
+
+def test_other_data_under_a_known_revision_is_suspect(backups):
+    backups.follow(900, gaps=(ChainEnd(CHAIN, 500, "other-content", "", backups.clock.now + 20),))
+    assert backups.take(900) == "suspect"
+
+
+def test_log_that_has_grown_since_the_member_was_chosen_proves_nothing(backups):
+    backups.take(400)
+    backups.clock.now += 60
+    task = replace(backups.chosen(), turn=2, step="stream")
+    backups.follow(backups.cluster.add("/later", b"x"))
+    assert backups.environment.run(backups.snapshots.stream, task).setback is None
+
+
+def test_backup_waits_a_limited_time_for_a_follower_that_watches_no_member(backups):
+    began = backups.clock.now
+    backups.follower = FollowerState("prod", began, CHAIN)
+    backups.chosen()
+    assert backups.clock.now - began == pytest.approx(FOLLOWER_WAIT_S, abs=0.5)
+
+
+@pytest.mark.parametrize("cluster_id", [CLUSTER, "ab"])
+def test_accepted_backup_is_the_new_reference(backups, cluster_id):
+    backups.heights = ((backups.clock.now + 30, CLUSTER, 5000),)
+    backups.follow(5000)
+    assert backups.take(20, cluster_id) == "suspect"
+    assert backups.take(30, cluster_id, accepted="it is rebuilt") == "degraded"
+    assert (backups.take(40, cluster_id), backups.latest) == ("verified", 40)
+    assert backups.take(35, cluster_id) == "suspect"
+
+
+def test_finished_restore_ends_a_setback_and_one_by_hand_does_not(backups):
+    backups.follow(500)
+    assert backups.take(310) == "suspect"
+    assert backups.take(BUMPED, "ab") == "suspect"
+    backups.restore(CLUSTER, "cd")
+    assert backups.take(BUMPED + 5, "cd") == "verified"
+
+
+def test_replaced_cluster_is_suspect_before_its_successor_has_a_backup(backups):
+    backups.restore(CLUSTER, "ab")
+    assert (backups.take(900), backups.latest) == ("suspect", 300)
+    assert backups.take(910, accepted="the old machines are right") == "degraded"
+    assert backups.take(920) == "verified"
+    assert backups.take(BUMPED, "ab") == "suspect"
+
+
+@pytest.mark.parametrize("cluster_id", [CLUSTER, "ab"])
+def test_restore_that_has_let_no_client_in_replaces_nothing(backups, cluster_id):
+    backups.restore(CLUSTER, "ab", admit="pending", outcome=Outcome.HELD)
+    assert backups.take(400, cluster_id) == "verified"
+
+
+def test_true_cluster_counts_again_after_one_with_another_id_has_served(backups):
+    assert [backups.take(20, "ab"), backups.take(400)] == ["suspect", "verified"]
+
+
+def test_snapshot_of_kept_data_does_not_make_its_cluster_the_true_one():
+    first, second = prod_manifest(0, "a"), prod_manifest(20, "b", BUMPED)
+    kept = prod_manifest(30, "a").model_copy(update={"operation": "restore-2"})
+    link = Lineage("restore-1", "a", "b", BUMPED, ended_at=BACKUP_TIME.timestamp() + 600)
+    records = ClusterRecords((first, second, kept), (first, second, kept), (link,))
+    assert (records.current, records.find_setback("b", BUMPED)) == ("b", None)
+
+
+def list_kept_revisions(index, **rules):
+    rows = decide_retention(index, Retention(min_verified=1, **rules), RetentionContext({}, {}))
+    return sorted(row.manifest.revision for row in rows if row.stays)
+
+
+def test_retention_keeps_all_from_before_and_thins_the_suspect_backups(backups):
+    for revision in (400, 500, 20, 30, 40):
+        backups.take(revision)
+    assert list_kept_revisions(load_backup_index(backups.store, "prod"), last=2) == [30, 40, 300, 400, 500]
+
+
+def test_retention_keeps_the_acceptance_while_a_higher_revision_is_stored(backups):
+    backups.take(20, accepted="it is rebuilt")
+    backups.take(30)
+    assert list_kept_revisions(load_backup_index(backups.store, "prod"), last=1) == [20, 30]
+
+
+def test_import_of_unknown_time_stays_until_a_person_releases_it():
+    def build_import(minutes, revision, *unchecked):
+        made = prod_manifest(minutes, revision=revision, unchecked=unchecked)
+        return made.model_copy(update={"source": made.source.model_copy(update={"id": "0"})})
+
+    guessed, stated, copied_later = build_import(0, 1), build_import(1, 2, "time:stated"), build_import(9, 3)
+    index = BackupIndex((guessed, stated, prod_manifest(5), copied_later), {})
+    assert list_kept_revisions(index, last=1) == [1, 3, 100]
+    released = {guessed.directory: UNMARKED.after(MarkKind.UNPROTECTED, BACKUP_TIME)}
+    assert list_kept_revisions(replace(index, marks=released), last=1) == [3, 100]
