@@ -13,6 +13,7 @@ SEED ?= 1
 ONLY ?=
 AT ?=
 FAULTS ?= 1
+LABS ?= 1
 WITH ?= none
 LOST ?=
 PART ?= 1/1
@@ -84,12 +85,12 @@ test-long: setup tools  ## the further examples: PART=2/8 runs an eighth, FILES=
 test-turn: setup tools  ## 10 minutes of the long tests, other ones with each commit or TURN=; none that would end after WITHIN_S=3600
 	@$(SUITE) --within-s $(WITHIN_S) $(if $(TURN),--turn $(TURN))
 
-robustness: setup  ## restores with a fault or two each, judged by the cluster alone: RUNS=20 SEED=1 ONLY= AT= FAULTS=1 WITH=none (or systemd, k3s) LOST= LINK= RECORD=
-	@$(BIN)/python -m tests.tools.robustness --runs $(RUNS) --seed $(SEED) --faults $(FAULTS) --control-plane $(WITH) \
+robustness: setup  ## operations with a fault or two each, judged by the cluster alone: RUNS=20 SEED=1 LABS=1 ONLY= (machines, or one fault) AT= FAULTS=1 WITH=none (or systemd, k3s) LOST= LINK= RECORD=
+	@$(BIN)/python -m tests.tools.robustness --runs $(RUNS) --seed $(SEED) --labs $(LABS) --faults $(FAULTS) --control-plane $(WITH) \
 		$(if $(ONLY),--only $(ONLY)) $(if $(AT),--at $(AT)) $(if $(LOST),--lost) $(WITH_LINK) $(WITH_RESULT)
 
-year: setup  ## 18 operations and faults in a row and three incidents, each judged by the cluster alone: ON=kubeadm (or systemd, uutils, kubespray, cfssl, k3s) SEED=1 SEQUENCE= LINK= RECORD=
-	@$(BIN)/python -m tests.tools.year --lab $(ON) --seed $(SEED) $(if $(SEQUENCE),--sequence $(SEQUENCE)) $(WITH_LINK) $(WITH_RESULT)
+year: setup  ## 18 operations and faults in a row, three incidents and four faults of machines, each judged by the cluster alone: ON=kubeadm (or systemd, uutils, kubespray, cfssl, k3s) SEED=1 ONLY= (machines) SEQUENCE= LINK= RECORD=
+	@$(BIN)/python -m tests.tools.year --lab $(ON) --seed $(SEED) $(if $(ONLY),--only $(ONLY)) $(if $(SEQUENCE),--sequence $(SEQUENCE)) $(WITH_LINK) $(WITH_RESULT)
 
 soak: setup  ## scheduled runs back to back through one daemon, then a year of records: RUNS=2000 RECORD=
 	@$(BIN)/python -m tests.tools.soak $(if $(filter file,$(origin RUNS)),,--runs $(RUNS)) $(WITH_RESULT)

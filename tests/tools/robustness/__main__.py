@@ -1,4 +1,4 @@
-"""`python -m tests.tools.robustness`: restores with a fault or two each; exit 1 unless all of them pass."""
+"""`python -m tests.tools.robustness`: operations with a fault or two each; exit 1 unless all of them pass."""
 
 from __future__ import annotations
 
@@ -6,24 +6,28 @@ import argparse
 import json
 import signal
 import sys
+import threading
 import time
 from dataclasses import replace
 from itertools import islice
 from pathlib import Path
+from queue import SimpleQueue
 from typing import TYPE_CHECKING, NoReturn
 
 from docker.errors import DockerException
 
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import LabError, LabSpec, down, up
+from deploy.lab.quorate_yaml import edit_cluster
 from deploy.lab.spec import LINKS
 from deploy.lab.wreck import run_checked
 from tests.tools.bench.recording import list_options, record_outcome
 from tests.tools.robustness.faults import FAULTS, K3S_FAULTS, LOCKS
+from tests.tools.robustness.machine_cases import MACHINES, MachineCase, draw_machine_case
 from tests.tools.robustness.moments import COUNTED, OF_SHAPE
 from tests.tools.robustness.product import Product, remove_lab
 from tests.tools.robustness.restore import World
-from tests.tools.robustness.run import run_case
+from tests.tools.robustness.run import run_case, run_on_machines
 from tests.tools.robustness.run_report import (
     append_entries,
     build_entry,
@@ -37,13 +41,14 @@ from tests.tools.robustness.seeded_cases import COUNT, add_link, at_each, list_c
 from tests.tools.robustness.writers import allow_deleted_writes, load_base_keys
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Sequence
 
     from tests.tools.robustness.run import Ran
     from tests.tools.robustness.seeded_cases import Case
 
 ROOM_MIB = 768
 LOCKS_MIB = 2
+MACHINES_EVERY = 5  # seeds; 5 has no common divisor with the 12 pairs of a fault and an operation
 MINUTES_PER_RUN, MINUTES_ON_LINK = 3, 10
 
 
@@ -52,13 +57,15 @@ def main() -> int:
     signal.signal(signal.SIGTERM, raise_interrupt)
     asked = parse_arguments(build_parser())
     drawn = list(draw_cases(asked, asked.seed))
-    substitutes = iter(()) if asked.at else draw_cases(asked, asked.seed + asked.runs)
+    substitutes = iter([] if asked.at else list(draw_cases(asked, asked.seed + asked.runs)))
     minutes = asked.minutes or (MINUTES_ON_LINK if asked.link else MINUTES_PER_RUN) * len(drawn)
     done: list[Ran] = []
-    options = list_options(build_parser(), asked, ignored=("minutes", "record", "record_result", "lab", "keep"))
+    options = list_options(
+        build_parser(), asked, ignored=("minutes", "record", "record_result", "lab", "labs", "keep")
+    )
     try:
         with record_outcome("robustness", options, enabled=asked.record_result) as outcome:
-            for ran in run_cases(asked.lab, drawn, substitutes, minutes, keep=asked.keep):
+            for ran in run_on_labs(asked, drawn, substitutes, minutes):
                 done.append(ran)
                 say("\n".join([format_run(ran), *list_errors(ran)]))
                 outcome.runs += ran.is_counted
@@ -78,18 +85,34 @@ def main() -> int:
     return 0 if has_passed else 1
 
 
-def draw_cases(asked: argparse.Namespace, first_seed: int) -> Iterator[Case]:
-    for case in list_cases(first_seed, asked.runs, asked.only, asked.at, asked.faults, asked.control_plane):
-        yield add_link(replace(case, lost=asked.lost), asked.link)
+def draw_cases(asked: argparse.Namespace, first_seed: int) -> Iterator[Case | MachineCase]:
+    is_unrestricted = not (asked.only or has_restore_options(asked))
+    for seed in range(first_seed, first_seed + asked.runs):
+        if asked.only == MACHINES or (is_unrestricted and seed % MACHINES_EVERY == 0):
+            yield draw_machine_case(seed, asked.link)
+            continue
+        for case in list_cases(seed, 1, asked.only, asked.at, asked.faults, asked.control_plane):
+            yield add_link(replace(case, lost=asked.lost), asked.link)
+
+
+def has_restore_options(asked: argparse.Namespace) -> bool:
+    return bool(asked.at or asked.lost or asked.faults > 1 or asked.control_plane != "none")
 
 
 def build_parser() -> argparse.ArgumentParser:
     top = argparse.ArgumentParser(
-        prog="python -m tests.tools.robustness", description="Restores with a fault or two each."
+        prog="python -m tests.tools.robustness", description="Operations with a fault or two each."
     )
     top.add_argument("--runs", type=int, default=20)
     top.add_argument("--seed", type=int, default=1, help="of the first run; the next has the next")
-    top.add_argument("--only", choices=FAULTS, default="", metavar="FAULT", help=", ".join(FAULTS))
+    top.add_argument(
+        "--only",
+        choices=(MACHINES, *FAULTS),
+        default="",
+        metavar="FAULT",
+        help=f"{MACHINES}: the four faults of machines, in restores, replacements and drills; "
+        f"or one fault of a restore: {', '.join(FAULTS)}",
+    )
     top.add_argument(
         "--at",
         default="",
@@ -109,6 +132,7 @@ def build_parser() -> argparse.ArgumentParser:
     top.add_argument("--record", type=Path, help="append to this file, and sum up everything in it")
     top.add_argument("--record-result", action="store_true", help="write the result into tests/tools/bench/results/")
     top.add_argument("--lab", default="robustness", help="its name")
+    top.add_argument("--labs", type=int, choices=range(1, 9), default=1, metavar="N", help="that share the runs")
     top.add_argument("--keep", action="store_true", help="leave the lab as it is where a run fails, and stop there")
     return top
 
@@ -116,6 +140,10 @@ def build_parser() -> argparse.ArgumentParser:
 def parse_arguments(top: argparse.ArgumentParser) -> argparse.Namespace:
     """Parse the arguments; a moment has to be one of its fault."""
     asked = top.parse_args()
+    if asked.only == MACHINES:
+        if has_restore_options(asked):
+            top.error(f"--only {MACHINES} takes none of --at, --faults, --control-plane and --lost")
+        return asked
     if asked.control_plane == "k3s":
         asked.only = asked.only or K3S_FAULTS[0]
         if asked.only not in K3S_FAULTS or asked.faults > 1:
@@ -130,11 +158,56 @@ def parse_arguments(top: argparse.ArgumentParser) -> argparse.Namespace:
     return asked
 
 
+def run_on_labs(
+    asked: argparse.Namespace,
+    cases: Sequence[Case | MachineCase],
+    substitutes: Iterator[Case | MachineCase],
+    minutes: float,
+) -> Iterator[Ran]:
+    """Give each lab a share of the cases, and yield the runs as they end."""
+    if asked.labs == 1:
+        yield from run_cases(asked.lab, cases, substitutes, minutes, keep=asked.keep)
+        return
+    names = [f"{asked.lab}-{letter}" for letter in "abcdefgh"[: asked.labs]]
+    ended: SimpleQueue[Ran | Exception | None] = SimpleQueue()
+    is_over = threading.Event()
+
+    def run_share(at: int) -> None:
+        share = cases[len(cases) * at // len(names) : len(cases) * (at + 1) // len(names)]
+        try:
+            for ran in run_cases(names[at], share, substitutes, minutes, keep=asked.keep):
+                ended.put(ran)
+                if is_over.is_set():
+                    break
+        except Exception as error:  # noqa: BLE001 - the main thread raises it
+            ended.put(error)
+        ended.put(None)
+
+    threads = [threading.Thread(target=run_share, args=(at,)) for at in range(len(names))]
+    for thread in threads:
+        thread.start()
+    try:
+        for _ in threads:
+            while item := ended.get():
+                if isinstance(item, Exception):
+                    raise item
+                yield item
+    finally:
+        is_over.set()  # each lab ends its present run, and is removed
+        for thread in threads:
+            thread.join()
+
+
 def run_cases(
-    name: str, cases: Iterable[Case], substitutes: Iterator[Case], minutes: float, *, keep: bool = False
+    name: str,
+    cases: Iterable[Case | MachineCase],
+    substitutes: Iterator[Case | MachineCase],
+    minutes: float,
+    *,
+    keep: bool = False,
 ) -> Iterator[Ran]:
     """Run the cases, and a substitute for each that does not count. Replace the lab when it is no longer usable."""
-    left, limit = sorted(cases, key=lambda each: each.bounded), time.monotonic() + minutes * 60
+    left, limit = sorted(cases, key=lambda each: each.lab_kind), time.monotonic() + minutes * 60
     while left and time.monotonic() < limit:
         kept_up = False
         try:
@@ -151,26 +224,30 @@ def run_cases(
                 remove_lab(name)
 
 
-def in_one_lab(world: World, left: list[Case], limit: float) -> Iterator[Ran]:
+def in_one_lab(world: World, left: list[Case | MachineCase], limit: float) -> Iterator[Ran]:
     """Until it is spent, another is needed, or nothing is left."""
-    bounded = left[0].bounded
-    while left and left[0].bounded == bounded and time.monotonic() < limit:
-        ran = run_case(world, left.pop(0))
+    kind = left[0].lab_kind
+    while left and left[0].lab_kind == kind and time.monotonic() < limit:
+        case = left.pop(0)
+        ran = run_on_machines(world, case) if isinstance(case, MachineCase) else run_case(world, case)
         yield ran
         if ran.spent:
             say("  a new lab for the next")
             return
 
 
-def prepare_lab(name: str, case: Case) -> World:
+def prepare_lab(name: str, case: Case | MachineCase) -> World:
     """Three members, a few MiB, the daemon."""
     down(name)
-    if case.control_plane == "k3s":
+    if isinstance(case, MachineCase):
+        lab = up(LabSpec(name, 3, "3.6", "none", link=case.link), say)
+        with edit_cluster(lab) as cluster:
+            cluster["backup"]["continuous"] = True
+    elif case.control_plane == "k3s":
         lab = up(LabSpec(name, control_plane="distribution", shape="k3s", link=case.link), say)
     else:
         lab = up(LabSpec(name, 3, "3.6", case.control_plane, ROOM_MIB if case.bounded else None, link=case.link), say)
-    if case.bounded:
-        for node in lab.nodes:
+        for node in lab.nodes if case.bounded else ():
             run_checked(lab, node, "sh", "-c", f"mkdir -p {LOCKS}; mount -t tmpfs -o size={LOCKS_MIB}m tmpfs {LOCKS}")
     allow_deleted_writes(lab)
     product = Product(lab)

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from tests.tools.robustness.readings import Evidence, Reading
 
 NEW, BEFORE, HELD, FAILED = "fully new", "fully as before", "held", "FAILED"
+RECOVERED = "recovered"  # after a fault of machines, with every write accounted for
 SAYS = {NEW: {RESTORED, NOTHING}, BEFORE: {"undone", "refused", NOTHING, ""}}
 
 

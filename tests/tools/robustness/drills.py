@@ -8,13 +8,13 @@ import sys
 import time
 from collections import Counter
 from dataclasses import dataclass
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from deploy.lab.lab import LabSpec, down, up
 from deploy.lab.process import poll_until
 from tests.tools.robustness.checker import judge_ending
 from tests.tools.robustness.lab_reader import read_lab
+from tests.tools.robustness.machine_cases import SHORT_DRILL
 from tests.tools.robustness.moments import POLL_S, Trail
 from tests.tools.robustness.product import Product, await_output, parse_object, parse_result, remove_lab
 from tests.tools.robustness.readings import Evidence, Told
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from tests.tools.robustness.readings import Reading
     from tests.tools.robustness.writers import Writers
 
-SHORT = Path(__file__).with_name("short.yaml")
 KILLED = {"daemon": ("daemon",), "temporal": ("temporal",), "both": ("temporal", "daemon")}
 WHEN = {"begun": ("begun",), "over": ("over",), "each": ("begun", "over")}
 LATER_S = 60  # what a node takes back by itself may come after the end that is told
@@ -87,7 +86,9 @@ def build_parser() -> argparse.ArgumentParser:
     top = argparse.ArgumentParser(prog="python -m tests.tools.robustness.drills", description=__doc__)
     top.add_argument("--who", choices=KILLED, default="daemon")
     top.add_argument("--when", choices=WHEN, default="each", help="an act is")
-    top.add_argument("--scenario", default=str(SHORT), help="one that leaves the cluster as it was; a name or a file")
+    top.add_argument(
+        "--scenario", default=str(SHORT_DRILL), help="one that leaves the cluster as it was; a name or a file"
+    )
     top.add_argument("--control-plane", choices=("none", "systemd"), default="none", help="beside etcd")
     top.add_argument("--first", type=int, default=1, help="act")
     top.add_argument("--lab", default="rehearsal", help="its name")

@@ -81,6 +81,9 @@ class Trail:
         enough = 1 if moment.step in ONE_PLACE else nodes
         return len(places) >= enough and all(self.over(each) for each in intents)
 
+    def has_plan(self) -> bool:
+        return bool(self.operation) and any((self.operations / self.operation).glob("plan*.json"))
+
     def has_ended(self) -> bool:
         """Tell whether the operation has its outcome. Its command runs a moment longer."""
         return bool(self.operation) and any((self.operations / self.operation).glob("outcome*.json"))

@@ -15,9 +15,10 @@ from deploy.lab.lab import node_exec
 from deploy.lab.process import poll_until
 from deploy.lab.ready import await_ready
 from deploy.lab.supervised import get_supervisor
-from tests.tools.robustness.checker import BEFORE, HELD
+from tests.tools.robustness.checker import BEFORE, FAILED, HELD, RECOVERED
 from tests.tools.robustness.fault_injection import struck_while
 from tests.tools.robustness.hold_resolution import resolve_hold
+from tests.tools.robustness.machine_run import run_machine_case
 from tests.tools.robustness.readings import NOTHING, RESTORED
 from tests.tools.robustness.restore import about_to_be
 from tests.tools.robustness.writers import delete_earlier_writes, run_writers
@@ -25,6 +26,7 @@ from tests.tools.robustness.writers import delete_earlier_writes, run_writers
 if TYPE_CHECKING:
     from deploy.lab.lab import Lab
     from tests.tools.robustness.hold_resolution import Ends
+    from tests.tools.robustness.machine_cases import MachineCase
     from tests.tools.robustness.restore import Restore, World
     from tests.tools.robustness.seeded_cases import Case
     from tests.tools.robustness.writers import Writers
@@ -37,7 +39,7 @@ READY_S = 60
 class Ran:
     """What came of one case; it struck if every fault did, for one may come too late."""
 
-    case: Case
+    case: Case | MachineCase
     struck: bool
     ends: tuple[str, ...]
     wrong: tuple[str, ...]
@@ -45,6 +47,8 @@ class Ran:
     operation: str = ""
     said: str = ""
     spent: bool = False  # the lab is of no more use
+    count: str = ""  # of the writes by their fate
+    details: tuple[str, ...] = ()  # all that helps to find the cause of a failure
 
     @property
     def is_counted(self) -> bool:
@@ -71,6 +75,18 @@ def run_case(world: World, case: Case) -> Ran:
         bool(wrong) or restore.told.outcome == HELD or (case.lost and ends[-1] == BEFORE) or not tidy_lab(world.lab)
     )
     return Ran(case, struck, ends, wrong, seconds, restore.trail.operation, restore.told.error, spent)
+
+
+def run_on_machines(world: World, case: MachineCase) -> Ran:
+    """Run one case with a fault of machines. A lab on which an aborted operation has left something is spent."""
+    delete_earlier_writes(world.lab)
+    began = time.monotonic()
+    run = run_machine_case(world.lab, world.product, case, world.loaded)
+    ends = (*((HELD,) if run.was_held else ()), FAILED if run.flaws else RECOVERED)
+    has_leftovers = any(node.claim or node.bars or node.units for node in run.after.nodes.values())
+    spent = bool(run.flaws) or has_leftovers or not tidy_lab(world.lab)
+    seconds = time.monotonic() - began
+    return Ran(case, run.has_struck, ends, run.flaws, seconds, spent=spent, count=run.count, details=run.details)
 
 
 def run_restore(world: World, case: Case, writers: Writers) -> tuple[Restore, bool]:

@@ -7,14 +7,13 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 from tests.tools.bench.rows import Row, format_table
-from tests.tools.robustness.checker import BEFORE, FAILED, HELD, NEW
+from tests.tools.robustness.checker import BEFORE, FAILED, HELD, NEW, RECOVERED
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
     from pathlib import Path
 
     from tests.tools.robustness.run import Ran
-    from tests.tools.robustness.seeded_cases import Strike
 
 HEAD = (
     "fault",
@@ -25,15 +24,16 @@ HEAD = (
     "held, then new",
     "held, then before",
     "aborted",
+    RECOVERED,
     "FAILED",
     "one of them",
 )
 
 
 def format_run(ran: Ran) -> str:
-    struck = " and ".join(describe_strike(strike) for strike in ran.case.strikes)
     late = "" if ran.struck else " (it did not strike)"
-    return f"seed {ran.case.seed}  {struck}{late}  {', then '.join(ran.ends)}  {ran.seconds:.1f} s"
+    line = f"seed {ran.case.seed}  {ran.case.description}{late}  {', then '.join(ran.ends)}  {ran.seconds:.1f} s"
+    return f"{line}  {ran.count}".strip()
 
 
 def judge_series(done: Sequence[Ran], wanted: int) -> tuple[bool, str]:
@@ -46,16 +46,12 @@ def judge_series(done: Sequence[Ran], wanted: int) -> tuple[bool, str]:
     return passed >= wanted and not failed, line
 
 
-def describe_strike(strike: Strike) -> str:
-    lasts = f", for {strike.lasts_s} s" if strike.lasts_s else ""
-    return f"{strike.fault.name}  {strike.moment}{lasts}, node {strike.node + 1}"
-
-
 def list_errors(ran: Ran) -> Iterator[str]:
     """List what went wrong in a failed run."""
     if ran.wrong:
         yield from (f"  {each}" for each in ran.wrong)
-        yield f"  it was {ran.operation or 'never begun'}: {ran.said or 'no error was told'}"
+        summary = f"it was {ran.operation or 'never begun'}: {ran.said or 'no error was told'}"
+        yield from (f"  {each}" for each in ran.details or (summary,))
         yield f"  again: {ran.case.command}"
 
 
@@ -63,7 +59,7 @@ def build_entry(ran: Ran) -> dict[str, Any]:
     return {
         "seed": ran.case.seed,
         "fault": ran.case.name,
-        "moment": " and ".join(str(strike.moment) for strike in ran.case.strikes),
+        "moment": ran.case.moment,
         "struck": ran.struck,
         "ends": list(ran.ends),
         "failed": bool(ran.wrong),

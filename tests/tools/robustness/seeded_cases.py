@@ -33,6 +33,10 @@ class Strike:
     node: int
     lasts_s: float
 
+    def __str__(self) -> str:
+        lasts = f", for {self.lasts_s} s" if self.lasts_s else ""
+        return f"{self.fault.name}  {self.moment}{lasts}, node {self.node + 1}"
+
 
 @dataclass(frozen=True, slots=True)
 class Case:
@@ -48,6 +52,19 @@ class Case:
     @property
     def name(self) -> str:
         return " + ".join(strike.fault.name for strike in self.strikes)
+
+    @property
+    def moment(self) -> str:
+        return " and ".join(str(strike.moment) for strike in self.strikes)
+
+    @property
+    def description(self) -> str:
+        return " and ".join(map(str, self.strikes))
+
+    @property
+    def lab_kind(self) -> str:
+        """Cases of one kind can follow each other on a lab."""
+        return "bounded" if self.bounded else ""
 
     @property
     def bounded(self) -> bool:

@@ -1,4 +1,4 @@
-# A drill for `python -m tests.tools.robustness.drills`: both kinds of fault, each for no longer than it takes to be seen.
+# A drill for the runs with faults: both kinds of fault, each for no longer than it takes to be seen.
 apiVersion: quorate/v1
 scenario: short
 title: One is stopped, another is cut off

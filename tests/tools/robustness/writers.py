@@ -38,6 +38,7 @@ class Writers:
     run: str
     writes: list[Write] = field(default_factory=list)
     objects: list[Write] = field(default_factory=list)
+    pause_s: float = PAUSE_S
     over: threading.Event = field(default_factory=threading.Event)
 
     def clients(self) -> Iterator[tuple[Callable[[int], Write], list[Write]]]:
@@ -50,7 +51,7 @@ class Writers:
 
     def hammer(self, write: Callable[[int], Write], written: list[Write]) -> None:
         for number in itertools.count():
-            if self.over.wait(PAUSE_S):
+            if self.over.wait(self.pause_s):
                 return
             written.append(write(number))
 
@@ -75,9 +76,10 @@ class Writers:
 
 
 @contextmanager
-def run_writers(lab: Lab, run: str, earlier: Writers | None = None) -> Iterator[Writers]:
+def run_writers(lab: Lab, run: str, earlier: Writers | None = None, *, pause_s: float = PAUSE_S) -> Iterator[Writers]:
     """Write until the block ends; the result can be judged only afterwards."""
     writers = Writers(lab, run, list(earlier.writes), list(earlier.objects)) if earlier else Writers(lab, run)
+    writers.pause_s = pause_s
     threads = [threading.Thread(target=writers.hammer, args=each, daemon=True) for each in writers.clients()]
     for thread in threads:
         thread.start()

@@ -16,6 +16,7 @@ from deploy.lab.spec import LINKS
 from tests.tools.bench.recording import list_options, record_outcome
 from tests.tools.bench.rows import Row
 from tests.tools.robustness.__main__ import raise_interrupt, say
+from tests.tools.robustness.machine_cases import MACHINES
 from tests.tools.robustness.product import remove_lab
 from tests.tools.year.lab_spec import build_spec
 from tests.tools.year.labs import LABS
@@ -25,6 +26,7 @@ from tests.tools.year.sequence import (
     LOG_KINDS,
     SequenceError,
     Step,
+    draw_machine_steps,
     draw_year,
     format_sequence,
     parse_sequence,
@@ -74,6 +76,7 @@ def build_parser() -> argparse.ArgumentParser:
         "--steps", type=int, default=LENGTH, help=f"how many steps are drawn; from {LENGTH} on, the incidents follow"
     )
     parser.add_argument("--sequence", help="run these steps instead, such as upgrade,restore:0,scale:5")
+    parser.add_argument("--only", choices=(MACHINES,), help="draw only the four faults of machines")
     parser.add_argument("--dry-run", action="store_true", help="only print the sequence")
     parser.add_argument("--name", default="year", help="of the lab; one that exists is removed first")
     parser.add_argument("--record", type=Path, help="append every command and its answer to this file")
@@ -89,6 +92,10 @@ def build_parser() -> argparse.ArgumentParser:
 def choose_steps(options: argparse.Namespace) -> tuple[Step, ...]:
     if options.sequence:
         return parse_sequence(options.lab, options.sequence)
+    if options.only:
+        if not (steps := draw_machine_steps(options.lab, options.seed)):
+            raise SequenceError(f"the lab {options.lab} has no faults of machines")
+        return steps
     if options.steps < 1:
         raise SequenceError(f"--steps is at least 1, not {options.steps}")
     return draw_year(options.lab, options.seed, options.steps)
@@ -114,7 +121,7 @@ def run_on_new_lab(options: argparse.Namespace, steps: tuple[Step, ...], results
 
 def format_result(result: StepResult) -> str:
     head = f"{result.number:3} {result.name:20} {result.duration_s:5.0f} s  {'FAILED' if result.flaws else 'ok'}"
-    return "\n      ".join([head, *result.flaws])
+    return "\n      ".join([f"{head}  {result.note}".rstrip(), *result.flaws])
 
 
 def format_summary(origin: str, lab: str, steps: tuple[Step, ...], results: list[StepResult], link: str = "") -> str:

@@ -44,6 +44,7 @@ class StepResult:
     name: str
     duration_s: float
     flaws: tuple[str, ...]
+    note: str = ""
 
 
 @dataclass(slots=True)
@@ -70,7 +71,7 @@ class Run:
 
     def run_step(self, step: Step) -> bool:
         site = self.site
-        site.number, site.wiped = site.number + 1, False
+        site.number, site.wiped, site.note = site.number + 1, False, ""
         site.expected = replace(site.expected, new_cluster=False, new_certificates=False, new_authority=False)
         try:
             site.expected = replace(site.expected, data=write_changes(site.lab, site.expected.data, site.number))
@@ -112,7 +113,7 @@ class Run:
     def finish_step(self, name: str, began: float) -> StepResult:
         flaws, self.site.flaws = tuple(self.site.flaws), []
         self.reported.update(flaws)
-        return StepResult(self.site.number, name, time.monotonic() - began, flaws)
+        return StepResult(self.site.number, name, time.monotonic() - began, flaws, self.site.note)
 
 
 def begin_run(lab: Lab, record: Path | None = None, *, continuous: bool = False) -> Run:

@@ -7,6 +7,8 @@ from dataclasses import dataclass, replace
 from functools import reduce
 from typing import TYPE_CHECKING
 
+from tests.tools.robustness.machine_cases import MACHINES
+from tests.tools.robustness.machine_faults import MACHINE_FAULTS
 from tests.tools.year.labs import INSTALLED_LABS, LABS, MEMBERS, SPARES, count_fixed_members
 
 if TYPE_CHECKING:
@@ -33,7 +35,9 @@ KINDS = (
 )
 INCIDENTS = ("empty-machine", "corrupt", "two-faults")  # they follow the drawn kinds
 LEFT_TO_K3S = ("certificates", "authority", "upgrade", "scale", "migrate")  # Quorate refuses them there
-LOG_KINDS = ("moment", "deletion")  # they need continuous backup
+MACHINE_SEEDS = range(1, 1000)
+SHOWN_STEPS = 25
+LOG_KINDS = ("moment", "deletion", MACHINES)  # they need continuous backup
 CHOICES = {"edit": ("schedule", "recipient"), "restart": ("stop", "kill")}
 
 
@@ -68,7 +72,7 @@ class Situation:
         return [Step(kind, str(argument)) for argument in self._list_arguments(kind)]
 
     def _list_arguments(self, kind: str) -> Iterable[object]:
-        if kind not in (*list_kinds(self.lab), *INCIDENTS):
+        if kind not in (*list_kinds(self.lab), *INCIDENTS, MACHINES):
             return ()
         positions, fixed = range(1, self.members + 1), count_fixed_members(LABS[self.lab][1])
         by_kind: dict[str, Iterable[object]] = {
@@ -82,6 +86,7 @@ class Situation:
             "corrupt": ("all", "majority") if self.members > 1 else ("all",),
             "two-faults": ("daemon", "corrupt") if self.members > 1 else (),
             "restore": range(max(self.site_lost_at, self.machine_lost_at), self.steps_done + 1),
+            MACHINES: MACHINE_SEEDS if self.members >= MEMBERS and self.lab != "k3s" else (),
             "lose-site": () if self.site_lost_at else ("",),
             "deletion": ("",) if self.members >= MEMBERS else (),
         }
@@ -115,14 +120,22 @@ def draw_sequence(lab: str, seed: int, length: int = LENGTH) -> tuple[Step, ...]
 
 
 def draw_year(lab: str, seed: int, length: int = LENGTH) -> tuple[Step, ...]:
-    """Draw a sequence. A whole one ends with each of the incidents, on three members or more."""
+    """Draw a sequence. A whole one ends with each incident and each fault of machines, on three members or more."""
     steps = draw_sequence(lab, seed, length)
     if length < LENGTH:
         return steps
     if reduce(Situation.apply_step, steps, Situation(lab)).members < MEMBERS:
         steps += (Step("scale", str(MEMBERS)),)
     chance = random.Random(f"{lab} {seed} incidents")
-    return (*steps, *draw_steps(lab, chance.sample(INCIDENTS, len(INCIDENTS)), chance))
+    incidents = draw_steps(lab, chance.sample(INCIDENTS, len(INCIDENTS)), chance)
+    return (*steps, *incidents, *draw_machine_steps(lab, seed))
+
+
+def draw_machine_steps(lab: str, seed: int) -> tuple[Step, ...]:
+    """Draw each fault of machines once, in all three operations. Three seeds in a row have every pair."""
+    possible, count = Situation(lab).list_steps(MACHINES), len(MACHINE_FAULTS)
+    first = (seed - 1) % (len(MACHINE_SEEDS) // count) * count
+    return tuple(possible[first : first + count])
 
 
 def draw_kinds(possible: tuple[str, ...], chance: random.Random, length: int) -> list[str]:
@@ -154,10 +167,11 @@ def parse_sequence(lab: str, text: str) -> tuple[Step, ...]:
     situation, steps = Situation(lab), []
     for number, word in enumerate(text.split(","), 1):
         kind, _, argument = word.strip().partition(":")
-        if kind not in (kinds := (*KINDS, *INCIDENTS)):
+        if kind not in (kinds := (*KINDS, *INCIDENTS, MACHINES)):
             raise SequenceError(f"step {number}, {word!r}, is of no known kind; there are {', '.join(kinds)}")
         if (step := Step(kind, argument)) not in (possible := situation.list_steps(kind)):
-            instead = f"possible are {', '.join(map(str, possible))}" if possible else f"no {kind} is"
+            shown = possible if len(possible) <= SHOWN_STEPS else [f"{possible[0]} to {possible[-1]}"]
+            instead = f"possible are {', '.join(map(str, shown))}" if possible else f"no {kind} is"
             raise SequenceError(f"step {number}, {step}, is not possible in its place; {instead}")
         steps.append(step)
         situation = situation.apply_step(step)

@@ -54,6 +54,7 @@ class Site:
     backups: dict[int, Backup] = field(default_factory=dict)  # by the number of the step
     identities: list[Path] = field(default_factory=list)  # keys that were added, and have to open new backups
     flaws: list[str] = field(default_factory=list)  # of the present step
+    note: str = ""  # what the present step has drawn and counted
     wiped: bool = False  # the present step has wiped members, so not everything can be compared with before
     last_result: dict[str, Any] = field(default_factory=dict)  # of the last operation that changed nodes
     has_daemon: bool = True  # the daemon of the lab's inventory has not been killed

@@ -33,6 +33,7 @@ from tests.tools.year.client_data import NAMESPACES, mark_revision, read_secrets
 from tests.tools.year.incidents import begin_with_empty_machine, corrupt_members, lose_quorum, meet_two_faults
 from tests.tools.year.inventory import add_members, format_distant_cron
 from tests.tools.year.labs import NEXT_ETCD, count_fixed_members
+from tests.tools.year.machine_step import meet_machine_fault
 from tests.tools.year.restores import judge_restore
 from tests.tools.year.site import POLL_S, Backup, poll_flaws
 from tests.tools.year.site_loss import lose_site
@@ -210,4 +211,5 @@ STEPS: dict[str, Callable[[Site, str], None]] = {
     "empty-machine": begin_with_empty_machine,
     "corrupt": corrupt_members,
     "two-faults": meet_two_faults,
+    "machines": meet_machine_fault,
 }

@@ -1,0 +1,85 @@
+"""A seed decides which fault of machines strikes which operation. Twelve seeds in a row have every pair once."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from tests.tools.robustness.machine_faults import MACHINE_FAULTS, ROLLED_BACK
+from tests.tools.robustness.moments import STEPS
+from tests.tools.robustness.seeded_cases import JITTER_S
+
+if TYPE_CHECKING:
+    from tests.tools.robustness.machine_faults import MachineFault
+
+MACHINES = "machines"  # the word that selects these cases
+SHORT_DRILL = Path(__file__).with_name("short.yaml")
+RESTORE, REPLACEMENT, DRILL = OPERATIONS = ("restore", "replace-member", "drill")
+APPROVAL = "approval"  # the restore of a drill waits for it
+REPLACEMENT_STEPS = (
+    *("claim", "check", "bar", "fence", "weigh", "remove", "add", "join", "swap", "start", "promote", "verify"),
+    *("unbar", "release"),
+)
+# The steps of a drill, and those of the operation that it runs before `lift`.
+SCENARIOS = {
+    "quorum-loss": (("lay", APPROVAL, "lift"), STEPS),
+    "member-loss": (("lay", "lift"), REPLACEMENT_STEPS),
+    SHORT_DRILL.name: (("lay", "lift"), ()),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class MachineCase:
+    """One fault at one step of one operation, and the temper of the operator."""
+
+    seed: int
+    fault: MachineFault
+    operation: str
+    scenario: str  # of a drill
+    steps: tuple[str, ...]  # the fault strikes at the first; a later one stands in if that leaves no record
+    later_s: float
+    node: int | None  # None for all
+    wiped_node: int  # whose member is replaced
+    goes_back: bool  # the operator takes `rollback` where it is offered, and cancels a drill that has met the fault
+    link: str = ""
+
+    @property
+    def name(self) -> str:
+        return f"{self.fault.name} in {self.operation}"
+
+    @property
+    def moment(self) -> str:
+        return f"{self.scenario} at {self.steps[0]} + {self.later_s:.2f} s".strip()
+
+    @property
+    def description(self) -> str:
+        where = "all nodes" if self.node is None else f"node {self.node + 1}"
+        wiped = f", node {self.wiped_node + 1} is wiped" if self.operation == REPLACEMENT else ""
+        return f"{self.name}  {self.moment}, {where}{wiped}{', going back' if self.goes_back else ''}"
+
+    @property
+    def lab_kind(self) -> str:
+        return MACHINES
+
+    @property
+    def command(self) -> str:
+        link = f" --link {self.link}" if self.link else ""
+        return f"python -m tests.tools.robustness --seed {self.seed} --runs 1 --only {MACHINES}{link}"
+
+
+def draw_machine_case(seed: int, link: str = "") -> MachineCase:
+    chance = random.Random(f"{seed}/{MACHINES}")
+    fault, operation = MACHINE_FAULTS[seed % len(MACHINE_FAULTS)], OPERATIONS[seed % len(OPERATIONS)]
+    scenario = chance.choices(list(SCENARIOS), (2, 1, 1))[0] if operation == DRILL else ""
+    steps: tuple[str, ...] = STEPS if operation == RESTORE else REPLACEMENT_STEPS
+    candidates = steps
+    if scenario:
+        own, inner = SCENARIOS[scenario]
+        steps, candidates = (*own[:-1], *inner, own[-1]), chance.choice((own, inner)) or own
+    steps = steps[steps.index(chance.choice(candidates)) :]
+    later_s = 0.0 if steps == ("release",) else round(chance.uniform(0, JITTER_S), 2)
+    node = None if fault == ROLLED_BACK or chance.random() < 1 / 2 else chance.randrange(3)
+    wiped_node, goes_back = chance.randrange(3), chance.choice((False, True))
+    return MachineCase(seed, fault, operation, scenario, steps, later_s, node, wiped_node, goes_back, link)
