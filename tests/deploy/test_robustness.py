@@ -540,6 +540,7 @@ def test_robustness_table_counts_runs_by_fault_and_ending():
         "1",
         "1",
         "1",
+        "0",
         "1",
         "`python -m tests.tools.robustness --seed 6 --runs 1 --only cut`",
     ]

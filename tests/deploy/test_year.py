@@ -11,6 +11,7 @@ from deploy.lab.printed_figures import PrintedLoss
 from deploy.lab.spec import Node
 from deploy.lab.write_journal import Write
 from tests.support.repository import ROOT
+from tests.tools.robustness.machine_cases import draw_machine_case
 from tests.tools.robustness.readings import Listed, MemberReading, NodeReading, Reading
 from tests.tools.year.checker import judge_cluster, judge_overview
 from tests.tools.year.lab_spec import build_spec
@@ -59,16 +60,19 @@ def test_drawn_sequence_has_eighteen_possible_steps_of_every_kind(lab: str) -> N
         assert {each.kind for each in steps} == set(KINDS) - LEFT_OUT.get(lab, set()) - (
             set() if lab in {"kubeadm", "k3s"} else {"lose-site"}
         )
-        assert {*KINDS, *INCIDENTS} == set(STEPS)
+        assert {*KINDS, *INCIDENTS, "machines"} == set(STEPS)
         assert parse_sequence(lab, format_sequence(steps)) == steps
 
 
 @pytest.mark.parametrize("lab", LABS)
-def test_year_ends_with_every_incident(lab: str) -> None:
+def test_year_ends_with_every_incident_and_every_fault_of_machines(lab: str) -> None:
     for seed in range(30):
         steps = draw_year(lab, seed)
         assert steps[:18] == draw_sequence(lab, seed)
-        assert {each.kind for each in steps[-3:]} == set(INCIDENTS)
+        cases = [draw_machine_case(int(each.argument)) for each in steps if each.kind == "machines"]
+        assert {each.kind for each in steps[-3 - len(cases) :][:3]} == set(INCIDENTS)
+        drawn = len({each.fault for each in cases}), len({each.operation for each in cases})
+        assert drawn == ((0, 0) if lab == "k3s" else (4, 3))
         assert parse_sequence(lab, format_sequence(steps)) == steps
 
 
@@ -109,6 +113,8 @@ def test_seed_decides_the_sequence() -> None:
         ("upgrade,upgrade", "no upgrade is"),
         ("scale:5,migrate:2", "no migrate is"),
         ("scale:1,lose-member:1", "no lose-member is"),
+        ("scale:1,machines:1", "no machines is"),
+        ("machines:0", "possible are machines:1 to machines:999$"),
         ("scale:1,deletion", "no deletion is"),
         ("migrate:1", "possible are migrate:2, migrate:3"),
     ],
@@ -128,9 +134,10 @@ def test_whole_sequence_on_kubeadm_gets_three_members_spares_and_two_versions() 
     assert (spec.members, spec.spares, spec.etcd, spec.next_etcd) == (3, 2, "3.5", "3.6")
 
 
-def test_year_imports_nothing_of_the_product() -> None:
+@pytest.mark.parametrize("tool", ["year", "robustness"])
+def test_judge_imports_nothing_of_the_product(tool: str) -> None:
     nodes = [
-        node for path in (ROOT / "tests/tools/year").glob("*.py") for node in ast.walk(ast.parse(path.read_text()))
+        node for path in (ROOT / "tests/tools" / tool).glob("*.py") for node in ast.walk(ast.parse(path.read_text()))
     ]
     modules = {node.module or "" for node in nodes if isinstance(node, ast.ImportFrom)}
     modules |= {alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names}

@@ -6,12 +6,11 @@ import argparse
 import json
 import signal
 import sys
-import threading
 import time
 from dataclasses import replace
 from itertools import islice
 from pathlib import Path
-from queue import SimpleQueue
+from string import ascii_lowercase
 from typing import TYPE_CHECKING, NoReturn
 
 from docker.errors import DockerException
@@ -25,6 +24,7 @@ from tests.tools.bench.recording import list_options, record_outcome
 from tests.tools.robustness.faults import FAULTS, K3S_FAULTS, LOCKS
 from tests.tools.robustness.machine_cases import MACHINES, MachineCase, draw_machine_case
 from tests.tools.robustness.moments import COUNTED, OF_SHAPE
+from tests.tools.robustness.parallel_series import merge_series
 from tests.tools.robustness.product import Product, remove_lab
 from tests.tools.robustness.restore import World
 from tests.tools.robustness.run import run_case, run_on_machines
@@ -41,7 +41,7 @@ from tests.tools.robustness.seeded_cases import COUNT, add_link, at_each, list_c
 from tests.tools.robustness.writers import allow_deleted_writes, load_base_keys
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Generator, Iterable, Iterator, Sequence
 
     from tests.tools.robustness.run import Ran
     from tests.tools.robustness.seeded_cases import Case
@@ -165,37 +165,15 @@ def run_on_labs(
     minutes: float,
 ) -> Iterator[Ran]:
     """Give each lab a share of the cases, and yield the runs as they end."""
-    if asked.labs == 1:
-        yield from run_cases(asked.lab, cases, substitutes, minutes, keep=asked.keep)
-        return
-    names = [f"{asked.lab}-{letter}" for letter in "abcdefgh"[: asked.labs]]
-    ended: SimpleQueue[Ran | Exception | None] = SimpleQueue()
-    is_over = threading.Event()
-
-    def run_share(at: int) -> None:
-        share = cases[len(cases) * at // len(names) : len(cases) * (at + 1) // len(names)]
-        try:
-            for ran in run_cases(names[at], share, substitutes, minutes, keep=asked.keep):
-                ended.put(ran)
-                if is_over.is_set():
-                    break
-        except Exception as error:  # noqa: BLE001 - the main thread raises it
-            ended.put(error)
-        ended.put(None)
-
-    threads = [threading.Thread(target=run_share, args=(at,)) for at in range(len(names))]
-    for thread in threads:
-        thread.start()
-    try:
-        for _ in threads:
-            while item := ended.get():
-                if isinstance(item, Exception):
-                    raise item
-                yield item
-    finally:
-        is_over.set()  # each lab ends its present run, and is removed
-        for thread in threads:
-            thread.join()
+    count = asked.labs
+    names = [asked.lab] if count == 1 else [f"{asked.lab}-{letter}" for letter in ascii_lowercase[:count]]
+    shares = [cases[len(cases) * at // count : len(cases) * (at + 1) // count] for at in range(count)]
+    return merge_series(
+        [
+            run_cases(name, share, substitutes, minutes, keep=asked.keep)
+            for name, share in zip(names, shares, strict=True)
+        ]
+    )
 
 
 def run_cases(
@@ -205,7 +183,7 @@ def run_cases(
     minutes: float,
     *,
     keep: bool = False,
-) -> Iterator[Ran]:
+) -> Generator[Ran, None, None]:
     """Run the cases, and a substitute for each that does not count. Replace the lab when it is no longer usable."""
     left, limit = sorted(cases, key=lambda each: each.lab_kind), time.monotonic() + minutes * 60
     while left and time.monotonic() < limit:

@@ -40,7 +40,8 @@ WRITES_SINCE_IMAGE = 500  # they stand for the hours since an image was taken
 REPLACES_DATA = {"restored", "replaced"}
 LOOK = f"""
 systemctl is-active etcd; grep {DATA_MOUNT} /proc/mounts; nft list tables; cat /var/lib/quorate/*/claim
-ls -d {DATA_MOUNT}/* {DISK}/* /var/lib/quorate/fence/*; journalctl --unit etcd --lines 8 --output cat | cut -c 1-300
+ls -d {DATA_MOUNT}/* {DISK}/* /var/lib/quorate/fence/*
+journalctl --unit etcd --output cat | grep -v -e trace -e took | tail -n 8 | cut -c 1-300
 """
 
 

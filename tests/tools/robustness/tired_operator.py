@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
 from deploy.lab.node_access import node_exec
+from tests.tools.robustness.checker import HELD
 from tests.tools.robustness.machine_cases import APPROVAL, DRILL
 from tests.tools.robustness.product import parse_object, parse_result
 from tests.tools.robustness.write_count import Consent
@@ -89,25 +90,39 @@ class Operator:
                 self._answer_wait(waiting, running)
                 began = time.monotonic()
                 continue
-            newest = running[0]
-            while self.ask("watch", newest["operation"], *WAIT, is_quiet=True)[0] == EXIT_STILL_RUNS:
-                if time.monotonic() - began > HANGS_S:
-                    self.injection.mend_fault(older_than_s=HANGS_S)
-                if self.injection.case.scenario:
-                    break  # an operation of the drill may wait for an answer
+            if self._watch_operation(running[0], began):
+                began = time.monotonic()
+
+    def _watch_operation(self, running: dict[str, Any], began: float) -> bool:
+        """Watch until it ends or holds, and tell whether it did. A drill's own operation may wait meanwhile."""
+        operation = running["operation"]
+        while (watched := self.ask("watch", operation, *WAIT, is_quiet=True))[0] == EXIT_STILL_RUNS:
+            if time.monotonic() - began > HANGS_S:
+                self.injection.mend_fault(older_than_s=HANGS_S)
+            if self.injection.case.scenario:
+                return False
+        outcome = watched[1].get("outcome")
+        if outcome == HELD:
+            self._answer_hold(operation, watched[1])
+        elif outcome:
+            self._note_result(operation, watched[1])
+        return bool(outcome)
 
     def _list_open_operations(self) -> list[dict[str, Any]]:
         """List the open operations, the newest first, and note the result of those that have ended."""
         listed = self.ask("operations", "ls", is_quiet=True)[1].get("operations") or ()
         ours = [each for each in listed if each["kind"] not in OF_THE_DAEMON]
         running = [each for each in ours if "waits_for" in each]
-        self.seen.update(each["operation"] for each in running)
+        for each in running:
+            self.seen.add(each["operation"])
+            self.results.pop(each["operation"], None)  # it was aborted, and is adopted now
         while ended := self.seen - self.results.keys() - {each["operation"] for each in running}:
-            self._note_result(min(ended))
+            self._note_result(min(ended), self.ask("watch", min(ended), *WAIT, is_quiet=True)[1])
         return running
 
-    def _note_result(self, operation: str) -> None:
-        result = self.results[operation] = self.ask("watch", operation, *WAIT)[1]
+    def _note_result(self, operation: str, result: dict[str, Any]) -> None:
+        self.results[operation] = result
+        self.injection.transcript.add_line(f"{operation} has ended as {result.get('outcome')}")
         self.seen.update(result.get("operations") or ())  # those that a drill has run
         if consent := self.consents.get(operation):
             self.consents[operation] = replace(
@@ -120,7 +135,7 @@ class Operator:
     def _answer_wait(self, waiting: dict[str, Any], running: Sequence[dict[str, Any]]) -> None:
         operation, case = waiting["operation"], self.injection.case
         if waiting["waits_for"] != APPROVAL:
-            self._answer_hold(operation)
+            self._answer_hold(operation, self.ask("watch", operation, *WAIT)[1])
         elif case.goes_back and APPROVAL in case.steps:
             drill = next((each for each in running if each["kind"] == DRILL), waiting)["operation"]
             self.ask("cancel", drill)
@@ -131,8 +146,8 @@ class Operator:
                 self.consents[operation] = Consent(plan["chosen"]["snapshot"]["revision"], time.monotonic())
             self.ask("approve", operation, "--digest", waiting["approval"]["digest"])
 
-    def _answer_hold(self, operation: str) -> None:
-        offered = parse_result(self.ask("watch", operation, *WAIT)[1]).offered
+    def _answer_hold(self, operation: str, held: dict[str, Any]) -> None:
+        offered = parse_result(held).offered
         self.injection.mend_fault()
         tried = {verb: self.choices[operation, verb] for verb in offered}
         if verb := choose_answer(tried, goes_back=self.injection.case.goes_back):

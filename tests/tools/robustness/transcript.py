@@ -40,11 +40,15 @@ class Transcript:
 
 
 def shorten_answer(value: Any) -> Any:
-    """Drop empty fields and the steps that went well, and put the error first."""
+    """Drop empty fields and what went well, and put the error first."""
     if isinstance(value, list):
-        is_step = [isinstance(each, dict) and ("expected_s" in each or each.get("state") == "done") for each in value]
-        return [shorten_answer(each) for each, is_left_out in zip(value, is_step, strict=True) if not is_left_out]
+        return [shorten_answer(each) for each in value if not (isinstance(each, dict) and is_routine(each))]
     if isinstance(value, dict):
         names = sorted(value.keys() - UNIMPORTANT, key=lambda name: (name not in {"outcome", "error"}, name))
         return {name: short for name in names if (short := shorten_answer(value[name])) not in (None, "", [], {})}
     return value
+
+
+def is_routine(item: Mapping[str, Any]) -> bool:
+    """Tell whether it is a step of a plan, a step that is done, or a check that has passed."""
+    return "expected_s" in item or item.get("state") == "done" or item.get("passed") is True
