@@ -238,6 +238,13 @@ def test_true_overview_is_accepted() -> None:
     assert judge_overview(build_overview(2, "etcd-2 is down"), 3, members=3, lost=["etcd-2"]) == []
 
 
+@pytest.mark.parametrize(("level", "is_accepted"), [("WARN", True), ("FAIL", False)])
+def test_expected_finding_is_accepted_only_as_a_warning(level: str, is_accepted: bool) -> None:
+    overview = build_overview()
+    overview["clusters"][0].update(state=level, findings=[{"id": "log-gap", "level": level, "message": "a gap"}])
+    assert (judge_overview(overview, 3, members=3, expected_warnings=["log-gap"]) == []) == is_accepted
+
+
 @pytest.mark.parametrize(
     ("overview", "exit_code", "truth", "flaw"),
     [

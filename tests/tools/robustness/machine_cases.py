@@ -43,6 +43,7 @@ class MachineCase:
     node: int | None  # None for all
     wiped_node: int  # whose member is replaced
     goes_back: bool  # the operator takes `rollback` where it is offered, and cancels a drill that has met the fault
+    is_prepared_late: bool  # after the backup, so that only the change log has more than the images
     link: str = ""
 
     @property
@@ -82,4 +83,5 @@ def draw_machine_case(seed: int, link: str = "") -> MachineCase:
     later_s = 0.0 if steps == ("release",) else round(chance.uniform(0, JITTER_S), 2)
     node = None if fault == ROLLED_BACK or chance.random() < 1 / 2 else chance.randrange(3)
     wiped_node, goes_back = chance.randrange(3), chance.choice((False, True))
-    return MachineCase(seed, fault, operation, scenario, steps, later_s, node, wiped_node, goes_back, link)
+    is_late = chance.choice((False, True))
+    return MachineCase(seed, fault, operation, scenario, steps, later_s, node, wiped_node, goes_back, is_late, link)

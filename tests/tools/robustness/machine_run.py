@@ -102,13 +102,13 @@ def run_incident(operator: Operator, writers: Writers, witness: str) -> Iterator
     injection, lab, case = operator.injection, writers.lab, operator.injection.case
     require_writes(writers)
     mark_data(lab, witness)
-    if case.fault.prepare:
-        case.fault.prepare(injection.machines)
-        require_writes(writers)
-    if case.fault == ROLLED_BACK:
-        etcd = connect_etcd(lab, lab.nodes[0].client_url)
-        writers.writes.extend([writers.put(etcd, "since-image", number) for number in range(WRITES_SINCE_IMAGE)])
-    words = prepare_operation(operator)
+    if not case.is_prepared_late:
+        prepare_fault(injection, writers)
+    if not (snapshot := operator.ask("backup", lab.name)[1].get("snapshot")):
+        raise DeadEndError("no backup was taken before the operation")
+    if case.is_prepared_late:
+        prepare_fault(injection, writers)
+    words = prepare_operation(injection, snapshot)
     with injection.arm_fault(operator.product):
         if not operator.start_operation(*words)[1].get("operation"):
             raise DeadEndError(f"the {case.operation} has not begun")
@@ -124,16 +124,24 @@ def run_incident(operator: Operator, writers: Writers, witness: str) -> Iterator
     require_writes(writers)
 
 
-def prepare_operation(operator: Operator) -> tuple[str, ...]:
-    """Take a backup, cause what the operation is for, and return its words."""
-    case, lab = operator.injection.case, operator.injection.machines.lab
-    snapshot = operator.ask("backup", lab.name)[1].get("snapshot")
-    if not snapshot:
-        raise DeadEndError("no backup was taken before the operation")
+def prepare_fault(injection: Injection, writers: Writers) -> None:
+    fault = injection.case.fault
+    if fault.prepare:
+        fault.prepare(injection.machines)
+        injection.transcript.add_line(f"FAULT: {fault.name} is prepared")
+        require_writes(writers)
+    if fault == ROLLED_BACK:
+        etcd = connect_etcd(writers.lab, writers.lab.nodes[0].client_url)
+        writers.writes.extend([writers.put(etcd, "since-image", number) for number in range(WRITES_SINCE_IMAGE)])
+
+
+def prepare_operation(injection: Injection, snapshot: str) -> tuple[str, ...]:
+    """Cause what the operation is for, and return its words."""
+    case, lab = injection.case, injection.machines.lab
     if case.operation == DRILL:
         return DRILL, "start", str(SHORT_DRILL) if case.scenario == SHORT_DRILL.name else case.scenario, lab.name
     if case.operation == REPLACEMENT:
-        operator.injection.transcript.add_line(wipe_data(lab, lab.nodes[case.wiped_node]))
+        injection.transcript.add_line(wipe_data(lab, lab.nodes[case.wiped_node]))
         return REPLACEMENT, lab.name, lab.nodes[case.wiped_node].name
     return "restore", lab.name, "--snapshot", snapshot, *format_overrides(["quorum-healthy"])
 

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
 WAIT = ("--wait-timeout", "4s")
 HANGS_S = 15  # an operation may take so long under a fault before the person looks at the machines
+DRILL_HANGS_S = 40  # a drill waits minutes for a cluster that only the person can repair
 REPEAT_S, REPEATS_MAX = 2.0, 15  # for advice that was followed already
 CONFIRMED = {"restore", "replace-member", "start-member", "freeze", "thaw", "lay", "tidy", "scale"}
 OF_THE_DAEMON = {"backup", "verify", "prune", "scheduled-backup"}
@@ -90,7 +91,11 @@ class Operator:
                 self._answer_wait(waiting, running)
                 began = time.monotonic()
                 continue
-            if self._watch_operation(running[0], began):
+            newest, struck_at = running[0], self.injection.struck_at
+            if newest["kind"] == DRILL and struck_at and time.monotonic() - max(began, struck_at) > DRILL_HANGS_S:
+                self.ask("cancel", newest["operation"])
+                began = time.monotonic()
+            if self._watch_operation(newest, began):
                 began = time.monotonic()
 
     def _watch_operation(self, running: dict[str, Any], began: float) -> bool:

@@ -22,7 +22,7 @@ from tests.tools.robustness.writers import LOAD
 from tests.tools.year.client_data import PREFIX
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Collection, Iterator, Mapping, Sequence
 
     from tests.tools.year.observations import Expected, KubeadmState, Observation
 
@@ -146,17 +146,21 @@ def judge_overview(
     lost: Sequence[str] = (),
     snapshot: str = "",
     has_daemon: bool = True,
+    expected_warnings: Collection[str] = (),
 ) -> list[str]:
     """Compare `quorate -o json` with the truth: which members are lost, and which backup is the newest."""
     if not overview.get("clusters"):
         return [f"`quorate` shows no cluster, and ends with exit {exit_code}: {overview.get('error')}"]
     cluster = overview["clusters"][0]
-    findings = [f"{each['id']}: {each['message']}" for each in (*cluster["findings"], *overview["findings"])]
+    every = (*cluster["findings"], *overview["findings"])
+    unexpected = [each for each in every if each["id"] not in expected_warnings or each["level"] != "WARN"]
+    findings = [f"{each['id']}: {each['message']}" for each in unexpected]
+    is_ok = not lost and len(unexpected) == len(every)
     answering = members - len(lost)
     pairs = {
-        "exit code": (exit_code, EXIT_FINDINGS if lost else 0),
+        "exit code": (exit_code, 0 if is_ok else EXIT_FINDINGS),
         "daemon": (overview["daemon"], has_daemon),
-        "state is OK": (cluster["state"] == "OK", not lost),
+        "state is OK": (cluster["state"] == "OK", is_ok),
         "quorum.holds": (cluster["quorum"]["holds"], answering > members // 2),
         "quorum.answering": (cluster["quorum"]["answering"], answering),
         "quorum.voters": (cluster["quorum"]["voters"], members),

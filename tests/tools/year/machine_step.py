@@ -23,6 +23,7 @@ def meet_machine_fault(site: Site, seed: str) -> None:
         site.lab, site.product, case, site.expected.data.keys, gates=site.list_events_gates(), recovery_s=RECOVERY_S
     )
     site.note = f"{case.description}{'' if run.has_struck else ' (it did not strike)'}; {run.count}"
+    site.expected_warnings = ("log-gap",)
     site.flaws += (*run.flaws, *run.details)
     site.expected = replace(site.expected, new_cluster=run.is_new_cluster)
     for result in run.results:

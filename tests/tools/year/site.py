@@ -55,6 +55,7 @@ class Site:
     identities: list[Path] = field(default_factory=list)  # keys that were added, and have to open new backups
     flaws: list[str] = field(default_factory=list)  # of the present step
     note: str = ""  # what the present step has drawn and counted
+    expected_warnings: tuple[str, ...] = ()  # ids of findings that a fault has caused for good
     wiped: bool = False  # the present step has wiped members, so not everything can be compared with before
     last_result: dict[str, Any] = field(default_factory=dict)  # of the last operation that changed nodes
     has_daemon: bool = True  # the daemon of the lab's inventory has not been killed
@@ -135,7 +136,13 @@ class Site:
             code, overview = self.ask()
             members, names = len(self.expected.members), [each.name for each in self.add_ended_servers(lost)]
             return judge_overview(
-                overview, code, members=members, lost=names, snapshot=snapshot, has_daemon=self.has_daemon
+                overview,
+                code,
+                members=members,
+                lost=names,
+                snapshot=snapshot,
+                has_daemon=self.has_daemon,
+                expected_warnings=self.expected_warnings,
             )
 
         self.flaws += poll_flaws(judge, OVERVIEW_S, known)
