@@ -93,6 +93,9 @@ class Product:
         for name in ("daemon", "temporal"):
             self.kill(name)
         lost = self.state.rename(self.state.with_name("state.lost"))
+        self.state.mkdir(mode=0o700)
+        for key in lost.glob("signing.key*"):  # or the earlier backups would be those of a stranger
+            key.rename(self.state / key.name)
         shutil.rmtree(lost, ignore_errors=True)
 
     def recorded(self, operation: str) -> str:
