@@ -2,9 +2,11 @@
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from quorate.backup.catalogue import BackupIndex, Setback, prefer_own_backups
+from quorate.backup.catalogue import BackupIndex, Manifest, Setback, prefer_own_backups
+from quorate.backup.manifest_signature import find_untrusted_backups
+from quorate.backup.signers import TrustedSigners
 from quorate.cluster.records import ClusterRecords, get_clock_start
 from quorate.cluster.state import Lineage
 from quorate.continuous.follower_state import FollowerState
@@ -13,14 +15,16 @@ from quorate.errors import QuorateError
 from quorate.runbooks.backup import BackupSource
 
 FOLLOWER_WAIT_S, FOLLOWER_POLL_S = 10.0, 0.1
+COMPARED_BACKUPS = 10
 
 
 @dataclass(frozen=True)
 class SetbackCheck:
-    """Reads what this machine has recorded. `read_follower` gives None for a cluster without a change log."""
+    """Reads what this machine has recorded. `read_follower` gives None for a cluster without a follower."""
 
     read_follower: Callable[[str], FollowerState | None] = lambda _cluster: None
     read_clock: Callable[[str, float], Mapping[str, int]] = lambda _cluster, _since: {}
+    is_own_restore: Callable[[Lineage], bool] = lambda _link: True
 
     def wait_for_follower(self, cluster: str, clock: Clock, tick: Heartbeat) -> None:
         """Wait until a follower that has just connected has compared the cluster with its log.
@@ -35,13 +39,28 @@ class SetbackCheck:
             clock.sleep(FOLLOWER_POLL_S)
 
     def read_records(
-        self, cluster: str, index: BackupIndex, lineages: tuple[Lineage, ...], now: float
+        self, cluster: str, index: BackupIndex, lineages: tuple[Lineage, ...], signers: TrustedSigners, now: float
     ) -> ClusterRecords:
-        counting = prefer_own_backups([each for each in index.sound() if each.counts])
+        trusted = select_newest_trusted(index, signers)
+        counting = prefer_own_backups([each for each in trusted if each.counts and each.id not in index.quarantined])
         follower, heights = self.read_follower(cluster) or FollowerState(cluster), dict[str, int]()
         with suppress(QuorateError):  # a damaged clock prevents no backup
             heights.update(self.read_clock(cluster, get_clock_start(counting, now)))
-        return ClusterRecords(index.manifests, counting, lineages, heights, follower.wipes, follower.head)
+        links = tuple(replace(each, is_own=self.is_own_restore(each)) for each in lineages)
+        manifests = trusted if counting else index.manifests
+        return ClusterRecords(manifests, counting, links, heights, follower.wipes, follower.head)
+
+
+def select_newest_trusted(index: BackupIndex, signers: TrustedSigners) -> tuple[Manifest, ...]:
+    """Select the trusted backups since the last few that count. A store may have thousands of signatures to check."""
+    found, missing, quarantined = list[Manifest](), COMPARED_BACKUPS, index.quarantined
+    for each in reversed(index.manifests):
+        if not missing:
+            break
+        if not find_untrusted_backups((each,), signers):
+            found.append(each)
+            missing -= each.counts and not (each.is_imported or each.is_taken_alone or each.id in quarantined)
+    return tuple(reversed(found))
 
 
 def prove_setback(records: ClusterRecords, choice: BackupSource, read_revision: Callable[[], int]) -> Setback | None:

@@ -48,7 +48,7 @@ class SnapshotImport:
             )
 
         if needs_earlier_backups(request):
-            refuse_first_unencrypted(request.cluster, read_index().manifests)
+            refuse_first_unencrypted(request.cluster, read_index().manifests, services.find_signers(request.cluster))
         if not origin.is_time_stated:  # a second import of the file, or another file of that second, needs an id too
             taken_at = find_free_second(read_index(), taken_at)
         source = SnapshotToImport(

@@ -128,7 +128,7 @@ class SnapshotActivities:
         ticket, cluster, choice = build_ticket(task), task.request.cluster, get_choice(task)
         asked = NodeFactsReader(self.services).begun(task.request)
 
-        unread_stores: set[str] = set()
+        signers, unread_stores = self.services.find_signers(cluster), set[str]()
 
         @cache
         def read_earlier_backups() -> tuple[BackupIndex, BackupBaseline | None, Setback | None]:
@@ -142,12 +142,12 @@ class SnapshotActivities:
             index = merge_indexes(list(indexes.values()))
             group = StoreGroup(lambda _key: {name: partial(open_store, stores[name]) for name in indexes})
             lineages = load_lineages(group, cluster)
-            records = self.setbacks.read_records(cluster, index, lineages, self.services.clock.time())
+            records = self.setbacks.read_records(cluster, index, lineages, signers, self.services.clock.time())
             setback = prove_setback(records, choice, partial(self._linearizable_revision, task, ticket))
             return index, find_backup_baseline(index, lineages, choice.cluster_id), setback
 
         if needs_earlier_backups(task.request):
-            refuse_first_unencrypted(cluster, read_earlier_backups()[0].manifests)
+            refuse_first_unencrypted(cluster, read_earlier_backups()[0].manifests, signers)
         put, (index, before, setback) = run_both(
             lambda: self._for_attempt(ticket).upload(task, ticket, self.services.tick), read_earlier_backups
         )

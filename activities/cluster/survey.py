@@ -178,6 +178,7 @@ class ClusterSurveyor:
     links: MeasuredLinks = field(default_factory=MeasuredLinks)
     separate_stores: SeparateStores | None = None  # if `stores` joins the copies of a cluster with its first store
     read_store_gaps: Callable[[str], tuple[StoreGap, ...]] = lambda _cluster: ()
+    is_own_restore: Callable[[Lineage], bool] = lambda _link: True
     named_signature: str = ""  # of an untrusted backup that a person has named; its signer's log and tool count
 
     @property
@@ -500,7 +501,8 @@ class ClusterSurveyor:
             gaps=self.read_store_gaps(name),
             trusted_keys=self.find_signers(cluster).backup_keys,
         )
-        return listing, tuple(dict.fromkeys(link for each in found for link in each.lineages))
+        links = dict.fromkeys(link for each in found for link in each.lineages)
+        return listing, tuple(replace(each, is_own=self.is_own_restore(each)) for each in links)
 
     def _read_store(
         self, name: str, cluster: Cluster, settings: Store, open_store: Callable[[Store], ObjectStore]

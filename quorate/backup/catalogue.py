@@ -25,7 +25,7 @@ LATEST = "latest"
 FOLD_FOLDER = "folded/"  # beside the backups of a cluster
 NO_MEMBER_ID = "0"  # the source of an imported file
 UNKNOWN_CLUSTER_ID = "0"  # of an imported file, if nobody knows its cluster
-STATED_TIME = "time:stated"
+STATED_TIME, NO_QUORUM_CHECK, NO_CONSENT_CHECK = "time:stated", "quorum", "consent"
 CLOCK_ERROR = re.compile(r"clock:([+-][0-9]{1,10})")
 FOLLOWS = re.compile(r"follows:([0-9]{1,12})\+([0-9]{1,12})")
 BEHIND = re.compile(r"behind:([0-9a-f]{1,16})@([0-9]{1,19})")
@@ -144,7 +144,8 @@ class Verification(StoredModel):
     `clock:+S`: it is S seconds ahead of the clocks of all nodes. `follows:T+N`: it is the Nth backup after one that
     is dated T seconds after 1970, although its own time is not later. `time:stated`: a person has named the time of
     an imported file; without that entry, its time is a guess. `behind:ID@N`: the cluster had gone back behind
-    revision N of the cluster ID.
+    revision N of the cluster ID. `quorum`: no quorum has confirmed its revision. `consent`: it is unencrypted only
+    because a repair has waited for it.
     """
 
     trailer: Literal[True] = True
@@ -274,8 +275,9 @@ class Manifest(StoredModel):
         return Setback(found[1], int(found[2])) if found else None
 
     @property
-    def is_taken_by_restore(self) -> bool:
-        return self.operation.startswith("restore-")
+    def is_taken_alone(self) -> bool:
+        """Whether one member has sent it without a quorum, as in a restore. Its data may then be of any age."""
+        return self.operation.startswith("restore-") or NO_QUORUM_CHECK in self.verification.unchecked
 
     @property
     def directory(self) -> str:

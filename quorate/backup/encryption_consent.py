@@ -1,10 +1,12 @@
 """The rule that backups are stored unencrypted only if the inventory says so in words."""
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from quorate.advice import Advice, advise
-from quorate.backup.catalogue import Manifest
+from quorate.backup.catalogue import NO_CONSENT_CHECK, Manifest
+from quorate.backup.manifest_signature import find_signature_problem
 from quorate.backup.request import BackupRequest
+from quorate.backup.signers import TrustedSigners
 from quorate.errors import Refusal
 from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT
 from quorate.text.actor_names import is_automatic, is_remedy
@@ -24,11 +26,14 @@ def describe_missing_choice(cluster: str) -> str:
     return f"{cluster} has no recipients, and does not allow unencrypted backups; {ENCRYPTION_CHOICES}"
 
 
-def has_unencrypted_backups(manifests: Iterable[Manifest]) -> bool:
-    """Tell whether the cluster is backed up unencrypted already. What a restore has stored permits nothing more."""
-    return any(
-        not (each.encryption or each.is_imported or each.operation.startswith("restore-")) for each in manifests
-    )
+def has_unencrypted_backups(manifests: Sequence[Manifest], signers: TrustedSigners) -> bool:
+    """Tell whether the cluster is backed up unencrypted already.
+
+    What a restore or a repair has stored permits nothing more, and neither does a manifest that anybody has added.
+    """
+    plain = (each for each in reversed(manifests) if not (each.encryption or each.is_imported or each.is_taken_alone))
+    usual = (each for each in plain if NO_CONSENT_CHECK not in each.verification.unchecked)
+    return any(not find_signature_problem(each, (*signers.trust, signers.own), signers.verifier) for each in usual)
 
 
 def needs_earlier_backups(request: BackupRequest) -> bool:
@@ -40,6 +45,6 @@ def needs_earlier_backups(request: BackupRequest) -> bool:
     return request.is_encryption_undecided and not is_for_repair
 
 
-def refuse_first_unencrypted(cluster: str, earlier: Iterable[Manifest]) -> None:
-    if not has_unencrypted_backups(earlier):
+def refuse_first_unencrypted(cluster: str, earlier: Sequence[Manifest], signers: TrustedSigners) -> None:
+    if not has_unencrypted_backups(earlier, signers):
         raise Refusal(f"nothing was stored: {describe_missing_choice(cluster)}", next=advise_new_key(cluster))

@@ -61,6 +61,8 @@ def decide_retention(
     thinned = {each.id for each in suspects}
     if whole := next((each for each in counting if each.bundle and each.id not in index.damaged_bundles), None):
         kept.setdefault(whole.id, ("the newest backup whose bundle is sound",))
+    if accepted := find_needed_acceptance(index, counting):
+        kept.setdefault(accepted.id, ("it records that a person has accepted a lower revision",))
     proved = next((each.id for each in counting if index.standing(each).restored), "")
     oldest = min(map(age, (each for each in counting if kept.get(each.id))), default=None)
 
@@ -129,6 +131,18 @@ def find_retention_block(index: BackupIndex, counting: list[Manifest]) -> str:
     return ""
 
 
+def find_needed_acceptance(index: BackupIndex, counting: list[Manifest]) -> Manifest | None:
+    """Return the last accepted backup while the store has a higher revision, which would otherwise count again."""
+    if not (latest := find_newest_backup(counting, ())):
+        return None
+    is_behind = any(
+        each.cluster_id == latest.cluster_id and each.revision > latest.revision for each in index.manifests
+    )
+    return next(
+        (each for each in counting if is_behind and each.accepted and each.cluster_id == latest.cluster_id), None
+    )
+
+
 def is_held_import(each: Manifest, index: BackupIndex) -> bool:
     """Tell whether its date is a guess that no person has let decide. It then makes no other backup older either."""
     return each.is_time_guessed and not index.standing(each).released
@@ -163,10 +177,6 @@ def select_kept_backups(counting: list[Manifest], policy: Retention) -> dict[str
         kept.setdefault(id_, tuple(f"{each}, by the clocks of the nodes" for each in reasons))
     if latest := find_newest_backup(counting, ()):
         kept.setdefault(latest.id, ("it is the one that a restore takes",))
-        own = [each for each in counting if each.cluster_id == latest.cluster_id]
-        accepted = next((each for each in own if each.accepted), None)
-        if accepted and any(each.revision > latest.revision for each in own):
-            kept.setdefault(accepted.id, ("it records that a person has accepted a lower revision",))
     return kept
 
 

@@ -124,7 +124,12 @@ def build_cluster_history(seen: ClusterState) -> ClusterHistory:
     A time after that of the listing comes from a wrong clock.
     """
     since, until = seen.asked_at or math.inf, seen.backups.listed_at or math.inf
-    before = [each for each in seen.manifests if not since <= each.created_at.timestamp() <= until]
+    untrusted = seen.backups.untrusted if seen.counting else {}  # on a new machine, they are all that is known
+    before = [
+        each
+        for each in seen.manifests
+        if each.id not in untrusted and not since <= each.created_at.timestamp() <= until
+    ]
     quorum = compute_quorum(len(seen.etcd))
     return ClusterHistory(
         manifests=tuple(before),

@@ -36,15 +36,15 @@ class ClusterRecords:
 
     @cached_property
     def reference(self) -> Manifest | None:
-        """The newest backup that counts. The snapshot that a restore takes may have kept data, which is old."""
-        compared = [each for each in self.counting if not each.is_taken_by_restore]
+        """The newest backup that counts. One that a member has sent alone may have old data."""
+        compared = [each for each in self.counting if not each.is_taken_alone]
         return max(compared or self.counting, key=age, default=None)
 
     @cached_property
     def current(self) -> str:
         """The id of the true cluster: that of the reference, or of a later restore."""
         newest = self.reference
-        last = next((each for each in reversed(self._links) if each.is_admitted), None)
+        last = next((each for each in reversed(self._links) if each in self._admitted_links), None)
         if last and (newest is None or newest.created_at.timestamp() <= get_restore_time(last)):
             return (*self.list_successors(last.after), last.after)[0]
         if newest:
@@ -63,9 +63,7 @@ class ClusterRecords:
     @cached_property
     def open_setback(self) -> Setback | None:
         """The setback that a backup or the change log has recorded, until a restore or an accepted backup."""
-        wipes = (each for each in self.wipes if not self._is_before_reference(each.found_at))
-        logged = (Setback(get_chain_cluster_id(each.chain), each.revision) for each in wipes)
-        recorded = (*(each.setback for each in self.suspects), *logged)
+        recorded = (*(each.setback for each in self.suspects), *self._open_wipes)
         return next((each for each in recorded if each and each.cluster_id == self.current), None)
 
     def find_setback(self, cluster_id: str, revision: int | None = None) -> Setback | None:
@@ -87,7 +85,7 @@ class ClusterRecords:
 
     def list_successors(self, cluster_id: str, *, only_admitted: bool = True) -> tuple[str, ...]:
         """Return the ids that restores have put in place of this one, the last first."""
-        links = {link.before: link.after for link in self._links if link.is_admitted or not only_admitted}
+        links = {link.before: link.after for link in self._links if link in self._admitted_links or not only_admitted}
         found, at = list[str](), cluster_id
         while (at := links.get(at, "")) and at not in (*found, cluster_id):
             found.insert(0, at)
@@ -118,29 +116,39 @@ class ClusterRecords:
         began = self.reference.created_at.timestamp() if self.reference else 0.0
         return tuple(each for each in links if not (each.before == returned and 0 < each.ended_at < began))
 
-    @property
+    @cached_property
     def _admitted_links(self) -> tuple[Lineage, ...]:
-        return tuple(each for each in self.lineages if each.is_admitted)
+        """The restores that have replaced an id. Anybody can add a record to the store, so it needs a witness."""
+        backed_up = {each.cluster_id for each in self.counting}
+        return tuple(each for each in self.lineages if each.is_admitted and (each.is_own or each.after in backed_up))
+
+    @cached_property
+    def _open_wipes(self) -> tuple[Setback, ...]:
+        wipes = (each for each in self.wipes if not (each.closed_at or self._is_before_reference(each.found_at)))
+        return tuple(Setback(get_chain_cluster_id(each.chain), each.revision) for each in wipes)
 
     def is_just_restored(self, cluster_id: str) -> bool:
         """Tell whether the last restore has made this id, and no backup of it counts yet."""
-        is_last = bool(self._links) and self._links[-1].after == cluster_id
-        return is_last and all(each.cluster_id != cluster_id for each in self.counting)
+        last = max((each.operation for each in self._admitted_links), default="")
+        is_made = any(each.after == cluster_id and each.operation >= last for each in self.lineages)
+        return is_made and all(each.cluster_id != cluster_id for each in self.counting)
 
     def _has_returned(self, cluster_id: str) -> bool:
         """Tell whether this is the true cluster, and only another id has served in its place."""
-        suspect_ids = {each.cluster_id for each in self.suspects}
-        wiped_ids = {
-            get_chain_cluster_id(each.chain) for each in self.wipes if not self._is_before_reference(each.found_at)
-        }
-        return cluster_id == self.current and cluster_id not in suspect_ids | wiped_ids
+        suspect_ids = {*(each.cluster_id for each in self.suspects), *(each.cluster_id for each in self._open_wipes)}
+        return cluster_id == self.current and cluster_id not in suspect_ids
 
     def _is_before_reference(self, at: float) -> bool:
-        """Tell whether the reference is later than a record. Only a person's backup may share its second."""
+        """Tell whether the reference is later than a record, also by the clocks of the nodes.
+
+        A person's backup needs no witness, and may share the second of the record.
+        """
         newest = self.reference
         if newest is None or newest.is_imported:
             return False
-        return at < newest.created_at.timestamp() + BACKUP_TIME_ERROR_S * newest.accepted
+        if newest.accepted:
+            return at < newest.created_at.timestamp() + BACKUP_TIME_ERROR_S
+        return at < min(newest.created_at, newest.date_by_nodes().created_at).timestamp()
 
 
 def is_far_ahead(revision: int, of: int) -> bool:

@@ -37,6 +37,7 @@ class Lineage:
     restored_revision: int = 0  # of the data that was restored
     is_admitted: bool = True  # clients were let into the new cluster, so the old id is replaced
     ended_at: float = 0.0  # 0 if it is unknown
+    is_own: bool = True  # this machine has the record too; the one in the store is not signed
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,9 @@ from itertools import count
 
 from quorate.backup.bundle import StoredBundle
 from quorate.backup.catalogue import (
+    NO_CONSENT_CHECK,
     NO_MEMBER_ID,
+    NO_QUORUM_CHECK,
     UNKNOWN_CLUSTER_ID,
     BackupIndex,
     Encryption,
@@ -25,7 +27,7 @@ from quorate.backup.catalogue import (
     find_snapshot_directory,
     strip_revision,
 )
-from quorate.backup.encryption_consent import UNENCRYPTED_FINDING
+from quorate.backup.encryption_consent import UNENCRYPTED_FINDING, needs_earlier_backups
 from quorate.backup.request import BackupRequest
 from quorate.backup.restore_tools import NodeTool
 from quorate.backup.snapshot_file import SnapshotFile
@@ -283,7 +285,12 @@ def build_manifest(task: BackupStepInput) -> Manifest:
     )
     setbacks = (streamed.setback,) if streamed.setback else ()
     why += tuple(f"the data of the cluster has gone back behind {each.describe()}" for each in setbacks)
-    unchecked = (*streamed.unchecked, *(each.encode() for each in setbacks))
+    unchecked = (
+        *streamed.unchecked,
+        *(each.encode() for each in setbacks),
+        *(NO_QUORUM_CHECK,) * (choice.alone and request.when_sick == "degraded"),
+        *(NO_CONSENT_CHECK,) * (request.is_encryption_undecided and not needs_earlier_backups(request)),
+    )
     walked = streamed.walked or task.read_back.walked
     found = (
         *choice.findings,

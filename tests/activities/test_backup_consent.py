@@ -9,6 +9,7 @@ import pytest
 from quorate.backup.bundle import UNLISTED_API_SERVERS
 from quorate.backup.catalogue import Encryption, Manifest, ManifestBundle, load_manifests
 from quorate.backup.encryption_consent import UNENCRYPTED_FINDING, UNENCRYPTED_LINE, has_unencrypted_backups
+from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.request import ApiMachine, BackupRequest
 from quorate.backup.site_loss import has_ca_keys, lacked_ca_keys
 from quorate.engine.exposed_secrets import describe_exposed_secrets, name_exposed_secrets
@@ -22,6 +23,7 @@ from tests.support.backup_with_bundle import BUNDLE_REQUEST, ENCRYPTION_KEY, Bun
 from tests.support.demo_cluster import inventory, node
 from tests.support.demo_plans import plan
 from tests.support.manifests import prod_manifest, store_with
+from tests.support.signing import FOREIGN_KEY, OWN_SIGNERS, SIGNING_KEY
 
 CA_KEY, CERTIFICATE = "/etc/kubernetes/pki/ca.key", "/etc/etcd/ca.crt"
 SETTINGS = inventory(Path("/unused")).cluster("demo")
@@ -76,20 +78,32 @@ def test_first_unencrypted_backup_is_refused_with_both_lines(changes: dict[str, 
 
 
 def test_cluster_with_unencrypted_backups_goes_on_as_degraded() -> None:
-    store = store_with(prod_manifest(minutes=-600, revision=1))
+    store = MemoryStore()
+    earlier = BackupRun(store=store)
+    earlier.clock.now -= 60
+    earlier.carry_out()
     result = build_undecided(store).carry_out()
     assert (result.outcome, result.findings) == ("degraded", (UNENCRYPTED_FINDING,))
     assert len(load_manifests(store, "prod")) == 2
 
 
 @pytest.mark.parametrize("actor", ["ada", "remedy:nospace"])
-def test_backup_for_a_repair_is_not_refused(actor: str) -> None:
-    assert build_undecided(MemoryStore(), actor=actor, is_required=True).carry_out().outcome == "degraded"
+def test_backup_for_a_repair_is_not_refused_and_permits_no_other(actor: str) -> None:
+    store = MemoryStore()
+    assert build_undecided(store, actor=actor, is_required=True).carry_out().outcome == "degraded"
+    with pytest.raises(Refusal):
+        build_undecided(store).carry_out()
 
 
 @pytest.mark.parametrize("changes", [{"operation": "restore-1"}, {"encryption": Encryption(recipients=("age1",))}])
 def test_encrypted_backups_and_those_of_a_restore_permit_no_unencrypted_one(changes: dict[str, Any]) -> None:
-    assert not has_unencrypted_backups([prod_manifest().model_copy(update=changes)])
+    manifest = prod_manifest().model_copy(update={**changes, "signature": ""})
+    assert not has_unencrypted_backups([sign_manifest(manifest, SIGNING_KEY)], OWN_SIGNERS)
+
+
+def test_manifest_of_a_stranger_permits_no_unencrypted_backup() -> None:
+    manifest = prod_manifest().model_copy(update={"signature": ""})
+    assert not has_unencrypted_backups([manifest, sign_manifest(manifest, FOREIGN_KEY)], OWN_SIGNERS)
 
 
 @pytest.mark.parametrize(

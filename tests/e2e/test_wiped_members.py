@@ -21,6 +21,8 @@ from tests.support.waiting import wait_until
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 WIPE = "systemctl kill -s KILL etcd; rm -rf /var/lib/etcd/default/member"
 DATABASE = "test -f /var/lib/etcd/default/member/snap/db"
+COPY_DATA = "rm -rf /root/old; cp -a /var/lib/etcd/default/member /root/old"
+PUT_DATA_BACK = "rm -rf /var/lib/etcd/default/member; cp -a /root/old /var/lib/etcd/default/member"
 ON_PURPOSE = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
 
 
@@ -131,24 +133,25 @@ def test_expired_client_certificate_is_not_reported_as_lost_quorum(bare: Quorate
     assert bare.json("inspect", bare.cluster)["findings"] == []
 
 
+def restart_members(product: QuorateCli, script: str) -> None:
+    """Run the script on all nodes while their members stand still, as if the machines had lost their power."""
+    for command in ("systemctl kill -s STOP etcd", f"{script}; systemctl kill -s KILL etcd"):
+        for node in range(3):
+            run_on_node(product.lab, command, node)
+    for node in range(3):
+        run_on_node(product.lab, "systemctl restart --no-block etcd", node)
+    wait_until(lambda: put_works(product), poll_s=0.2)
+
+
 def roll_back_machines(product: QuorateCli, lost_key: str) -> int:
     """Copy the data of all members, write a key, and put the copies back. Return the revision that is lost."""
-
-    def restart_members(script: str) -> None:
-        for command in ("systemctl kill -s STOP etcd", f"{script}; systemctl kill -s KILL etcd"):
-            for node in range(3):
-                run_on_node(product.lab, command, node)
-        for node in range(3):
-            run_on_node(product.lab, "systemctl restart --no-block etcd", node)
-        wait_until(lambda: put_works(product), poll_s=0.2)
-
-    restart_members("rm -rf /root/old; cp -a /var/lib/etcd/default/member /root/old")
+    restart_members(product, COPY_DATA)
     for _ in range(5):
         put_key(product, lost_key)
     revision = find_highest_revision(product)
     verify = ("snapshots", "verify", product.cluster, "--revision", str(revision))
     wait_until(lambda: product.run(*verify).returncode == 0, 60, poll_s=1)
-    restart_members("rm -rf /var/lib/etcd/default/member; cp -a /root/old /var/lib/etcd/default/member")
+    restart_members(product, PUT_DATA_BACK)
     assert get_key(product, lost_key) == ""
     return revision
 
@@ -183,3 +186,18 @@ def test_advice_after_a_rollback_of_all_machines_restores_the_last_state_before_
         wait_until(lambda: "accepts that" in bare.run(*accept).stdout, 60, poll_s=1)
         wait_until(lambda: bare.run("backup", bare.cluster).returncode == 0, 60, poll_s=1)
         assert json.loads(bare.run("inspect", bare.cluster, "-o", "json").stdout)["quorum"]["state"] == "holds"
+
+
+def test_daemon_records_a_rollback_without_a_change_log_before_the_next_scheduled_backup(bare: QuorateCli) -> None:
+    with temporary_backup_policy(bare.lab, schedule={"every": "24h"}):
+        restart_members(bare, COPY_DATA)
+        for _ in range(5):
+            put_key(bare, "backed-up")
+        wait_until(lambda: bare.run("backup", bare.cluster).returncode == 0, 60, poll_s=1)
+        count = list_outcomes(bare).count("suspect")
+        restart_members(bare, PUT_DATA_BACK)
+        wait_until(lambda: list_outcomes(bare).count("suspect") > count, 120, poll_s=2)
+        for _ in range(10):
+            put_key(bare, "beyond-the-backup")
+        assert "impostor" in told(bare)
+        assert bare.json("backup", bare.cluster, "--accept", "it is a test", exit_code=3)["outcome"] == "degraded"

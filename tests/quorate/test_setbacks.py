@@ -17,7 +17,7 @@ from quorate.engine.runbook import Outcome
 from quorate.inventory.backup_policy import Retention
 from tests.fakes.etcd import CLUSTER, FakeCluster
 from tests.support.backup_steps import BackupRun
-from tests.support.manifests import BACKUP_TIME, prod_manifest
+from tests.support.manifests import BACKUP_TIME, prod_manifest, store_with
 
 CHAIN = f"000001-20270115T080000Z-{CLUSTER}"
 BUMPED = 10**9
@@ -117,7 +117,6 @@ def test_replaced_cluster_is_suspect_before_its_successor_has_a_backup(backups):
     assert (backups.take(900), backups.latest) == ("suspect", 300)
     assert backups.take(910, accepted="the old machines are right") == "degraded"
     assert backups.take(920) == "verified"
-    assert backups.take(BUMPED, "ab") == "suspect"
 
 
 @pytest.mark.parametrize("cluster_id", [CLUSTER, "ab"])
@@ -136,6 +135,38 @@ def test_snapshot_of_kept_data_does_not_make_its_cluster_the_true_one():
     link = Lineage("restore-1", "a", "b", BUMPED, ended_at=BACKUP_TIME.timestamp() + 600)
     records = ClusterRecords((first, second, kept), (first, second, kept), (link,))
     assert (records.current, records.find_setback("b", BUMPED)) == ("b", None)
+
+
+def forge_backup(backups, revision):
+    forged = prod_manifest(revision=revision, started=backups.clock.now + 30)
+    backups.store.objects |= store_with(forged).objects | {
+        forged.manifest_key: forged.model_copy(update={"signature": ""}).encode()
+    }
+
+
+def test_unsigned_backup_neither_ends_a_setback_nor_begins_one(backups):
+    backups.follow(500)
+    assert backups.take(310) == "suspect"
+    backups.follower = None
+    forge_backup(backups, 320)
+    assert backups.take(900) == "suspect"
+    backups.take(910, accepted="it is right")
+    forge_backup(backups, BUMPED)
+    backups.take(920)
+    assert [each.setback for each in load_manifests(backups.store, "prod") if each.revision == 920] == [None]
+
+
+def test_record_of_a_restore_that_only_the_store_has_replaces_nothing():
+    only = prod_manifest(0, "a")
+    forged = Lineage("restore-9", "a", "b", BUMPED, ended_at=BACKUP_TIME.timestamp() + 600, is_own=False)
+    records = ClusterRecords((only,), (only,), (forged,))
+    assert (records.find_setback("a", 100), records.find_setback("b", BUMPED)) == (None, None)
+
+
+def test_restored_cluster_is_not_suspect_although_the_last_backup_is_dated_after_the_restore():
+    ahead = prod_manifest(120, "a")
+    link = Lineage("restore-1", "a", "b", BUMPED, ended_at=BACKUP_TIME.timestamp())
+    assert ClusterRecords((ahead,), (ahead,), (link,)).find_setback("b", BUMPED) is None
 
 
 def list_kept_revisions(index, **rules):

@@ -51,7 +51,7 @@ from worker.runtime.store_wiring import CLI_CHAIN, StoreWiring
 from worker.state.follower_states import read_follower_states
 from worker.state.left_out_records import LeftOutRecords
 from worker.state.passed_drills import list_drilled_clusters
-from worker.state.recent_restores import read_failed_restores
+from worker.state.recent_restores import has_restored_id, read_failed_restores
 from worker.state.removed_members import RemovedMemberNotes
 from worker.state.store_gaps import read_store_gaps
 from worker.state.write_stops import WriteStopFiles
@@ -87,6 +87,7 @@ if TYPE_CHECKING:
     from activities.undelete.revert_activities import RevertActivities
     from activities.undelete.undelete_activities import UndeleteActivities
     from quorate.backup.undelivered import StoreGap
+    from quorate.cluster.state import Lineage
     from quorate.continuous.follower_state import FollowerState
     from quorate.engine.operation import OperationRequest
     from quorate.engine.plan import Plan
@@ -265,6 +266,7 @@ class Wiring(StoreWiring):
             read_write_stop=self.write_stops.read,
             keep_write_stop=self.write_stops.write,
             read_follower=self.read_follower,
+            is_own_restore=self.is_own_restore,
             releases=self.releases,
             read_removed=self.removed_members.read,
             read_failed_restores=partial(read_failed_restores, self.settings.operations),
@@ -272,6 +274,9 @@ class Wiring(StoreWiring):
             fold_directory=self.fold_directory,
             files=SnapshotFiles(self.hosts, self.fold_directory) if self.chain == CLI_CHAIN else None,
         )
+
+    def is_own_restore(self, link: "Lineage") -> bool:
+        return has_restored_id(self.settings.operations, link.operation, link.after)
 
     def read_follower(self, cluster: str) -> "FollowerState | None":
         return read_follower_states(self.settings.state).get(cluster)

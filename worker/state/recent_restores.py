@@ -1,4 +1,4 @@
-"""Read from the records which restores have just failed on the data of a member."""
+"""Read from the records which restores this machine has made, and which have just failed on a member's data."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -16,6 +16,15 @@ RECENT_S = 6 * 3600.0
 READING_STEPS = frozenset({"replay", "take"})
 # A cancel, a full disk or a silent node or store says nothing about the data.
 DATA_ERROR_KINDS = frozenset({Corrupt.kind, Failed.kind, CommandFailed.kind, DidNotConverge.kind})
+
+
+def has_restored_id(root: Path, operation: str, cluster_id: str) -> bool:
+    """Tell whether a record of this machine confirms that a restore has made this cluster id."""
+    for path in (root / Path(operation).name).glob("outcome*.json"):
+        with suppress(OSError, ValueError):
+            if get_type_adapter(OperationResult).validate_json(path.read_bytes()).cluster_id == cluster_id:
+                return True
+    return False
 
 
 def read_failed_restores(root: Path, cluster: str, now: float) -> Iterator[FailedRestore]:

@@ -158,7 +158,7 @@ class Followers:
         while settings.get_cluster(name).backup.is_encryption_undecided:
             try:
                 index = await asyncio.to_thread(self.wiring.read_joined_index, settings.get_store(name), name)
-                refuse_first_unencrypted(name, index.manifests)
+                refuse_first_unencrypted(name, index.manifests, self.wiring.find_signers(name))
             except QuorateError as error:
                 follower.problem = str(error)
                 await asyncio.sleep(RESTART_S)

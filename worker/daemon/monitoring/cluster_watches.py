@@ -26,6 +26,7 @@ from worker.daemon.monitoring.periodic_checks import CheckPool, PeriodicCheck, r
 from worker.daemon.monitoring.record_removal import RecordRemoval
 from worker.daemon.monitoring.record_summary import RecordWatch
 from worker.daemon.monitoring.remedy_watch import RemedyWatch, ServerOperations
+from worker.daemon.monitoring.setback_watch import SetbackWatch
 from worker.daemon.monitoring.temporal_watch import TemporalWatch
 from worker.runtime.wiring import Wiring
 
@@ -156,6 +157,9 @@ class ClusterWatches:
                 temporal.operations, temporal.query_temporal, partial(self.records.get_runs, name), name
             )
             yield PeriodicCheck(f"log proof of {name}", proof.start_if_due, pacing.log_proof_s, "log proofs")
+        elif monitor.cluster.backup.schedule:
+            setbacks = SetbackWatch(monitor, temporal.operations, temporal.query_temporal)
+            yield PeriodicCheck(f"revision of {name}", setbacks.back_up_if_behind, pacing.poll_s, "revisions")
         if remedies:  # one target, so that surveys never take all threads
             yield PeriodicCheck(f"remedies of {name}", remedies.survey_if_due, pacing.remedies_s, "remedies")
         if removal:

@@ -114,7 +114,7 @@ def reduce_listing(listing: BackupListing, listed_at: float) -> BackupListing:
 
     The newest one without a trusted signature stands for all of them.
     """
-    newest = {(each.cluster_id, each.is_taken_by_restore): each for each in listing.counting}
+    newest = {(each.cluster_id, each.is_taken_alone): each for each in listing.counting}
     untrusted = [each for each in listing.manifests if each.id in listing.untrusted]
     ids = {each.id for each in (*newest.values(), *untrusted[-1:], *listing.manifests[-1:])}
     return BackupListing(

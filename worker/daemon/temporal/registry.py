@@ -156,7 +156,7 @@ def list_stream_activities(wiring: Wiring) -> Activities:
             disks,
             wiring.patient_clients.etcds,
             wiring.link_surveyor,
-            setbacks=SetbackCheck(wiring.read_follower, wiring.revision_samples.heights),
+            setbacks=SetbackCheck(wiring.read_follower, wiring.revision_samples.heights, wiring.is_own_restore),
         ),
         BundleActivities(services),
         CopyActivities(services, wiring.uploads),
