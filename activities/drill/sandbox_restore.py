@@ -24,7 +24,7 @@ from quorate.backup.image_programs import ETCD, RESTORE_TOOL
 from quorate.backup.marks import Mark, MarkKind, date_after_overruled, write_mark
 from quorate.backup.restore_tools import choose_stored_tool
 from quorate.converge import Decide, Heartbeat, converge, require_success
-from quorate.database.content_digest import DatabaseContent
+from quorate.database.content_digest import OTHER_PREFIXES, DatabaseContent
 from quorate.database.snapshot_check import SnapshotCheck, join_blobs
 from quorate.errors import BadInput, Busy, CommandFailed, Corrupt, DidNotConverge, Refusal
 from quorate.etcd.members import get_minor_version
@@ -447,7 +447,8 @@ def append_sha256(chunks: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def compare_content(found: DatabaseContent, wanted: ManifestContent) -> str:
-    if (found.digest, found.records, found.prefixes) == (wanted.digest, wanted.records, wanted.prefixes):
+    is_listed_alike = found.prefixes == wanted.prefixes or OTHER_PREFIXES in wanted.prefixes
+    if (found.digest, found.records) == (wanted.digest, wanted.records) and is_listed_alike:
         return ""
     return (
         f"the restored data has {found.records} records with the content digest {found.digest[:12]}…, but the "

@@ -14,7 +14,7 @@ from quorate.engine.approved_plan import MemberReplacement, NodePlan
 from quorate.engine.member_scans import UNCOMPARED, is_scan_unnoticed
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import MemberChange
-from quorate.errors import Denied, Failed, Missing, Unreachable
+from quorate.errors import Denied, Failed, Missing, Refusal, Unreachable
 from quorate.etcd.consistency_checks import find_hash_mismatch
 from quorate.etcd.members import EtcdStatus, HashKV, ListedMember
 from quorate.etcd.membership import (
@@ -91,11 +91,13 @@ class MemberReplacementActivities:
     def _add_learner(self, task: ClusterStepInput) -> MemberChange:
         """Add the member, unless its URLs and a new id show that an earlier attempt has added it."""
         with self._other(task) as etcd:
+            require_removal(get_replaced(task), etcd)
             there = self._newcomer(task, etcd)
             return MemberChange(member_id=there.id if there else etcd.add_learner(find_replaced_node(task).peer_urls))
 
     def _promote_learner(self, task: ClusterStepInput) -> MemberChange:
         with self._other(task) as etcd:
+            require_removal(get_replaced(task), etcd)
             there = self._newcomer(task, etcd)
             if there is None:
                 raise Failed(f"the cluster has no member with the peer URLs of {get_replaced(task).member}")
@@ -197,6 +199,19 @@ class MemberReplacementActivities:
                 self.services.clock.sleep(POLL_S)
             else:
                 return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+
+
+def require_removal(replaced: MemberReplacement, etcd: EtcdClient) -> None:
+    """Refusal if the removed member is listed again, also after a read through the quorum. No retry helps then."""
+
+    def is_listed() -> bool:
+        return any(row.id == replaced.former for row in etcd.look().members)
+
+    if is_listed() and etcd.linearizable_revision() and is_listed():
+        raise Refusal(
+            f"the removed member {replaced.member} is in the cluster again, so the data has gone back; "
+            "abort this operation, and then run `quorate`"
+        )
 
 
 def get_replaced(task: ClusterStepInput) -> MemberReplacement:

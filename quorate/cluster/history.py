@@ -32,6 +32,7 @@ class MemberData:
     revision: int = 0
     term: int = 0  # of the log's last entry
     index: int = 0
+    is_on_disk: bool = field(default=False, compare=False)  # the member does not report it itself
 
     @property
     def began_empty(self) -> bool:
@@ -51,6 +52,10 @@ class ClusterHistory(ClusterRecords):
     quorum: int = 1
     majority_revisions: Mapping[str, int] = field(default_factory=dict)  # by cluster id; a majority has no higher one
     is_claimed: bool = False  # an open restore has not recorded its new id yet
+    disk_revisions: Mapping[str, int] = field(
+        default_factory=dict
+    )  # by cluster id, applied by a silent member
+    last_served: Mapping[str, int] = field(default_factory=dict)  # by cluster id, as the daemon has last seen it
 
     def newcomer(self, data: MemberData, others: Iterable[MemberData] = ()) -> str:
         """Return evidence that a member's data is younger than the cluster, or has gone back; else ""."""
@@ -78,7 +83,9 @@ class ClusterHistory(ClusterRecords):
         """Find the setback of the cluster with this id, by the records and by the revision of its majority."""
         if self.is_claimed and cluster_id != self.current:
             return None
-        return self.find_setback(cluster_id, self.majority_revisions.get(cluster_id))
+        revision, on_disk = self.majority_revisions.get(cluster_id), self.disk_revisions.get(cluster_id, 0)
+        setback = self.find_setback(cluster_id, revision)
+        return setback or (Setback(cluster_id, on_disk) if revision is not None and revision < on_disk else None)
 
     def _signs(self, data: MemberData, others: Iterable[MemberData]) -> Iterator[str]:
         has = f"{data.member} is at revision {data.revision} of cluster {data.cluster_id}"
@@ -101,6 +108,7 @@ class ClusterHistory(ClusterRecords):
         """Remember a setback after the cluster has passed the old revision again.
 
         A member that has stayed nearer to the old revision than to that of the suspect cluster may have the old data.
+        So has a disk with the old revision, if the cluster was nearly empty when it served last: it is mounted again.
         """
         if self.list_successors(data.cluster_id) or not (setback := self.find_present_setback(data.cluster_id)):
             return
@@ -111,10 +119,12 @@ class ClusterHistory(ClusterRecords):
         if suspect_revision is None:
             return
         is_near = 0 <= data.revision - setback.revision < abs(data.revision - suspect_revision)
-        if not (is_near and data.cluster_id == setback.cluster_id):
+        served = max([self.last_served.get(data.cluster_id, setback.revision), *backed_up[:1]])
+        is_back = data.is_on_disk and data.revision >= setback.revision and is_far_ahead(setback.revision, served)
+        if not ((is_near or is_back) and data.cluster_id == setback.cluster_id):
             yield (
                 f"{data.member} is at revision {data.revision} of cluster {data.cluster_id}, but its data has gone "
-                f"back behind {setback.describe()}, which Quorate has recorded"
+                f"back behind {setback.describe()}"
             )
 
 
@@ -141,7 +151,28 @@ def build_cluster_history(seen: ClusterState) -> ClusterHistory:
         quorum=quorum,
         majority_revisions=find_majority_revisions(seen, quorum),
         is_claimed=any(node.holder for node in seen.reachable.values()),
+        disk_revisions=find_disk_revisions(seen),
+        last_served=find_last_served(seen),
     )
+
+
+def find_disk_revisions(seen: ClusterState) -> dict[str, int]:
+    """Return by cluster id the highest revision that a member has applied before the others were asked.
+
+    A disk is read later than the members. So beside a cluster that serves, only a log of an earlier term counts.
+    """
+    term = min((seen.answering[name].raft_term for name in seen.reads if name in seen.answering), default=math.inf)
+    disks = (each for each in seen.log_positions.values() if isinstance(each, LogPosition) and each.term < term)
+    ordered = () if seen.outage.is_kept else sorted(disks, key=lambda each: each.applied_revision)
+    return {each.cluster_id: each.applied_revision for each in ordered}
+
+
+def find_last_served(seen: ClusterState) -> dict[str, int]:
+    samples = sorted(get_answer(seen.writes.samples, ()), key=lambda each: (each.heard, each.revision))
+    found = {each.cluster_id: each.revision for each in samples}
+    if head := seen.writes.log_head:
+        found[head.cluster_id] = max(head.revision, found.get(head.cluster_id, 0))
+    return found
 
 
 def find_log_head(seen: ClusterState) -> LogHead | None:
@@ -197,7 +228,7 @@ def read_running_data(seen: ClusterState) -> dict[str, MemberData]:
 
 def read_disk_data(seen: ClusterState) -> dict[str, MemberData]:
     return {
-        name: MemberData(name, disk.cluster_id, disk.revision, disk.term, disk.index)
+        name: MemberData(name, disk.cluster_id, disk.revision, disk.term, disk.index, is_on_disk=True)
         for name, disk in seen.log_positions.items()
         if isinstance(disk, LogPosition) and disk.cluster_id
     }

@@ -98,7 +98,7 @@ def describe_lost_revisions(seen: ClusterState, cluster_id: str, revision: int) 
     known = max(revisions, default=0)
     if not lost:
         return ""
-    detail = f": the highest was {known}, the restored one is {revision}" if known - revision == lost else ""
+    detail = f": the highest on record is {known}, the restored one is {revision}" if known - revision == lost else ""
     return f"at least {lost} revision{'' if lost == 1 else 's'}{detail}"
 
 

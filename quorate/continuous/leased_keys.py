@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.changes import Transaction
 from quorate.continuous.object_keys import decode_key
-from quorate.database.content_digest import OTHER_PREFIXES, get_key_prefix
+from quorate.database.content_digest import OTHER_PREFIXES, get_key_prefix, get_public_prefix
 from quorate.etcd.heartbeats import is_heartbeat_key
 from quorate.etcd.own_keys import OWN_PREFIX
 from quorate.kubernetes.storage_names import REGISTRY_PREFIX
@@ -60,8 +60,8 @@ class LeasedKeyTally:
 
     def _estimate_lease_chance(self, key: str) -> float:
         """Return the share of keys with a lease under the key's prefix in the backup; 1 if that is unknown."""
-        live = self.backup.live
-        counts = live.get(get_key_prefix(key)) or live.get(OTHER_PREFIXES)
+        live, prefix = self.backup.live, get_key_prefix(key)
+        counts = live.get(prefix) or live.get(get_public_prefix(prefix)) or live.get(OTHER_PREFIXES)
         return counts.leased / max(counts.keys, 1) if counts else 1.0
 
     def describe_changes(self) -> str:

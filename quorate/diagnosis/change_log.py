@@ -113,7 +113,7 @@ def describe_change_log(follower: FollowerState | None, now: float) -> str:
     if follower is None:
         return "unknown: no daemon has reported it on this machine"
     if (behind_s := follower.compute_behind_s(now)) is None:
-        return "no moment can be restored yet: " + (
+        return f"no moment{' after its last gap' * bool(follower.gaps)} can be restored yet: " + (
             "it has no full backup" if not follower.has_backup else "the follower has not caught up"
         )
     return f"stored up to revision {follower.stored_revision}, complete until {format_seconds(behind_s)} ago"

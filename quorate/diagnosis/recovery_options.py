@@ -191,6 +191,8 @@ def find_thaw_problem(case: DiagnosisContext) -> str:
     data = {name: each for name, each in collect_member_data(case.seen).items() if name in case.frozen}
     if out := find_foreign_members(case.seen):
         return "; ".join(why for name, why in sorted(out.items()) if name in data)
+    if setback := find_cluster_setback(case.seen):  # also if no disk was read in time
+        return f"the data of the cluster has gone back behind {setback.describe()}"
     bare = [member.name for member in case.settings.members if case.wiped(member.name)]
     if len(case.settings.members) - len(bare) < case.seen.quorum:
         return f"{', '.join(bare)} have no data, and the other members are no quorum"
@@ -206,7 +208,8 @@ def find_startable_members(case: DiagnosisContext) -> tuple[str, ...]:
     )
     up = list_serving_members(case.seen)
     ids = {there[name].cluster_id for name in (*names, *up) if name in there}
-    return names if names and len(ids) <= 1 and len(names) + len(up) >= case.seen.quorum else ()
+    is_quorum = len(ids) <= 1 and len(names) + len(up) >= case.seen.quorum
+    return names if is_quorum and not find_cluster_setback(case.seen) else ()
 
 
 def offer_start(case: DiagnosisContext, names: tuple[str, ...]) -> RecoveryOption:
@@ -311,7 +314,7 @@ def offer_slow_member(case: DiagnosisContext) -> RecoveryOption | None:
     logged = {name for name, node in seen.reachable.items() if node.is_sudo_logged and case.has_data(node)}
     unread = {name for name, each in answers if isinstance(each, NoAnswer) and (each.late or name in logged)}
     slow = unread - {*foreign, *corrupt}
-    if not slow or seen.store_error:
+    if not slow or seen.store_error or find_cluster_setback(seen):
         return None
     name = max(sorted(slow), key=lambda each: seen.answering[each].revision if each in seen.answering else 0)
     what = f"restore from {name}, whose node is slow: its data is compared when the restore is planned"

@@ -1,5 +1,6 @@
 """The runbook `backup`: choose the member, stream its snapshot, read it back, publish its manifest."""
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
 from datetime import UTC, datetime
@@ -31,6 +32,7 @@ from quorate.backup.encryption_consent import UNENCRYPTED_FINDING, needs_earlier
 from quorate.backup.request import BackupRequest
 from quorate.backup.restore_tools import NodeTool
 from quorate.backup.snapshot_file import SnapshotFile
+from quorate.database.content_digest import OTHER_PREFIXES, DatabaseContent, get_public_prefix
 from quorate.database.page_check import PageCheckResult
 from quorate.engine.approved_plan import Step
 from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook
@@ -332,11 +334,28 @@ def build_manifest(task: BackupStepInput) -> Manifest:
         findings=found,
         flags=nodes.flags,
         auth=choice.auth,
-        content=ManifestContent.model_validate(asdict(walked.content)) if walked else None,
+        content=build_content_entry(walked.content, is_encrypted=bool(request.recipients)) if walked else None,
         pages=PageCounts(used=walked.used, free=walked.free, torn=walked.torn) if walked else None,
-        live={prefix: LiveKeyCounts(keys=each.keys, leased=each.leased) for prefix, each in members.live.items()},
+        live=build_live_entry(members.live, is_encrypted=bool(request.recipients)),
         bundle=build_bundle_entry(bundled),
     )
+
+
+def build_content_entry(content: DatabaseContent, *, is_encrypted: bool) -> ManifestContent:
+    """Count the prefixes that the store may not see with the unlisted ones."""
+    prefixes = Counter[str]()
+    for prefix, records in content.prefixes.items():
+        prefixes[OTHER_PREFIXES if is_encrypted and get_public_prefix(prefix) != prefix else prefix] += records
+    return ManifestContent(digest=content.digest, records=content.records, prefixes=dict(prefixes))
+
+
+def build_live_entry(live: Mapping[str, LiveKeys], *, is_encrypted: bool) -> dict[str, LiveKeyCounts]:
+    keys, leased = Counter[str](), Counter[str]()
+    for prefix, each in live.items():
+        shown = get_public_prefix(prefix) if is_encrypted else prefix
+        keys[shown] += each.keys
+        leased[shown] += each.leased
+    return {prefix: LiveKeyCounts(keys=keys[prefix], leased=leased[prefix]) for prefix in keys}
 
 
 def build_bundle_entry(bundled: StoredBundle) -> ManifestBundle | None:

@@ -18,6 +18,7 @@ from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT, UNENCRYP
 from quorate.runbooks.rolling_plan import BACKUP_STEP
 from tests.fakes.machine import Machine
 from tests.fakes.store import MemoryStore
+from tests.support.age_key_file import AgeKeyFile
 from tests.support.backup_steps import BackupRun
 from tests.support.backup_with_bundle import BUNDLE_REQUEST, ENCRYPTION_KEY, BundleBackup, machines_with_files
 from tests.support.demo_cluster import inventory, node
@@ -172,3 +173,12 @@ def test_plan_names_a_snapshot_that_it_stores_unencrypted_without_consent(verb: 
     chosen = replace(plan().chosen, steps=(replace(BACKUP_STEP, verb=verb),))
     (loss,) = describe_exposed_secrets(chosen, SETTINGS.model_copy(update={"backup": Backup(store="here")}))
     assert ("unencrypted snapshot" in loss, list(describe_exposed_secrets(chosen, SETTINGS))) == (True, [])
+
+
+def test_manifest_of_an_encrypted_backup_shows_a_second_directory_only_for_kubernetes(tmp_path: Path) -> None:
+    key = AgeKeyFile(tmp_path / "age.key")
+    backup = BackupRun(recipients=(key.recipient,), identities=(key.reference,))
+    backup.cluster.add("/sessions/s3cr3t/user", b"ada")
+    backup.carry_out()
+    assert b"s3cr3t" not in backup.manifest().encode()
+    assert {"/registry/pods", "/sessions"} <= backup.manifest().live.keys()

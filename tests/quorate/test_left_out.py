@@ -153,7 +153,7 @@ class TestRevisions:
         same, other = self.cluster(self.X, 60, ()), self.cluster(self.Y, 1_000_000_057, self.ONCE)
         assert (
             describe_lost_revisions(same, self.X, 41)
-            == "at least 19 revisions: the highest was 60, the restored one is 41"
+            == "at least 19 revisions: the highest on record is 60, the restored one is 41"
         )
         assert describe_lost_revisions(other, self.X, 50) == "at least 7 revisions"
         assert describe_lost_revisions(same, self.X, 60) == ""

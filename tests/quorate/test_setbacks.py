@@ -1,23 +1,40 @@
 """Data that has gone back behind Quorate's records stays suspect until a restore or an accepted backup."""
 
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
 from activities.backup.setback_check import FOLLOWER_WAIT_S, SetbackCheck
-from quorate.backup.catalogue import BackupIndex, Setback, find_newest_backup, load_backup_index, load_manifests
+from quorate.backup.catalogue import (
+    BackupIndex,
+    Setback,
+    Verification,
+    find_newest_backup,
+    load_backup_index,
+    load_manifests,
+)
 from quorate.backup.marks import UNMARKED, MarkKind
 from quorate.backup.retention import RetentionContext, decide_retention
 from quorate.cluster.records import ClusterRecords
 from quorate.cluster.state import Lineage
 from quorate.continuous.follower_state import ChainEnd, FollowerState
+from quorate.database.wal import LogPosition
+from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation import OperationResult, StepRecord
 from quorate.engine.operation_records import encode_result
 from quorate.engine.runbook import Outcome
+from quorate.errors import NoAnswer, Unreachable
+from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.backup_policy import Retention
+from quorate.node.facts.probe import NodeState, PathState, UnitState
+from quorate.node.supervision.systemd import SystemdUnit
 from tests.fakes.etcd import CLUSTER, FakeCluster
 from tests.support.backup_steps import BackupRun
-from tests.support.manifests import BACKUP_TIME, prod_manifest, store_with
+from tests.support.demo_cluster import LIVE, inventory
+from tests.support.manifests import BACKUP_TIME, manifest, prod_manifest, store_with
+from tests.support.state_changes import build_state
 
 CHAIN = f"000001-20270115T080000Z-{CLUSTER}"
 BUMPED = 10**9
@@ -167,6 +184,49 @@ def test_restored_cluster_is_not_suspect_although_the_last_backup_is_dated_after
     ahead = prod_manifest(120, "a")
     link = Lineage("restore-1", "a", "b", BUMPED, ended_at=BACKUP_TIME.timestamp())
     assert ClusterRecords((ahead,), (ahead,), (link,)).find_setback("b", BUMPED) is None
+
+
+def diagnose_stopped(tmp_path, disks, **changes):
+    """Diagnose frozen members whose cluster has gone back behind revision 500, and has served 5."""
+    good = manifest(300)
+    suspect = manifest(5).model_copy(
+        update={
+            "created_at": BACKUP_TIME + timedelta(hours=1),
+            "outcome": "suspect",
+            "verification": Verification(unchecked=(Setback("c1", 500).encode(),)),
+        }
+    )
+    bar = SystemdUnit("etcd", "etcd.service")
+    unit = UnitState("etcd.service", "loaded", "inactive", argv=("/usr/bin/etcd",), drop_ins=(bar.drop_in,))
+    paths = dict.fromkeys(
+        (f"{LIVE}/member/snap/db", bar.flag), PathState("regular file", "etcd:etcd", "600", "1", 99)
+    )
+    nodes = dict.fromkeys("abc", NodeState(now=1.0, units={"etcd.service": unit}, paths=paths))
+    facts = {"manifests": (good, suspect), "disks": disks, **changes}
+    seen = build_state(nodes, dict.fromkeys("abc", NoAnswer("connection refused")), **facts)
+    findings = collect_findings(DiagnosisContext("demo", inventory(tmp_path).clusters["demo"], seen, BACKUP_TIME))
+    return [(way.id, way.member) for way in findings[0].ways]
+
+
+def build_log(revision, term=2):
+    return LogPosition("c1", "1", term, revision + 9, revision + 9, revision, revision)
+
+
+def test_no_thaw_is_advised_after_a_setback_if_the_disks_were_not_read_in_time(tmp_path):
+    late = dict.fromkeys("abc", NoAnswer("no answer within 3 s", Unreachable.kind, late=True))
+    assert diagnose_stopped(tmp_path, late) == [("backup", ""), ("suspect-state", "")]
+
+
+@pytest.mark.parametrize(("last_served", "first_way"), [(9, ("from-member", "a")), (690, ("backup", ""))])
+def test_disks_that_are_mounted_again_are_told_from_a_cluster_that_has_refilled(tmp_path, last_served, first_way):
+    samples = (RevisionSample(1.0, 2.0, "c1", last_served),)
+    assert diagnose_stopped(tmp_path, dict.fromkeys("abc", build_log(700)), samples=samples)[0] == first_way
+
+
+def test_member_with_more_than_a_majority_that_was_rolled_back_is_the_source(tmp_path):
+    disks = {"a": build_log(420, term=3), "b": build_log(420, term=3), "c": build_log(520)}
+    ways = diagnose_stopped(tmp_path, disks, manifests=(manifest(300),))
+    assert ways == [("from-member", "c"), ("backup", ""), ("suspect-state", "a")]
 
 
 def list_kept_revisions(index, **rules):
