@@ -10,13 +10,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import islice
 
+from quorate.etcd.own_keys import OWN_PREFIX
 from quorate.kubernetes.storage_names import REGISTRY_PREFIX
 
 DIGEST_MODULUS = 1 << 256
 PREFIXES_MAX = 40  # number of prefixes that are listed
 COUNTED_MAX = 1000  # number of prefixes that are counted separately
 OTHER_PREFIXES = "…"
-PUBLIC_ROOTS = (REGISTRY_PREFIX, "/kubernetes.io/", "/quorate/")
+PUBLIC_ROOTS = (REGISTRY_PREFIX, "/kubernetes.io/", OWN_PREFIX)
 UNLISTED_PREFIXES = (OTHER_PREFIXES, REGISTRY_PREFIX + OTHER_PREFIXES)  # stand for those beyond a limit
 KEY_DIRECTORIES = re.compile(rb".[^/]*(?:/[^/]*)?(?=/)", re.DOTALL)  # the first directory may begin with a slash
 

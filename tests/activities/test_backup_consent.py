@@ -176,7 +176,7 @@ def test_plan_names_a_snapshot_that_it_stores_unencrypted_without_consent(verb: 
 
 
 def test_manifest_of_an_encrypted_backup_shows_a_second_directory_only_for_kubernetes(tmp_path: Path) -> None:
-    key = AgeKeyFile(tmp_path / "age.key")
+    key = AgeKeyFile(tmp_path)
     backup = BackupRun(recipients=(key.recipient,), identities=(key.reference,))
     backup.cluster.add("/sessions/s3cr3t/user", b"ada")
     backup.carry_out()
