@@ -14,14 +14,14 @@ from activities.adapters.stores.directory_store import DirectoryStore
 from activities.cluster.cached_backup_index import FRESH_S, PAGE, CachedBackupIndex, ComparedIndex
 from activities.engine.store_wrappers import CacheInvalidatingStore
 from quorate.backup.catalogue import Manifest, load_backup_index
-from quorate.backup.manifest_signature import find_signature_problem, sign_manifest
+from quorate.backup.manifest_signature import find_signature_problem
 from quorate.backup.marks import Mark, MarkKind, write_mark
 from quorate.errors import Archived, Failed, Missing, Unreachable
 from quorate.ports import CachedStore, RememberedManifest, StoredObject
 from tests.fakes.memory import PlainMemory
 from tests.fakes.store import MemoryStore
 from tests.support.manifests import BACKUP_TIME, prod_manifest, store_with
-from tests.support.signing import SIGNING_KEY
+from tests.support.signing import SIGNING_KEY, sign_anew, strip_signature
 
 pytestmark = pytest.mark.slow
 
@@ -294,7 +294,7 @@ def test_broken_cache_falls_back_to_store() -> None:
 class TestManifestSignatures:
     def test_manifest_signature_is_verified_once_for_same_keys(self, tmp_path: Path) -> None:
         key, other = load_signing_key(tmp_path / "one"), load_signing_key(tmp_path / "two")
-        here = indexed_store(sign_manifest(prod_manifest(), key), prod_manifest(1))
+        here = indexed_store(sign_anew(prod_manifest(), key), strip_signature(prod_manifest(1)))
         proved: list[str] = []
 
         def doubted(trust: tuple[str, ...]) -> Mapping[str, str]:
@@ -318,7 +318,7 @@ class TestManifestSignatures:
     def test_changed_manifest_is_verified_again(self, tmp_path: Path) -> None:
         """What was said of the one before says nothing of it."""
         key = load_signing_key(tmp_path / "one")
-        here = indexed_store(sign_manifest(prod_manifest(), key))
+        here = indexed_store(sign_anew(prod_manifest(), key))
 
         def doubted() -> Mapping[str, str]:
             looking = here.catalogued()

@@ -190,13 +190,15 @@ def test_segments_of_a_stranger_neither_replace_nor_extend_the_log() -> None:
     assert list(stored.log.build_reader(found.moment, 100)()) == TRANSACTIONS
 
 
-def test_chain_of_a_stranger_counts_only_without_trust() -> None:
+def test_chain_of_a_stranger_counts_only_if_trust_lists_its_key() -> None:
     stored = StoredLog()
     write_log(replace(stored.log, load_key=lambda: FOREIGN_KEY), BACKUP, TRANSACTIONS[:5])
     index = stored.log.read_index()
     assert [each.id for each in index.chains] == [stored.end.chain]
     assert any("not listed in `trust`" in each for each in index.problems.values())
-    assert len(replace(stored.log, signers=OWN_SIGNERS).read_index().chains) == 2
+    assert replace(stored.log, signers=OWN_SIGNERS).read_index().chains == index.chains
+    both = replace(OWN_SIGNERS, trust=(OWN_SIGNERS.own, FOREIGN_KEY.public_key))
+    assert len(replace(stored.log, signers=both).read_index().chains) == 2
 
 
 def test_reader_refuses_other_changes_than_those_of_the_moment() -> None:

@@ -128,11 +128,11 @@ def test_time_inside_an_interval_takes_the_last_revision_that_is_surely_earlier(
     assert "Revision 220 is the last one that was surely written before 2026-11-21 10:50:00Z" in found.notes[0]
 
 
-def test_time_that_occurs_twice_takes_the_first_and_names_the_second(history: History) -> None:
+def test_time_that_occurs_twice_is_refused_with_both_revisions(history: History) -> None:
     append_log(history.log, history.end, make_transactions(220, 120, start=START + 30), per_segment=10)
-    found = history.resolve(at(80))
-    assert found.moment.revision == 180
-    assert "`--revision 270`" in found.notes[0]
+    with pytest.raises(BadInput, match="at the revisions 180 and 270") as refused:
+        history.resolve(at(80))
+    assert "--revision 270" in str(refused.value.advice)
     assert history.find(at(140))[0] == 330
 
 

@@ -164,16 +164,22 @@ def test_merging_waits_for_its_own_interval() -> None:
     assert merged == [0, 0, 12]
 
 
-@pytest.mark.parametrize("change", ["no identities", "no recipients", "other recipient", "other signer"])
+@pytest.mark.parametrize("change", ["no identities", "no recipients", "other recipient"])
 def test_nothing_is_merged_without_the_keys(tmp_path: Path, change: str) -> None:
     log = build_log(key=AgeKeyFile(tmp_path))
     changed = {
         "no identities": replace(log, identities=()),
         "no recipients": replace(log, recipients=()),
         "other recipient": replace(log, recipients=(AgeKeyFile(tmp_path, "other.key").recipient,)),
-        "other signer": replace(log, signers=replace(log.signers, own=FOREIGN_KEY.public_key)),
     }
     assert (maintain(changed[change]), list_spans(log)) == (UpkeepResult(), SMALL)
+
+
+def test_log_of_another_signer_is_reported_and_not_merged(tmp_path: Path) -> None:
+    log = build_log(key=AgeKeyFile(tmp_path))
+    result = maintain(replace(log, signers=replace(log.signers, own=FOREIGN_KEY.public_key)))
+    assert (replace(result, findings=()), list_spans(log)) == (UpkeepResult(), SMALL)
+    assert "not listed in `trust`" in result.findings[0]
 
 
 def test_nothing_is_merged_or_reported_without_the_right_to_delete() -> None:

@@ -11,6 +11,7 @@ from activities.adapters.crypto.signature_check import SshSignatures
 from activities.adapters.crypto.signing_key import Ed25519SigningKey, load_signing_key
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, load_manifests, parse_manifest
 from quorate.backup.manifest_signature import find_signature_problem, find_untrusted_backups, sign_manifest
+from quorate.backup.signers import TrustedSigners
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
@@ -19,7 +20,7 @@ from quorate.ssh_signatures import format_fingerprint, parse_signature
 from tests.support.demo_cluster import inventory
 from tests.support.manifests import manifest
 from tests.support.pages import read_page
-from tests.support.signing import SIGNING_KEY
+from tests.support.signing import OWN_SIGNERS, SIGNING_KEY
 from tests.support.surveyed_cluster import SurveyedCluster
 
 SIGNATURES = SshSignatures()
@@ -50,9 +51,15 @@ def test_changed_or_foreign_manifest_signature_is_refused_with_reason() -> None:
     )
 
 
-def test_manifests_are_accepted_when_no_trusted_key_is_named() -> None:
-    assert find_untrusted_backups((manifest(),), (), SIGNATURES) == {}
-    assert list(find_untrusted_backups((manifest(),), (SIGNING_KEY.public_key,), SIGNATURES)) == [manifest().id]
+def test_only_the_key_of_this_machine_counts_when_no_trusted_key_is_named() -> None:
+    own, other, bare = sign_manifest(manifest(1), SIGNING_KEY), sign_manifest(manifest(2), OTHER), manifest(3)
+
+    def list_untrusted(signers: TrustedSigners) -> list[str]:
+        return list(find_untrusted_backups((own, other, bare), signers))
+
+    assert list_untrusted(OWN_SIGNERS) == [other.id, bare.id]
+    assert list_untrusted(TrustedSigners(SIGNATURES)) == [own.id, other.id, bare.id]
+    assert list_untrusted(TrustedSigners(SIGNATURES, (OTHER.public_key,), OWN_SIGNERS.own)) == [own.id, bare.id]
 
 
 def test_manifest_signature_can_be_verified_with_ssh_keygen(tmp_path: Path) -> None:

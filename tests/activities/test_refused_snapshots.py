@@ -20,7 +20,7 @@ from tests.support.backup_steps import STORE_SETTINGS, BackupRun, filled_cluster
 from tests.support.demo_cluster import inventory
 from tests.support.journal import MemoryJournal
 from tests.support.services import memory_services
-from tests.support.signing import SIGNING_KEY
+from tests.support.signing import SIGNING_KEY, sign_anew
 from tests.support.surveyed_cluster import SurveyedCluster, surveyed
 
 __all__ = ["surveyed"]
@@ -111,7 +111,7 @@ def test_snapshot_without_hash_trailer_is_quarantined(surveyed: SurveyedCluster)
     said = {"size_bytes": len(bare), "sha256": hashlib.sha256(bare).hexdigest()}
     said |= {"stored_bytes": len(packed), "stored_sha256": hashlib.sha256(packed).hexdigest()}
     surveyed.store.objects[manifest.key] = packed
-    surveyed.store.objects[manifest.manifest_key] = manifest.model_copy(update=said).encode()
+    surveyed.store.objects[manifest.manifest_key] = sign_anew(manifest.model_copy(update=said)).encode()
     result = verified(surveyed)
     assert result.quarantined == (manifest.id,)
     assert "cannot be a database followed by a sha256 of 32 bytes" in result.findings[0]

@@ -24,6 +24,7 @@ from tests.fakes.etcd import FakeCluster
 from tests.fakes.machine import FakeHosts, Machine
 from tests.support.backup_steps import AGE_CIPHER
 from tests.support.lost_site import NEW, OLD, build_entry, pack_node
+from tests.support.signing import sign_anew
 from tests.support.surveyed_cluster import SurveyedCluster
 
 OLD_PORT = (OLD["a"], 2379)
@@ -45,7 +46,7 @@ def build_lost_cluster(root: Path) -> SurveyedCluster:
         files={},
     )
     lost.store.objects[bundle.key] = packed
-    lost.store.objects[manifest.manifest_key] = manifest.model_copy(update={"bundle": bundle}).encode()
+    lost.store.objects[manifest.manifest_key] = sign_anew(manifest.model_copy(update={"bundle": bundle})).encode()
     lost.backup_run.cluster = FakeCluster(silent=set(NEW))
     return lost
 

@@ -11,7 +11,6 @@ from activities.attempt import report_progress
 from activities.backup.backup_removal import PruneActivities
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from quorate.backup.catalogue import BackupIndex, Manifest
-from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.mark_signatures import MarkCheck
 from quorate.backup.marks import Mark, MarkKind, write_mark
 from quorate.backup.restore_tools import choose_stored_tool
@@ -25,10 +24,10 @@ from tests.support.backup_with_tool import TOOL_PATH, BackupWithTool, find_tool_
 from tests.support.journal import MemoryJournal
 from tests.support.manifests import BACKUP_TIME, prod_manifest, store_with
 from tests.support.services import memory_services
-from tests.support.signing import FOREIGN_KEY, OWN_SIGNERS, SIGNING_KEY
+from tests.support.signing import FOREIGN_KEY, OWN_SIGNERS, SIGNING_KEY, strip_signature
 from tests.support.surveyed_cluster import SurveyedCluster
 
-OLD, MIDDLE, NEW = (sign_manifest(prod_manifest(minutes=60 * n, revision=100 + n), SIGNING_KEY) for n in range(3))
+OLD, MIDDLE, NEW = (prod_manifest(minutes=60 * n, revision=100 + n) for n in range(3))
 FORGERIES = ("unsigned", "foreign", "copied", "other purpose", "empty")
 
 
@@ -111,15 +110,15 @@ def test_unsigned_proof_does_not_release_the_backup_that_was_proved(store: Memor
     assert prune(store, last=1).removed == ()
 
 
-def test_unsigned_proof_counts_only_without_trust(store: MemoryStore) -> None:
+def test_unsigned_proof_does_not_count_with_or_without_trust(store: MemoryStore) -> None:
     put_mark(store, NEW, "restored", "unsigned")
-    assert read_index(store).standing(NEW).restored
+    assert not read_index(store).standing(NEW).restored
     assert not read_index(store, replace(OWN_SIGNERS, trust=(SIGNING_KEY.public_key,))).standing(NEW).restored
 
 
 def test_added_backups_do_not_push_signed_ones_out_of_the_retention() -> None:
-    added = [prod_manifest(minutes=600 + number, revision=200 + number) for number in range(3)]
-    assert set(prune(store_with(OLD, MIDDLE, NEW, *added), last=2).removed) == {OLD.id, added[0].id}
+    added = [strip_signature(prod_manifest(minutes=600 + number, revision=200 + number)) for number in range(3)]
+    assert prune(store_with(OLD, MIDDLE, NEW, *added), last=2).removed == (OLD.id,)
 
 
 @pytest.mark.parametrize("time", ["20261301T000001Z", "20260230T000000Z", "00010101T000000Z", "20260101T256100Z"])

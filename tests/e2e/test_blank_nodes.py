@@ -11,7 +11,6 @@ import pytest
 import yaml
 import zstandard
 
-from activities.adapters.crypto.signing_key import load_signing_key
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.ssh.commands import SshHosts, ignore_tick
 from deploy.lab.age import OURS
@@ -22,10 +21,11 @@ from deploy.lab.load import load
 from quorate.remote.command import list_machines
 from tests.support.e2e.api_servers import is_api_server_ready
 from tests.support.e2e.backup_policy import change_backup_policy, find_stored_objects
-from tests.support.e2e.inventory_edits import write_fields
+from tests.support.e2e.inventory_edits import trust_keys
 from tests.support.e2e.labs import run_lab
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers, run_on_node
 from worker.inventory_file import load_settings as settings
+from worker.service.setup.keys import read_signing_key
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 UNITS = "etcd kube-apiserver kube-controller-manager kube-scheduler"
@@ -128,10 +128,12 @@ def test_cluster_is_restored_onto_blank_nodes(whole: QuorateCli) -> None:
     rebuilt = QuorateCli(made, home / "quorate.yaml")
     rebuilt.up()
     try:
-        assert [gate["id"] for gate in rebuilt.restore(exit_code=4)["refusals"]] == ["tool-unsigned"]
-        lost_key = load_signing_key(whole.state / "signing.key").public_key
-        trust = [lost_key, load_signing_key(rebuilt.state / "signing.key").public_key]
-        write_fields(rebuilt, {"clusters": {rebuilt.cluster: {"trust": trust}}})
+        refused, lost_key = rebuilt.restore(exit_code=4)["error"], read_signing_key(whole.state)
+        assert (lost_key in refused["message"], f"--snapshot {backup['snapshot']}" in refused["next"]) == (True, True)
+        named = rebuilt.restore("--snapshot", backup["snapshot"], exit_code=4)
+        assert [gate["id"] for gate in named["refusals"]] == ["manifest-unsigned"]  # it covers the stored tool
+        trust_keys(rebuilt, lost_key)
+        rebuilt.reload()
         result = rebuilt.restore()
         assert (result["outcome"], result["snapshot"]) == ("restored", backup["snapshot"])
         assert digest(made) == before

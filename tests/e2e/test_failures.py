@@ -53,7 +53,9 @@ def untouched(quorate: QuorateCli, request: pytest.FixtureRequest) -> Iterator[N
 
 
 def edited(quorate: QuorateCli, tmp_path: Path, *keys: str, value: object) -> QuorateCli:
-    """The same cluster by an inventory with one field changed, and a state directory of its own."""
+    """The same cluster by an inventory with one field changed, and a state directory of its own with the same key."""
+    (tmp_path / "state").mkdir(mode=0o700)
+    shutil.copy(quorate.state / "signing.key", tmp_path / "state")
     inventory = yaml.safe_load(quorate.config.read_text())
     inventory["state_dir"] = str(tmp_path / "state")
     place = inventory
@@ -212,9 +214,10 @@ def test_missing_restore_tool_refuses_plan_unless_stored(quorate: QuorateCli, tm
     other = edited(
         quorate, tmp_path, "clusters", quorate.cluster, "etcd", "restore_tool", value="/usr/local/bin/no-such-tool"
     )
-    foreign = other.json("plan", "restore", other.cluster, *OVERRIDE, exit_code=4)
-    assert [gate["id"] for gate in foreign["refusals"]] == ["tool-unsigned"]
-    other.state.mkdir(mode=0o700, exist_ok=True)
+    snapshot = quorate.backup()["snapshot"]
+    (other.state / "signing.key").unlink()
+    foreign = other.json("plan", "restore", other.cluster, "--snapshot", snapshot, *OVERRIDE, exit_code=4)
+    assert [gate["id"] for gate in foreign["refusals"]] == ["manifest-unsigned"]  # it covers the stored tool
     shutil.copy(quorate.state / "signing.key", other.state)
     answer = other.json("plan", "restore", other.cluster, *OVERRIDE)
     assert all(len(node["pushed"]) == 64 for node in answer["hosts"])

@@ -13,6 +13,7 @@ import yaml
 from quorate.continuous.follower_state import FollowerState
 from quorate.inventory.parser import parse_inventory
 from tests.support.age_key_file import AgeKeyFile
+from tests.support.e2e.inventory_edits import trust_each_other
 from tests.support.e2e.quorate_cli import QuorateCli, install_for_one_member
 from tests.support.etcd_processes import run_etcd
 from tests.support.etcd_writer import EtcdWriter
@@ -105,6 +106,7 @@ def test_log_goes_on_after_a_takeover_and_while_temporal_is_away(
     second.config.parent.mkdir()
     inventory = yaml.safe_load(first.config.read_text())
     second.config.write_text(yaml.safe_dump({**inventory, "state_dir": str(second.state)}))
+    trust_each_other(first, second)
     try:
         first.up()
         second.json("up", "--standby", "--detach")

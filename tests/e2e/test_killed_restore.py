@@ -10,10 +10,12 @@ import pytest
 
 from deploy.lab.lab import Node, digest, load
 from quorate.runbooks.restore import RESTORE_STEPS
+from tests.support.e2e.inventory_edits import trust_keys
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.running_operations import wait_for_operation
 from tests.support.e2e.undone_restore import read_node, slow_command
 from tests.support.waiting import wait_until
+from worker.service.setup.keys import read_signing_key
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 OVERRIDE = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
@@ -101,7 +103,7 @@ def test_restore_is_adopted_after_loss_of_all_state(
     known = {path.name for path in (bare.state / "operations").glob("restore-*")}
     with bare.begin_restore(*OVERRIDE) as waiting:
         wait_until(lambda: at_step(bare, "swap", known))
-        lost(bare, waiting)
+        lost_key = lost(bare, waiting)
     bare.up()
     held = bare.json("adopt", bare.cluster, exit_code=10)
     assert held["outcome"] == "held"
@@ -117,17 +119,21 @@ def test_restore_is_adopted_after_loss_of_all_state(
     assert digest(bare.lab) == before
     bare.json("adopt", bare.cluster, exit_code=2)
     assert bare.run("audit", "verify", held["operation"]).returncode == 0
+    trust_keys(bare, lost_key)  # the adoption has not needed it
+    bare.reload()
     bare.backup()  # of a lineage that is on record
     assert bare.json("inspect", bare.cluster)["findings"] == []
 
 
-def lost(product: QuorateCli, waiting: "subprocess.Popen[str]") -> None:
-    """All that we knew, and whoever asked."""
+def lost(product: QuorateCli, waiting: "subprocess.Popen[str]") -> str:
+    """Lose the state directory and the waiting command. Return the public key that this machine had."""
+    key = read_signing_key(product.state)
     for victim in ("daemon", "temporal"):
         product.kill(victim)
     waiting.kill()
     waiting.communicate()
     shutil.rmtree(product.state)
+    return key
 
 
 def test_rollback_is_adopted_after_loss_of_all_state(bare: QuorateCli) -> None:
@@ -144,7 +150,7 @@ def test_rollback_is_adopted_after_loss_of_all_state(bare: QuorateCli) -> None:
             wait_until(
                 lambda: f"{LIVE}.quorate-{operation}-g1" in names(bare, node) and LIVE not in names(bare, node)
             )
-            lost(bare, waiting)
+            lost_key = lost(bare, waiting)
         run_on_node(bare.lab, "kill $(pidof -x mv)", bare.lab.nodes.index(node))
     bare.up()
     held = bare.json("adopt", bare.cluster, exit_code=10)
@@ -156,6 +162,8 @@ def test_rollback_is_adopted_after_loss_of_all_state(bare: QuorateCli) -> None:
     result = bare.json("watch", operation, exit_code=9)
     assert (result["outcome"], result["where"], result["findings"]) == ("undone", [], [])
     assert (digest(bare.lab), [read_node(bare, each) for each in bare.lab.nodes]) == before
+    trust_keys(bare, lost_key)  # the adoption has not needed it
+    bare.reload()
     assert bare.json("inspect", bare.cluster)["findings"] == []
     assert bare.run("audit", "verify", operation).returncode == 0
 

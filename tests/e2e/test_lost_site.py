@@ -12,10 +12,12 @@ from deploy.lab.process import poll_until
 from deploy.lab.quorate_yaml import build_authority_entry, build_member_entry
 from tests.support.e2e.backup_policy import change_backup_policy, find_stored_objects
 from tests.support.e2e.etcd_keys import find_highest_revision, put_key
+from tests.support.e2e.inventory_edits import trust_keys
 from tests.support.e2e.labs import run_lab
 from tests.support.e2e.new_site import blank_spares, check_undo_of_failed_swap, init_at_new_site
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.waiting import wait_until
+from worker.service.setup.keys import read_signing_key
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -64,7 +66,9 @@ def install_at_new_site(lab: Lab) -> QuorateCli:
         entry["kubernetes"]["kubeconfig"] = f"file:{home}/admin.conf"
     inventory |= {"state_dir": str(home / "state"), "clusters": {NEW: entry}}
     (home / "quorate.yaml").write_text(yaml.safe_dump(inventory))
-    return QuorateCli(lab, home / "quorate.yaml")
+    quorate = QuorateCli(lab, home / "quorate.yaml")
+    trust_keys(quorate, read_signing_key(lab.folder / "state"))
+    return quorate
 
 
 def run_kubectl(lab: Lab, node: Node, *words: str) -> str:

@@ -14,6 +14,7 @@ import pytest
 import yaml
 
 from deploy.lab.process import poll_until
+from tests.support.e2e.inventory_edits import trust_each_other
 from tests.support.e2e.quorate_cli import QuorateCli, install_for_one_member
 from tests.support.etcd_processes import prepare_etcd
 from tests.support.fast_command import QUORATE
@@ -56,6 +57,7 @@ def daemons(tmp_path: Path, etcd: str, temporal_server: dict[str, Any]) -> Itera
     second = QuorateCli(first.lab, tmp_path / "other" / "quorate.yaml")
     second.config.parent.mkdir()
     second.config.write_text(yaml.safe_dump({**text, "state_dir": str(second.state)}))
+    trust_each_other(first, second)
     yield first, second
     with suppress(OSError, ValueError):
         os.kill(first.pid("daemon"), signal.SIGCONT)  # a frozen one ends only once it wakes

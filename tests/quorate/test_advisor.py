@@ -126,8 +126,8 @@ def test_first_node_that_serves_alone_may_have_begun_anew(state, command):
     ("failures", "command"),
     [
         ((FailedRestore("restore-1", "a", is_damage=False),), FROM_SURVIVOR),
-        ((FailedRestore("restore-1", "a", is_damage=True),), "quorate restore demo"),
-        ((FailedRestore("restore-1", "a", is_damage=False),) * 2, "quorate restore demo"),
+        ((FailedRestore("restore-1", "a", is_damage=True),), "quorate restore demo --snapshot latest"),
+        ((FailedRestore("restore-1", "a", is_damage=False),) * 2, "quorate restore demo --snapshot latest"),
     ],
     ids=["one failure", "damaged data", "two failures"],
 )

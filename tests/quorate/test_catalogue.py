@@ -25,6 +25,7 @@ from quorate.etcd.key_differences import LiveKeys
 from tests.fakes.etcd import CLUSTER
 from tests.fakes.store import MemoryStore
 from tests.support.manifests import STORED_BYTES, prod_manifest, store_with
+from tests.support.signing import strip_signature
 
 
 def held_at(revision: int) -> Manifest:
@@ -49,7 +50,8 @@ def test_manifest_is_plain_readable_json() -> None:
 
 
 def test_manifest_omits_empty_newer_fields() -> None:
-    assert not {"content", "pages", "live", "signature", "encryption"} & json.loads(prod_manifest().encode()).keys()
+    bare = json.loads(strip_signature(prod_manifest()).encode())
+    assert not {"content", "pages", "live", "signature", "encryption"} & bare.keys()
     full = prod_manifest(live={"/registry/pods": LiveKeys(10, 1)}).model_copy(
         update={
             "content": ManifestContent(digest="4" * 64, records=30, prefixes={"/registry/pods": 30}),

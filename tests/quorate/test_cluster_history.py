@@ -74,7 +74,13 @@ def test_data_replaced_by_restore_is_recognized_as_old() -> None:
     assert "c0, which restore-1 has replaced; see b" in ONCE_RESTORED.replaced(old, (new,))
     assert "see backup demo/" in ONCE_RESTORED.replaced(old, ())
     assert ONCE_RESTORED.replaced(new, (old,)) == ""
-    assert replace(ONCE_RESTORED, counting=(FIRST,)).replaced(old, ()) == ""  # it is the furthest that there is
+
+
+def test_data_is_replaced_once_clients_were_admitted_to_its_successor() -> None:
+    old, without_backup = data("c0", 845), replace(ONCE_RESTORED, counting=(FIRST,))
+    assert without_backup.replaced(old, ()) == "a belongs to cluster c0, which restore-1 has replaced"
+    unadmitted = replace(without_backup, lineages=(replace(RESTORED[0], is_admitted=False),))
+    assert unadmitted.replaced(old, ()) == ""  # it is the furthest that there is
 
 
 @pytest.mark.parametrize(

@@ -64,14 +64,14 @@ def test_shrunken_cluster_finding_leaves_decision_to_a_person(tmp_path: Path) ->
     (suspect,) = found(change_state(HEALTHY, manifests=(*HEALTHY.manifests, SUSPECT)), tmp_path)
     command, _, question = str(suspect.advice).partition("  # ")
     assert command == "quorate snapshots ls demo"
-    assert question.startswith("if the cluster shrank on purpose:")
+    assert question.startswith("if the cluster has the right data:")
 
 
 def test_lost_quorum_finding_names_lost_members_and_data_loss(tmp_path: Path) -> None:
     (lost,) = found(QUORUM_LOST, tmp_path)
     assert (lost.id, str(lost.advice)) == ("quorum-lost", "quorate restore demo --from-member a")
     assert "b: etcd.service is inactive, no database" in lost.evidence
-    assert lost.ways[-1].command == "quorate restore demo"
+    assert lost.ways[-1].command == "quorate restore demo --snapshot latest"
     assert lost.ways[-1].loses.startswith("every write after 2026-11-21 10:45:00Z")
 
 

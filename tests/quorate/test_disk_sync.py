@@ -71,6 +71,8 @@ def test_next_attempt_syncs_manifest_that_was_put_back(tmp_path: Path, verb: str
     rehearsal.machine.files[pod.manifest] = "the pod"
     rehearsal.machine.units[pod.manifest] = Unit(ports=(2379,))
     step = next(each for each in RESTORE_STEPS if verb in (each.verb, each.undo) and each.roles == "etcd")
+    if verb == step.verb:  # etcd starts only on swapped data
+        rehearsal.machine.directories.add(rehearsal.plan.build_step_inputs(step, 1, "ann")[0].data_dir.kept)
     assert rehearsal.run(step, verb) == ["sync -d /etc/kubernetes/manifests /etc/kubernetes"]
 
 

@@ -91,7 +91,7 @@ class TestEmptyClusterWithOldIds:
         findings = found(FROZEN, settings)
         assert {str(each.advice) for each in findings.values()} == {"quorate restore demo --from-member c"}
         assert "do not thaw it: a is at revision 25" in findings["frozen"].evidence
-        assert offered(FROZEN, settings, "frozen") == [("from-member", "c"), ("backup", "")]
+        assert offered(FROZEN, settings, "frozen") == [("from-member", "c"), ("backup", ""), ("suspect-state", "a")]
 
     def test_frozen_empty_cluster_does_not_lead_to_control_plane_start(self, settings: Cluster) -> None:
         component = Component(role="kube-apiserver", unit="kube-apiserver.service")
@@ -109,11 +109,15 @@ class TestEmptyClusterWithOldIds:
 
     def test_empty_cluster_without_survivor_leads_to_backup_restore(self, settings: Cluster) -> None:
         seen = change_state(FROZEN, disks=dict.fromkeys("abc", WIPED))
-        assert offered(seen, settings, "frozen") == [("backup", "")]
+        assert offered(seen, settings, "frozen") == [("backup", ""), ("suspect-state", "a")]
 
     def test_stopped_empty_cluster_is_not_started_again(self, settings: Cluster) -> None:
         seen = replace(FROZEN, nodes=dict.fromkeys("abc", node("inactive")))
-        assert offered(seen, settings, "quorum-lost") == [("from-member", "c"), ("backup", "")]
+        assert offered(seen, settings, "quorum-lost") == [
+            ("from-member", "c"),
+            ("backup", ""),
+            ("suspect-state", "a"),
+        ]
 
     def test_serving_empty_cluster_is_frozen_first(self, settings: Cluster) -> None:
         empty = etcd_status(cluster_id="c0", revision=25, raft_index=61)
@@ -134,7 +138,7 @@ class TestEmptyClusterWithOldIds:
         seen = change_state(
             FROZEN, manifests=(), lineages=(), store_error="no route", clock={"c0": 25, "c1": FAR + 880}
         )
-        assert offered(seen, settings, "frozen") == [("from-member", "c")]
+        assert offered(seen, settings, "frozen") == [("from-member", "c"), ("suspect-state", "a")]
 
     def test_members_without_comparison_are_offered_with_remark(self, settings: Cluster) -> None:
         seen = change_state(FROZEN, manifests=(), lineages=(), store_error="no route")

@@ -6,7 +6,6 @@ from dataclasses import replace
 import pytest
 
 from activities.adapters.crypto.signature_check import SshSignatures
-from quorate.backup.manifest_signature import sign_manifest
 from quorate.discovery.backup_settings import Protection
 from quorate.discovery.credential_files import DraftValue, build_tls_values
 from quorate.discovery.earlier_backups import explain_lost_data, list_cluster_names, list_signers
@@ -18,7 +17,7 @@ from quorate.inventory.stores import Store
 from quorate.inventory.writer import format_inventory
 from tests.support.demo_cluster import SSH
 from tests.support.manifests import prod_manifest
-from tests.support.signing import FOREIGN_KEY, SIGNING_KEY
+from tests.support.signing import FOREIGN_KEY, SIGNING_KEY, sign_anew, strip_signature
 from tests.support.visited_nodes import visited_node
 
 NODE = visited_node("a", answers="a")
@@ -51,9 +50,9 @@ def test_draft_has_a_console_on_loopback(protection: Protection | None) -> None:
 
 
 def test_draft_for_store_with_backups_removes_and_displaces_none() -> None:
-    careful = replace(PROTECTION, has_backups=True, checks_signatures=False, why_unscheduled="It is empty")
+    careful = replace(PROTECTION, has_backups=True, why_unscheduled="It is empty")
     cluster = read_cluster(format_draft(careful))
-    assert (cluster.backup.retention, cluster.backup.schedule, cluster.trust) == (None, None, ())
+    assert (cluster.backup.retention, cluster.backup.schedule, cluster.trust) == (None, None, PROTECTION.trust)
     assert cluster.backup.continuous is None
 
 
@@ -66,10 +65,10 @@ def test_commented_lines_are_valid_once_turned_on(protection: Protection | None)
 
 
 def test_signers_are_listed_only_for_true_signatures() -> None:
-    signed = sign_manifest(prod_manifest(0), SIGNING_KEY)
-    forged = prod_manifest(1).model_copy(update={"signature": sign_manifest(prod_manifest(0), FOREIGN_KEY).signature})
+    signed = prod_manifest(0)
+    forged = prod_manifest(1).model_copy(update={"signature": sign_anew(prod_manifest(0), FOREIGN_KEY).signature})
     garbled = prod_manifest(2).model_copy(update={"signature": "x"})
-    signers = list_signers((signed, forged, garbled, prod_manifest(3)), SshSignatures())
+    signers = list_signers((signed, forged, garbled, strip_signature(prod_manifest(3))), SshSignatures())
     assert [(each.key, len(each.backups)) for each in signers] == [(SIGNING_KEY.public_key, 1), ("", 1)]
 
 

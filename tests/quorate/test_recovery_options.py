@@ -90,7 +90,7 @@ def found(seen: ClusterState, tmp_path: Path) -> list[tuple[str, str]]:
         (cluster_of("rww", (lone("1"), lone("2", cluster_id="c2"), NO_ANSWER)), []),  # who is right?
         (
             serving_cluster_of("rrs", manifests=(manifest(revision=1000),)),
-            [("from-member", "c"), ("backup", "")],
+            [("from-member", "c"), ("backup", ""), ("suspect-state", "a")],
         ),  # an impostor
         (replace(QUORUM_LOST, nodes=dict.fromkeys("abc", node_with_etcd("inactive", claim="restore-1 4 1"))), []),
     ],

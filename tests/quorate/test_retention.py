@@ -172,8 +172,10 @@ def test_next_verified_backup_resumes_retention() -> None:
     assert kept(index_of(old, bad, new), policy(last=1)) == [new.id]
 
 
-def test_retention_keeps_all_when_every_backup_is_suspect() -> None:
-    assert len(kept(index_of(suspect(prod_manifest(0)), suspect(prod_manifest(HOUR))), policy(last=1))) == 2
+def test_retention_thins_backups_when_every_one_is_suspect() -> None:
+    older, newer = suspect(prod_manifest(0)), suspect(prod_manifest(HOUR))
+    assert kept(index_of(older, newer), policy(last=1)) == [newer.id]
+    assert kept(index_of(older, newer), policy(last=2)) == [newer.id, older.id]
 
 
 @pytest.mark.parametrize("standing", [replace(UNMARKED, protected=True), replace(UNMARKED, restored=BACKUP_TIME)])

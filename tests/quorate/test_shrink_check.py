@@ -6,13 +6,21 @@ from pathlib import Path
 
 import pytest
 
-from quorate.backup.catalogue import LATEST, find_backup, find_newest_backup, load_backup_index, load_manifests
+from quorate.backup.catalogue import (
+    LATEST,
+    Setback,
+    find_backup,
+    find_newest_backup,
+    load_backup_index,
+    load_manifests,
+)
 from quorate.backup.request import build_backup_request
 from quorate.engine.operation import OperationResult
-from quorate.engine.operation_records import encode_result
+from quorate.engine.operation_records import encode_result, load_lineages
 from quorate.engine.record_layout import get_record_directory
 from quorate.engine.runbook import Outcome
 from quorate.errors import BadInput
+from quorate.ports import ObjectStore
 from quorate.runbooks.backup_shrink_check import BackupBaseline, find_backup_baseline, list_shrink_suspicions
 from tests.fakes.etcd import CLUSTER, FakeCluster
 from tests.fakes.store import MemoryStore
@@ -72,8 +80,9 @@ def backup_run() -> BackupRun:
 def test_backup_of_recreated_empty_cluster_is_suspect_and_not_latest(backup_run: BackupRun) -> None:
     result = later(backup_run, emptied()).carry_out()
     assert result.outcome == "suspect"
-    assert ["revision" in each for each in result.findings] == [True, False]
+    assert ["revision" in each for each in result.findings] == [True, False, True]
     good, bad = load_manifests(backup_run.store, "prod")
+    assert bad.setback == Setback(CLUSTER, good.revision)
     assert (good.counts, bad.counts) == (True, False)
     for ids in ((), (CLUSTER,)):
         assert find_newest_backup((good, bad), ids) == good
@@ -100,21 +109,21 @@ def test_accepted_smaller_backup_becomes_new_baseline(backup_run: BackupRun) -> 
     assert later(accepted, smaller).carry_out().outcome == "verified"
 
 
+def read_baseline(store: ObjectStore, cluster_id: str) -> BackupBaseline | None:
+    return find_backup_baseline(load_backup_index(store, "prod"), load_lineages(store, "prod"), cluster_id)
+
+
 def test_shrink_baseline_for_other_cluster_id_has_no_revision(backup_run: BackupRun) -> None:
     store = backup_run.store
-    assert find_backup_baseline(MemoryStore(), load_backup_index(MemoryStore(), "prod"), CLUSTER) is None
-    assert find_backup_baseline(store, load_backup_index(store, "prod"), CLUSTER) == BackupBaseline(
-        "prod/20270115T080000Z-502", 41, 502, 0
-    )
-    assert find_backup_baseline(store, load_backup_index(store, "prod"), "abc") == BackupBaseline(
-        "prod/20270115T080000Z-502", 41, 0, 0
-    )
+    assert read_baseline(MemoryStore(), CLUSTER) is None
+    assert read_baseline(store, CLUSTER) == BackupBaseline("prod/20270115T080000Z-502", 41, 502, 0)
+    assert read_baseline(store, "abc") == BackupBaseline("prod/20270115T080000Z-502", 41, 0, 0)
 
 
 def test_shrink_baseline_starts_anew_after_restore(backup_run: BackupRun, restored: Callable[[str], None]) -> None:
     restored("abc")
-    assert find_backup_baseline(backup_run.store, load_backup_index(backup_run.store, "prod"), "abc") is None
-    assert find_backup_baseline(backup_run.store, load_backup_index(backup_run.store, "prod"), "def") is not None
+    assert read_baseline(backup_run.store, "abc") is None
+    assert read_baseline(backup_run.store, "def") is not None
 
 
 @pytest.fixture
@@ -135,7 +144,7 @@ def test_damaged_manifest_is_no_shrink_baseline(backup_run: BackupRun) -> None:
     (only,) = load_manifests(backup_run.store, "prod")
     assert isinstance(backup_run.store, MemoryStore)
     backup_run.store.objects[only.manifest_key] = b"{}"
-    assert find_backup_baseline(backup_run.store, load_backup_index(backup_run.store, "prod"), CLUSTER) is None
+    assert read_baseline(backup_run.store, CLUSTER) is None
 
 
 def test_restore_of_suspect_backup_needs_override(tmp_path: Path) -> None:

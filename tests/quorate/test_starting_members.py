@@ -63,7 +63,7 @@ def test_starting_member_data_is_preferred_to_older_backup(tmp_path: Path) -> No
     found = find_recovery_options(DiagnosisContext("demo", cluster, seen, BACKUP_TIME))
     assert [(way.id, way.command) for way in found] == [
         ("freeze", "quorate freeze demo"),
-        ("backup", "quorate restore demo"),
+        ("backup", "quorate restore demo --snapshot latest"),
     ]
 
 

@@ -12,7 +12,16 @@ from worker.scenarios import read_scenario
 
 SCENARIOS = sorted(RELEASED.glob("*/scenarios/*.yaml"))
 # Each has an upgrade step in the changelog.
-ANNOUNCED_CHANGES = {"inventory": [".clusters.*.backup.compare_mib: its default was 1024, is None"]}
+ANNOUNCED_CHANGES = {
+    "inventory": [
+        ".clusters.*.backup.compare_mib: its default was 1024, is None",
+        (
+            ".clusters.*.backup.bundle: its default was {'ca_keys': False, 'paths': [], 'unencrypted': None}, "
+            "is {'paths': [], 'unencrypted': None}"
+        ),
+        ".clusters.*.backup.bundle.ca_keys: its default was False, is None",
+    ]
+}
 
 
 @pytest.fixture(scope="module", params=VERSIONS)

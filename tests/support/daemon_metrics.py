@@ -26,6 +26,7 @@ from quorate.ports import ObjectStore, ObjectStores
 from tests.fakes.etcd import FakeCluster
 from tests.support.demo_cluster import INVENTORY
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.signing import sign_on_machine
 from worker.daemon.monitoring.cluster_monitor import ClusterMonitor
 from worker.daemon.monitoring.metrics_server import build_registry
 from worker.daemon.monitoring.monitor import DaemonMonitor
@@ -85,7 +86,7 @@ class MonitoredCluster:
         return load_settings(self.root / "quorate.yaml")
 
     def keep(self, made: Manifest, where: str = "store") -> Manifest:
-        store = DirectoryStore(str(self.root / where))
+        made, store = sign_on_machine(made, self.root / "state"), DirectoryStore(str(self.root / where))
         store.put(made.key, (b"x" * made.stored_bytes,), lambda _: None)
         store.put(made.manifest_key, (made.encode(),), lambda _: None)
         return made

@@ -10,6 +10,7 @@ from quorate.audit import GENESIS_HASH, canonical_json, chain_record
 from quorate.backup.catalogue import MANIFEST_FILE, Manifest
 from tests.support.demo_cluster import INVENTORY, SNAPSHOT_BYTES
 from tests.support.manifests import manifest
+from tests.support.signing import sign_on_machine
 from worker.__main__ import run_command_line
 
 Capture = pytest.CaptureFixture[str]
@@ -39,7 +40,7 @@ class InProcessCli:
         return code, data
 
     def keep_snapshot(self, kept: Manifest | None = None) -> str:
-        kept = kept or manifest()
+        kept = sign_on_machine(kept or manifest(), self.root / "state")
         home = self.root / "store" / kept.directory
         home.mkdir(parents=True)
         (home / MANIFEST_FILE).write_bytes(kept.encode())

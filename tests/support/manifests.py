@@ -19,6 +19,7 @@ from quorate.runbooks.backup import BackupSource, BackupStepInput, ReadBackResul
 from tests.fakes.etcd import CLUSTER, FakeCluster
 from tests.fakes.store import MemoryStore
 from tests.support.demo_cluster import DATABASE_BYTES, SNAPSHOT_BYTES
+from tests.support.signing import sign_anew
 
 BACKUP_TIME = datetime(2026, 11, 21, 10, 45, tzinfo=UTC)
 
@@ -73,9 +74,8 @@ def prod_manifest(
     request = BackupRequest("backup-1", "prod", (), Store(directory="/backups"), "ada")
     choice = BackupSource(EtcdTarget("b", "http://b"), "b", "3.6.14", cluster_id, revision, FakeCluster().members())
     read_back = ReadBackResult(streamed.size_bytes, streamed.sha256, streamed.stored_sha256)
-    return build_manifest(
-        BackupStepInput(request, "publish", 4, choice, replace(streamed, **differently), 1.5, read_back)
-    )
+    task = BackupStepInput(request, "publish", 4, choice, replace(streamed, **differently), 1.5, read_back)
+    return sign_anew(build_manifest(task))
 
 
 def store_with(*manifests: Manifest) -> MemoryStore:

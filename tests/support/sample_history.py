@@ -18,6 +18,7 @@ from tests.support.demo_cluster import SNAPSHOT_BYTES
 from tests.support.kubernetes_changes import WrittenLog
 from tests.support.manifests import manifest
 from tests.support.sample_reports import GOLDEN, RECORDS, audit_trail, drill_result
+from tests.support.signing import sign_on_machine
 
 HOUR_S, DAY_S = 3600, 86400
 RESTORE = next(each for each in RECORDS if each.startswith("restore"))
@@ -39,7 +40,7 @@ def store_backup(store, at, revision, **fields):
     created_at = datetime.fromtimestamp(at, UTC)
     directory = format_snapshot_directory("demo", "c1", created_at, revision)
     names = {"id": get_snapshot_id(directory), "key": join_key(directory, SNAPSHOT_FILE), "created_at": created_at}
-    backup = manifest(revision).model_copy(update=names | fields)
+    backup = sign_on_machine(manifest(revision).model_copy(update=names | fields), store.with_name("state"))
     (store / directory).mkdir(parents=True)
     (store / backup.manifest_key).write_bytes(backup.encode())
     (store / backup.key).write_bytes(SNAPSHOT_BYTES)

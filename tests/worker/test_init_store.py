@@ -219,10 +219,10 @@ def test_nothing_is_asked_if_the_questions_would_go_to_a_file(
 def test_only_backups_of_trusted_signers_count(key: AgeKey) -> None:
     ours, _, unsigned = store_backup(0, SIGNING_KEY, key), store_backup(1, FOREIGN_KEY), store_backup(2, None)
     plans = [settle(age_keys=("safe.key",), trust=(word,)) for word in (OLD, "unsigned", "none")]
-    assert [(plan.newest and plan.newest.id, plan.checks_signatures, plan.has_backups) for plan in plans] == [
-        (ours, True, True),
-        (unsigned, False, True),
-        (None, True, True),
+    assert [(plan.newest and plan.newest.id, plan.has_backups) for plan in plans] == [
+        (ours, True),
+        (unsigned, True),
+        (None, True),
     ]
 
 

@@ -181,7 +181,7 @@ def test_advice_does_not_change_cluster_state(tmp_path: Path) -> None:
         well,
         nodes=dict.fromkeys(NAMES, machine(203)),
         etcd={**well.etcd, "etcd-eu-3": member(3)},
-        reads=dict.fromkeys(NAMES, 1),
+        reads=dict.fromkeys(NAMES, 184_220_317),
     )
     found = looked(tmp_path, well)
     assert (found.findings, found.state) == ((), "OK")

@@ -10,6 +10,7 @@ from quorate.errors import BadInput
 from quorate.inventory.file_schema import build_schema
 from quorate.inventory.parser import parse_inventory
 from tests.support.repository import ROOT
+from tests.support.signing import SIGNING_KEY
 from tests.support.split_inventory import format_place, write_cluster_file, write_main_file
 from worker.daemon.inventory_reload import FILES_PER_POLL, QUIET_POLLS, InventoryInForce, InventoryWatch
 from worker.inventory_file import load_settings
@@ -151,7 +152,12 @@ def test_inventory_of_a_kit_needs_no_other_file(main):
     write_main_file(main.parent, backup={"schedule": "on", "bundle": "off"}, labels={"zone": "1.10"})
     main.write_text(main.read_text() + "console: on\n")
     settings = load_settings(main)
-    assert parse_inventory(read_whole_inventory(settings).decode(), "kit") == settings.inventory
+    assert parse_inventory(read_whole_inventory(settings, "").decode(), "kit") == settings.inventory
+
+
+def test_inventory_of_a_kit_trusts_the_machine_that_has_made_it(main):
+    kit = parse_inventory(read_whole_inventory(load_settings(main), SIGNING_KEY.public_key).decode(), "kit")
+    assert {each.trust for each in kit.clusters.values()} == {(SIGNING_KEY.public_key,)}
 
 
 @pytest.mark.parametrize("included", [False, True])

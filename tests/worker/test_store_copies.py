@@ -19,7 +19,6 @@ from activities.continuous.change_log import ChangeLog
 from activities.engine import store_group, store_watch
 from activities.engine.store_wrappers import StoreWrapper
 from quorate.backup.catalogue import BackupIndex, Manifest, load_manifests
-from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.marks import Mark, MarkKind, MarkState, write_mark
 from quorate.backup.merged_index import merge_indexes
 from quorate.backup.request import build_backup_request
@@ -38,7 +37,7 @@ from tests.support.clock import ManualClock
 from tests.support.edited_inventory import PROTECTED_CLUSTER, format_inventory, merge_fields
 from tests.support.manifests import BACKUP_TIME, STORED_BYTES, prod_manifest, store_with
 from tests.support.rolling_states import entry
-from tests.support.signing import FOREIGN_KEY
+from tests.support.signing import FOREIGN_KEY, sign_anew
 from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
@@ -111,8 +110,8 @@ class Daemon:
             each.refusing.clear()
 
     def add_backup(self, store: str, minutes: int = 0, *, owed_to: str = "", error: str = "no answer") -> Manifest:
-        unsigned = prod_manifest(minutes, revision=100 + minutes, stored_sha256=sha256(STORED_BYTES).hexdigest())
-        backup = sign_manifest(unsigned, self.wiring.signing_key)
+        made = prod_manifest(minutes, revision=100 + minutes, stored_sha256=sha256(STORED_BYTES).hexdigest())
+        backup = sign_anew(made, self.wiring.signing_key)
         self.memory[store].objects |= store_with(backup).objects
         if owed_to:
             request = build_backup_request(self.wiring.settings.inventory, "prod", "backup-1", "ada")
@@ -235,7 +234,7 @@ class TestLaterDelivery:
 
     def test_backup_whose_manifest_was_replaced_is_not_copied(self, daemon: Daemon) -> None:
         backup = daemon.add_backup("here", owed_to="second")
-        forged = sign_manifest(backup.model_copy(update={"signature": ""}), FOREIGN_KEY)
+        forged = sign_anew(backup, FOREIGN_KEY)
         daemon.memory["here"].objects[backup.manifest_key] = forged.encode()
         daemon.deliver()
         assert daemon.memory["second"].objects == {}

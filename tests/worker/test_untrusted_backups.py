@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 import yaml
 
-from activities.adapters.crypto.signature_check import SshSignatures
 from quorate.backup.catalogue import Manifest
 from quorate.backup.manifest_signature import find_untrusted_backups, sign_manifest
 from quorate.backup.untrusted_backups import list_untrusted_backups
@@ -21,7 +20,7 @@ from quorate.ssh_signatures import format_fingerprint
 from tests.support.demo_cluster import inventory
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.manifests import manifest
-from tests.support.signing import FOREIGN_KEY, SIGNING_KEY
+from tests.support.signing import FOREIGN_KEY, OWN_SIGNERS, SIGNING_KEY
 from tests.support.state_changes import change_state
 from tests.support.surveyed_cluster import SurveyedCluster
 from worker.service.doctor.protection import check_other_signers
@@ -33,13 +32,11 @@ OLDER, NEWER = sign_manifest(manifest(41), SIGNING_KEY), sign_manifest(manifest(
 
 
 def read_trust_line(text: str) -> object:
-    return yaml.safe_load(text.rpartition("with this line:")[2])
+    return yaml.safe_load(text.rpartition("to this line:")[2])
 
 
 def with_backups(seen: ClusterState, *manifests: Manifest) -> ClusterState:
-    return change_state(
-        seen, manifests=manifests, untrusted=dict(find_untrusted_backups(manifests, TRUST, SshSignatures()))
-    )
+    return change_state(seen, manifests=manifests, untrusted=dict(find_untrusted_backups(manifests, OWN_SIGNERS)))
 
 
 @pytest.fixture
@@ -59,7 +56,7 @@ def test_way_to_recover_names_newer_backup_and_offers_the_trusted_one(case: Diag
     assert way
     assert way.what.startswith(f"restore {own.id}, the newest backup of a trusted signer")
     assert all(each in way.loses for each in (f"quorate snapshots show {newer.id}", "1 min old", FINGERPRINT))
-    assert way.command == "quorate restore demo"
+    assert way.command == f"quorate restore demo --snapshot {own.id}"
 
 
 def test_plan_names_newer_backup_and_keeps_its_digest(case: DiagnosisContext, tmp_path: Path) -> None:
@@ -88,7 +85,7 @@ def test_finding_and_doctor_give_the_line_to_paste(case: DiagnosisContext) -> No
 
 def test_false_signature_offers_no_key_and_hides_no_other_backup() -> None:
     forged = manifest(43).model_copy(update={"signature": NEWER.signature})
-    reasons = find_untrusted_backups((OLDER, NEWER, forged), TRUST, SshSignatures())
+    reasons = find_untrusted_backups((OLDER, NEWER, forged), OWN_SIGNERS)
     found = list_untrusted_backups((OLDER, NEWER, forged), reasons, (OLDER,))
     assert [(each.manifest, each.signer_key) for each in found] == [(forged, ""), (NEWER, FOREIGN_KEY.public_key)]
     assert list_untrusted_backups((NEWER,), reasons, (manifest(44),)) == ()

@@ -6,12 +6,29 @@ from typing import Any
 
 import yaml
 
+from activities.adapters.crypto.signing_key import load_signing_key
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.edited_inventory import merge_fields
 
 
 def write_fields(quorate: QuorateCli, fields: dict[str, Any]) -> None:
     quorate.config.write_text(yaml.safe_dump(merge_fields(yaml.safe_load(quorate.config.read_text()), fields)))
+
+
+def trust_keys(quorate: QuorateCli, *keys: str) -> None:
+    """Add these keys and that of this machine to `trust` of every cluster. A running daemon needs a reload."""
+    own = load_signing_key(quorate.state / "signing.key").public_key
+    inventory = yaml.safe_load(quorate.config.read_text())
+    for cluster in inventory["clusters"].values():
+        cluster["trust"] = list(dict.fromkeys((*cluster.get("trust", ()), *keys, own)))
+    quorate.config.write_text(yaml.safe_dump(inventory))
+
+
+def trust_each_other(*machines: QuorateCli) -> None:
+    """Give each machine a key, and list all these keys in each inventory."""
+    keys = [load_signing_key(each.state / "signing.key").public_key for each in machines]
+    for each in machines:
+        trust_keys(each, *keys)
 
 
 @contextmanager

@@ -222,7 +222,7 @@ def measure_backups(lab: Lab, quorate: Quorate, figures: Figures, say: Say) -> N
     figures.idle_mib, written = idle_mib(lab), written_mib(lab)
     with sample_memory(lab) as sampled:
         began = time.monotonic()
-        result = quorate.read("backup", lab.name)
+        result = quorate.back_up(lab.name)
         figures.backup_s = time.monotonic() - began
     figures.peak_mib, figures.written_mib = sampled.peak, written_mib(lab) - written
     figures.backed_up_mib = result["size_bytes"] / MIB

@@ -31,6 +31,7 @@ from tests.tools.bench.backup_and_restore import (
     measure_own_restore,
     require_all_keys,
 )
+from tests.tools.bench.command import ACCEPT
 from tests.tools.bench.follower import DELAY_S, WRITERS, measure_delay_s, write_share
 from tests.tools.bench.follower_site import FollowerSite, wait_for_chains
 from tests.tools.bench.memory import sample_memory
@@ -70,10 +71,10 @@ class DistantLab:
     def get_median(self, name: str) -> float:
         return statistics.median(self.figures[name])
 
-    def run_quorate(self, *words: str) -> dict[str, Any]:
+    def run_quorate(self, *words: str, fine: tuple[int, ...] = (0,)) -> dict[str, Any]:
         before = read_carried_bytes(self.lab)
         with sample_memory(self.lab) as memory:
-            result = self.quorate.read(*words)
+            result = self.quorate.read(*words, fine=fine)
         self.figures["memory"].append(memory.peak)
         sent, received = ((now - then) / MIB for now, then in zip(read_carried_bytes(self.lab), before, strict=True))
         self.say(f"bench: {words[0]}: {sent:.0f} MiB sent, {received:.0f} MiB received")
@@ -85,7 +86,7 @@ class DistantLab:
 
     def measure_backups(self) -> None:
         began = time.monotonic()
-        result = self.run_quorate("backup", self.lab.name)
+        result = self.run_quorate("backup", self.lab.name, *ACCEPT, fine=(0, 3))
         self.note_time("backup", time.monotonic() - began, describe_step_times(self.lab, result["operation"]))
         self.figures["stored bytes"].append(result["stored_bytes"])
         seconds, output = run_script(self.lab, "far_backup", self.work)

@@ -51,7 +51,7 @@ def measure_k3s(say: Say, sizes: Sizes) -> Iterator[Row]:
 
 
 def time_own_restore(lab: Lab, quorate: Quorate, work: Path, say: Say) -> float:
-    snapshot = quorate.read("backup", lab.name)["snapshot"]
+    snapshot = quorate.back_up(lab.name)["snapshot"]
     with run_prober(lab, work, API_ONLY) as probes:
         result = quorate.read("restore", lab.name, "--snapshot", snapshot, "--confirm", lab.name, *WHY)
         stops = [step for step in result["steps"] if step["id"] == "fence"]

@@ -27,7 +27,9 @@ def copy_first_backup(config: Path, source: str, targets: Iterable[str]) -> None
 
     def copy_backup(target: str) -> None:
         names = {name: target + getattr(original, name).removeprefix(source) for name in ("cluster", "id", "key")}
-        manifest = sign_manifest(original.model_copy(update=names | {"bundle": None}), wiring.signing_key)
+        manifest = sign_manifest(
+            original.model_copy(update=names | {"bundle": None, "signature": ""}), wiring.signing_key
+        )
         store.put(manifest.key, snapshot, lambda _: None)
         store.put(manifest.manifest_key, (manifest.encode(),), lambda _: None)
 
