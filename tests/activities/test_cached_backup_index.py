@@ -313,7 +313,7 @@ class TestManifestSignatures:
         assert proved == []
         assert set(doubted((other.public_key,))) == {prod_manifest().id, prod_manifest(1).id}
         assert len(proved) == 2
-        assert doubted(()) == {}
+        assert set(doubted(())) == {prod_manifest().id, prod_manifest(1).id}
 
     def test_changed_manifest_is_verified_again(self, tmp_path: Path) -> None:
         """What was said of the one before says nothing of it."""
@@ -330,7 +330,7 @@ class TestManifestSignatures:
             )
 
         assert doubted() == {}
-        here.store.objects[prod_manifest().manifest_key] = prod_manifest().encode()
+        here.store.objects[prod_manifest().manifest_key] = strip_signature(prod_manifest()).encode()
         assert doubted() == {prod_manifest().id: "its manifest is not signed"}
 
 

@@ -38,6 +38,7 @@ from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.journaled_writer import Gateway, JournaledWriter
 from tests.support.manifests import BACKUP_TIME
 from tests.support.restore_request import restore_request
+from tests.support.signing import install_signing_key
 from tests.support.state_changes import change_state
 from tests.support.stopped_clusters import CLUSTER_DOWN
 
@@ -92,6 +93,7 @@ def logged(tmp_path_factory: pytest.TempPathFactory) -> LoggedCluster:
 @pytest.fixture
 def cli(logged: LoggedCluster, tmp_path: Path, capsys: Capture) -> InProcessCli:
     cli = InProcessCli(tmp_path, capsys)
+    install_signing_key(tmp_path / "state")
     keys = f"store: here, recipients: [{logged.key.recipient}], identities: ['{logged.key.reference}']"
     cli.config.write_text(cli.config.read_text().replace("store: here", keys))
     for key, data in logged.objects.items():

@@ -27,7 +27,7 @@ from tests.support.s3_dialects import (
     refuse_conditions_and_checksums,
 )
 from tests.support.s3_fault_proxy import Fault, S3Request, S3Traffic, run_fault_proxy
-from tests.support.signing import SIGNING_KEY
+from tests.support.signing import SIGNING_KEY, sign_on_machine
 from tests.support.store_checks import WORKS, rehearse
 
 pytestmark = pytest.mark.server
@@ -203,7 +203,8 @@ def test_snapshots_ls_reports_archived_manifest_and_keeps_archived_mark(
     server: lab_s3.S3, store: tuple[S3Store, S3Traffic], tmp_path: Path, capsys: Capture, archived: str
 ) -> None:
     there, around = store
-    old, new = manifest(41), manifest(42)
+    cli = InProcessCli(tmp_path, capsys)
+    old, new = (sign_on_machine(manifest(revision), tmp_path / "state") for revision in (41, 42))
     for each in (old, new):
         put(there, each.key, SNAPSHOT_BYTES)
         put(there, each.manifest_key, each.encode())
@@ -215,7 +216,6 @@ def test_snapshots_ls_reports_archived_manifest_and_keeps_archived_mark(
     for name, value in keys.items():
         (tmp_path / name).write_text(value)
     s3 = there.settings.model_copy(update={name: f"file:{tmp_path / name}" for name in keys})
-    cli = InProcessCli(tmp_path, capsys)
     in_s3 = f"s3: {s3.model_dump_json(exclude_unset=True)}"
     cli.config.write_text(cli.config.read_text().replace(f"directory: {tmp_path}/store", in_s3))
     code, out, _ = cli("snapshots", "ls", "demo")

@@ -25,11 +25,17 @@ def strip_signature(manifest: Manifest) -> Manifest:
     return manifest.model_copy(update={"signature": ""})
 
 
-def sign_on_machine(manifest: Manifest, state: Path) -> Manifest:
-    """Sign an unsigned manifest with the key of a state directory. One without a key gets that of the tests."""
+def install_signing_key(state: Path) -> Ed25519SigningKey:
+    """Return the key of a state directory. One without a key gets that of the tests."""
     path = state / "signing.key"
     if not path.exists():
         state.mkdir(mode=0o700, exist_ok=True)
         path.touch(mode=0o600)
         path.write_bytes(SIGNING_KEY.private.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()))
-    return manifest if manifest.signature else sign_manifest(manifest, load_signing_key(path))
+    return load_signing_key(path)
+
+
+def sign_on_machine(manifest: Manifest, state: Path) -> Manifest:
+    """Sign an unsigned manifest with the key of a state directory."""
+    key = install_signing_key(state)
+    return manifest if manifest.signature else sign_manifest(manifest, key)

@@ -22,4 +22,8 @@ def schema_json(*, included: bool = False) -> dict[str, Any]:
 
 def inventory_json(inventory: Inventory) -> dict[str, Any]:
     """Return the inventory with its defaults. URLs lose their passwords; no other field can hold a secret."""
-    return dict(json.loads(URL_PASSWORD.sub("***@", json.dumps(inventory.model_dump(mode="json")))))
+    data = inventory.model_dump(mode="json")
+    for cluster in data["clusters"].values():
+        if bundle := cluster["backup"].get("bundle"):
+            bundle.setdefault("ca_keys", None)  # stored forms omit it, but scripts read it
+    return dict(json.loads(URL_PASSWORD.sub("***@", json.dumps(data))))
