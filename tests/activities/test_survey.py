@@ -38,7 +38,7 @@ from tests.fakes.store import MemoryStores
 from tests.support.clock import ManualClock
 from tests.support.demo_cluster import LIVE, SNAPSHOT_BYTES, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
-from tests.support.signing import SIGNING_KEY
+from tests.support.signing import SIGNING_KEY, sign_anew
 from tests.support.surveyed_cluster import ETCD_ARGV, SurveyedCluster, surveyed
 
 __all__ = ["surveyed"]
@@ -470,7 +470,7 @@ class TestThousandsOfBackups:
     def full(self, tmp_path: Path) -> SurveyedCluster:
         self.memory = PlainMemory()
         surveyed = SurveyedCluster(tmp_path)
-        for each in map(manifest, range(41, 41 + self.MANY)):
+        for each in map(sign_anew, map(manifest, range(41, 41 + self.MANY))):
             surveyed.store.objects |= {each.key: SNAPSHOT_BYTES, each.manifest_key: each.encode()}
         return surveyed
 

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import signal
 import sqlite3
 import subprocess
@@ -643,16 +644,18 @@ class TestLocalCatalogue:
         id_ = cli.keep_snapshot()
         cli("snapshots", "ls")
         with sqlite3.connect(cli.root / "state" / "catalogue.db") as database:
+            judged = database.execute("SELECT trust FROM manifests").fetchall()
             database.execute("UPDATE manifests SET trust = 'of before'")
         code, data = cli.json("snapshots", "ls", "--rebuild")
         assert (code, [each["snapshot"] for each in data["snapshots"]]) == (0, [id_])
         assert list(data["compared_at"]) == ["demo"]
         with sqlite3.connect(cli.root / "state" / "catalogue.db") as database:
-            assert database.execute("SELECT trust FROM manifests").fetchall() == [("",)]
+            assert database.execute("SELECT trust FROM manifests").fetchall() == judged
 
     def test_snapshots_ls_works_without_catalogue_cache(self, cli: InProcessCli) -> None:
         id_ = cli.keep_snapshot()
-        (cli.root / "state").rmdir()
+        cli.config.write_text(f'{cli.config.read_text()}    trust: ["{SIGNING_KEY.public_key}"]\n')
+        shutil.rmtree(cli.root / "state")
         (cli.root / "state").write_text("a file")
         code, out, _ = cli("snapshots", "ls")
         assert (code, id_ in out, "the local catalogue" in out) == (0, True, True)

@@ -9,6 +9,7 @@ from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.backup_steps import BackupRun, filled_cluster
 from tests.support.in_process_cli import InProcessCli
+from tests.support.signing import install_signing_key
 from worker.inventory_file import load_settings
 from worker.service.setup.keys import create_signing_key, read_age_key
 
@@ -25,6 +26,7 @@ class EncryptedBackups:
 
     def __init__(self, cli: InProcessCli) -> None:
         self.cli = cli
+        install_signing_key(cli.root / "state")
         self.ours, self.escrow = AgeKeyFile(cli.root), AgeKeyFile(cli.root, "escrow.key")
         self.policy(self.ours, self.escrow)
 

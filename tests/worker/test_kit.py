@@ -111,7 +111,8 @@ def rewritten(path: Path, target: Path, change: Callable[[dict[str, bytes]], obj
 class TestExport:
     def test_kit_contains_inventory_tools_runbooks_and_wheels(self, site: Site) -> None:
         found = inside(site.root / "kit.zip")
-        assert found["quorate.yaml"] == site.config.read_bytes()
+        trusting = f'{site.config.read_text()}    trust: ["{site.wiring.read_own_key()}"]\n'
+        assert parse_inventory(found["quorate.yaml"].decode(), "kit") == parse_inventory(trusting, "kit")
         assert found[f"files{site.root}/state/known_hosts"] == PINNED.encode()
         assert found["tools/3.6.14-x86_64/etcdutl"] == b"etcdutl 3.6.14"
         assert {"runbooks/restore.md", "runbooks/alerts/QuorateSnapshotTooOld.md", "README.md"} <= found.keys()
