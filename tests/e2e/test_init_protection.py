@@ -203,9 +203,10 @@ def test_backup_of_second_lost_machine_is_named_and_restored_once_trusted(
         written = third.type(third.type(init, exit_code=2).next, exit_code=3)
         assert (f"The NEWER backup {newer}" in written.said, "chmod 600" in written.said) == (True, True)
         third.type("quorate up --detach")
+        assert f"--snapshot {newer}" in third.type("quorate restore prod --dry-run", exit_code=4).next
         for screen in (
             third.type("quorate --verbose", exit_code=3),
-            third.type("quorate restore prod --dry-run --verbose"),
+            third.type("quorate restore prod --snapshot latest --dry-run --verbose"),
         ):
             assert (f"restore {older}" in screen.said, f"NEWER backup: {newer}" in screen.said) == (True, True)
         assert f"the newer backup {newer}" in third.cli.run("doctor", "--verbose").stdout

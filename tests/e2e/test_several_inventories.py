@@ -12,6 +12,7 @@ import pytest
 import yaml
 from temporalio.testing import WorkflowEnvironment
 
+from activities.adapters.crypto.signing_key import load_signing_key
 from deploy.lab.lab import Lab
 from deploy.lab.spec import S3, Etcd
 from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT
@@ -59,6 +60,7 @@ class Site:
             "stores": {"here": {"directory": str(self.store)}},
             "defaults": {
                 "ssh": ssh,
+                "trust": self.create_keys(),
                 "backup": {"store": "here", "schedule": {"every": "30s"}, "unencrypted": UNENCRYPTED_BACKUP_CONSENT},
             },
             "include": ["../*.yaml"],
@@ -68,6 +70,12 @@ class Site:
         cli = QuorateCli(Lab(str(config), (), Etcd((), "", "", ""), S3("", "", "", ""), None), config)
         self.stack.callback(cli.down)
         return cli
+
+    def create_keys(self):
+        """Return the keys of both machines of the site."""
+        return [
+            load_signing_key(self.folder / each / "state/signing.key").public_key for each in ("daemon", "standby")
+        ]
 
     def read_manifests(self):
         return [json.loads(path.read_text()) for path in self.store.glob("*/*/*/manifest.json")]

@@ -17,6 +17,7 @@ from quorate.node.supervision.supervised_processes import get_process
 from quorate.remote.batch import build_batch_script
 from quorate.remote.command import build_write_commands
 from quorate.remote.login_shell import encode_line
+from quorate.remote.mounts import build_mount_script
 from quorate.remote.output_markers import OutputMarkers
 from quorate.scenario.fault import _HIDE, _UNHIDE, HiddenFiles, NetworkCut, StoppedProcess, WipedMember
 from tests.support.demo_cluster import node
@@ -27,6 +28,7 @@ PROCESSES = ("etcd.service", POD, "k3s.service", "rke2-server.service", "k0scont
 # Other code builds the whole script of these, so `build_composed_scripts` has an example of each.
 COMPOSED = {"commands.look", "commands.do", "static_pod._stop", "fault.clear", "fault._run", "fault.compare"}
 RUN_BY_BASH = ("speed_test._WRITES", "etcd_server.DISARM_SCRIPT", "etcd_server._RANGE")
+TEMPLATE_FIELDS = {"quorate.remote.guard._MOUNT_GUARD": {"script": build_mount_script(("/a b",)), "prefix": "a"}}
 ALLOWED = {
     "SC1007": "`a= b=` empties two variables",
     "SC2010": "etcd chooses the names of its log files",
@@ -68,7 +70,8 @@ def test_shellcheck_has_no_warning_for_any_script(tmp_path):
     assert {".".join(place.split(".")[-2:]) for place, text in found if text is None} == COMPOSED
     scripts = [*(each for each in found if each[1]), *(("composed", each) for each in build_composed_scripts())]
     whole = "\n".join(text for _, text in scripts)
-    for name, text in find_shell_constants():  # one that has not appeared is an argument of another script
+    for name, constant in find_shell_constants():  # one that has not appeared is an argument of another script
+        text = constant.format(**TEMPLATE_FIELDS[name]) if name in TEMPLATE_FIELDS else constant
         lines = [line[:30] for line in text.replace("%%", "%").splitlines() if len(line) > 20] or [text]
         if "metadata_script" not in name and sum(each in whole for each in lines) < len(lines) / 2:
             scripts.append((name, text))

@@ -60,7 +60,7 @@ def test_verify_quarantines_damaged_backup_and_names_newest_good_one(backups: Tw
     assert f"the newest that counts is {backups.first}" in result.findings[0]
     stock = backups.index
     assert find_backup(stock.manifests, LATEST, "prod", (), stock.quarantined).id == backups.first
-    before = find_backup_baseline(backups.store, load_backup_index(backups.store, "prod"), backups.cluster_id)
+    before = find_backup_baseline(load_backup_index(backups.store, "prod"), (), backups.cluster_id)
     assert before is not None
     assert before.snapshot == backups.first
 

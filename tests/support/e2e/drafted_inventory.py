@@ -32,13 +32,14 @@ class DraftedInventory:
 
         Where a lab's daemon serves its figures no cluster can tell, nor that faults may be laid there.
         An `id` is always a new one, and `records`, `console`, `undelete` and `ca_keys` are the same in every draft.
+        Only a lab has `default_source: backup`.
         """
         mine, theirs = (load_inventory(path) for path in (self.config, Path(lab.config)))
         return {
             ".".join(map(str, loc))
             for loc in list_differing_fields(mine, theirs)
             if loc not in {("metrics",), ("id",), ("records",), ("console",)}
-            and loc[-1] not in {"drills", "undelete", "ca_keys"}
+            and loc[-1] not in {"drills", "undelete", "ca_keys", "default_source"}
             and not self._is_marked(loc)
         }
 

@@ -9,7 +9,8 @@ from tests.support.suite.plugin import ListedTest
 AREAS = {
     "approval": "admi approv digest_fields passkey power_confirmation removed_people signature unproved_names",
     "backup": """age backup bundle catalogue damaged_pages database_walk encryption importing key_counts keyring
-        manifest private_key prune recovery_point retention revision_clock shrink sick_clusters snapshot verify""",
+        manifest private_key prune recovery_point retention revision_clock setbacks
+        shrink sick_clusters snapshot verify""",
     "certificates": "authority certificate rotation tls",
     "change-log": """change_log changes_cli fold follower log_ moment paced_loop released_log segment
         test_changes watch_limit""",
@@ -18,8 +19,8 @@ AREAS = {
     "console": "console phone read_only_api",
     "daemon": """abandoned adoption attempt_times cron daemon down e2e/test_systemd embedded free_ports leadership
         logs namespace parallel_requests private_server process_state registry removal request_payload runbook_values
-        schedule server_errors soak standby state_ step_ task_ temporal timed_out timeouts watchdog wiring
-        wrong_clock""",
+        schedule server_access server_errors soak standby state_ step_ task_ temporal timed_out timeouts watchdog
+        wiring wrong_clock""",
     "deployment": "compose container_image demo deployment helm install_page installation kit newest_python",
     "diagnosis": """advi api_rights before_and_after cluster_history cluster_observer comparison corruption
         data_differs deleted_data diagnosis doctor empty_clusters exit_reason finding health inspect junit
@@ -39,10 +40,11 @@ AREAS = {
     "records": "audit incidents operations record regressions report",
     "released": "released replay",
     "restore": """journeys/
-        blank_nodes cancel_and_hold cluster_verification containerd data_locations directory_swap disk
+        blank_nodes cancel_and_hold cluster_verification containerd data_locations default_source directory_swap disk
         failures far_link file_users firewall freeze from_member gate image installed_version kept_data
-        key_lists kubernetes_corrections lay left_out lost_ plan point_of_no_return port_waits process_kinds program
-        leased_keys patroni recovery restore robustness same_cluster shared_reads site tidy tool wiped write_stop""",
+        key_lists kubernetes_corrections lay left_out lost_ mounts plan point_of_no_return port_waits process_kinds
+        program leased_keys patroni recovery restore robustness same_cluster shared_reads site tidy tool wiped
+        write_stop""",
     "ssh": """batch converge distance far_link forwarding host machines node_output node_scripts noisy_nodes openssh
         proxy ssh test_guard""",
     "stores": "azure cache directory_marker far_link object_lock s3 store upload",

@@ -15,6 +15,7 @@ from deploy.demo.narration import StoryError
 PROGRAM = Path(sys.executable).with_name("quorate")
 TREE = Path(__file__).parents[3]  # a copy of the tree measures its own code
 INSTALLATION = "BENCH_INSTALLATION"  # a variable with another clone, in which `make setup` has run
+ACCEPT = ("--accept", "the benchmark also restores by hand")
 
 
 def get_measured_tree() -> Path:
@@ -45,6 +46,10 @@ class Quorate:
         found = json.loads(ran.stdout)
         assert isinstance(found, dict)
         return found
+
+    def back_up(self, cluster: str) -> dict[str, Any]:
+        """Take a backup that counts, also after a restore without Quorate has set the revision back."""
+        return self.read("backup", cluster, *ACCEPT, fine=(0, 3))
 
     def down(self) -> None:
         subprocess.run([get_measured_program(), "down"], env=self.environment, check=False, capture_output=True)

@@ -15,6 +15,7 @@ from threading import Event
 
 import structlog
 
+from activities.continuous.change_log import ChangeLog
 from activities.continuous.follower import Follower
 from activities.continuous.outbox import Outbox
 from activities.continuous.paced_loop import PacedLoop
@@ -119,7 +120,11 @@ class Followers:
             log.info("the change log needs a full backup", cluster=name, reason=reason)
             await self.take_backup(name)
 
-        open_first_log = cache(lambda: wiring.change_logs.open_for_follower(name))
+        @cache
+        def open_first_log() -> ChangeLog:
+            _ = wiring.signing_key  # a log that is opened before the key exists does not trust its own chain
+            return wiring.change_logs.open_for_follower(name)
+
         spool_bytes = (
             policy.spool_mib << 20 if cluster.backup.recipients else 0
         )  # no value reaches a disk unencrypted
