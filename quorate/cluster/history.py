@@ -52,9 +52,7 @@ class ClusterHistory(ClusterRecords):
     quorum: int = 1
     majority_revisions: Mapping[str, int] = field(default_factory=dict)  # by cluster id; a majority has no higher one
     is_claimed: bool = False  # an open restore has not recorded its new id yet
-    disk_revisions: Mapping[str, int] = field(
-        default_factory=dict
-    )  # by cluster id, applied by a silent member
+    disk_revisions: Mapping[str, int] = field(default_factory=dict)  # by cluster id, applied by a silent member
     last_served: Mapping[str, int] = field(default_factory=dict)  # by cluster id, as the daemon has last seen it
 
     def newcomer(self, data: MemberData, others: Iterable[MemberData] = ()) -> str:

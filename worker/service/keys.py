@@ -16,7 +16,7 @@ from quorate.inventory.backup_policy import Backup
 from quorate.ports import Cipher
 from worker.key_checks import SAMPLE, can_decrypt_sample
 from worker.runtime.wiring import Wiring
-from worker.service.backups.lookup import find_snapshot, list_counting_backups
+from worker.service.backups.lookup import find_snapshot, list_counting_backups, read_backup_index
 from worker.service.setup.keys import AgeKey
 
 
@@ -66,7 +66,7 @@ def list_keys(wiring: Wiring, cluster: str) -> KeyList:
         advice = advise("keys new", cluster, "--to", str(wiring.settings.path.with_name(f"{cluster}-age.key")))
     elif newest and not all(each.has_newest_backup for each in recipients):
         advice = advise("backup", cluster, comment="some recipients cannot decrypt the newest one")
-    former_recipients = count_former_recipients(backups, policy)
+    former_recipients = count_former_recipients(list_stored_backups(wiring, cluster), policy)
     return KeyList(cluster, recipients, policy.identities, newest.id if newest else "", former_recipients, advice)
 
 
@@ -105,9 +105,15 @@ def decrypt_newest_backup(
     return newest
 
 
+def list_stored_backups(wiring: Wiring, cluster: str) -> list[Manifest]:
+    """List the backups that need their key. A person can also restore one that is suspect or not trusted."""
+    index = read_backup_index(wiring, cluster, "")
+    return list(index.sound())
+
+
 def create_key(wiring: Wiring, cluster: str, file: Path) -> NewKey:
     """Create a key pair in a new file. It names this machine's signer, if there is one. The inventory stays."""
-    encrypted_backups = tuple(each.id for each in list_counting_backups(wiring, cluster) if each.encryption)
+    encrypted_backups = tuple(each.id for each in list_stored_backups(wiring, cluster) if each.encryption)
     pair = wiring.cipher.pair()
     key = AgeKey(file, (pair.recipient,), pair.identity, is_new=True)
     write_key_file(file.absolute(), key.format_file(wiring.read_own_key()).decode())
