@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from quorate.advice import advise
+from quorate.advice import Advice, advise
 from quorate.diagnosis.advisor import START_DAEMON
 from quorate.diagnosis.finding import Finding
 
@@ -22,8 +22,10 @@ def mark_interrupted(finding: Finding) -> Finding:
     return replace(finding, message=f"an undelete was interrupted: {finding.message}", advice=advice)
 
 
-def advise_adoption(findings: Sequence[Finding], cluster: str, claim: str) -> tuple[Finding, ...]:
+def advise_adoption(
+    findings: Sequence[Finding], cluster: str, claim: str, instead: Advice | None = None
+) -> tuple[Finding, ...]:
     """Replace the advice to watch an operation that the daemon does not run: there is nothing to watch."""
     watch = advise("watch", claim)
     adopt = advise("adopt", cluster, comment=f"this daemon does not run {claim}; only if no other daemon does")
-    return tuple(replace(each, advice=adopt) if each.advice == watch else each for each in findings)
+    return tuple(replace(each, advice=instead or adopt) if each.advice == watch else each for each in findings)

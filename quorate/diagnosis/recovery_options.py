@@ -44,7 +44,7 @@ from quorate.diagnosis.member_data import (
 from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.diagnosis.snapshot_files import offer_snapshot_files
 from quorate.diagnosis.startup import START_WAIT_S, advise_waiting, is_member_starting, list_restarting_members
-from quorate.diagnosis.suspect_state import offer_suspect_state
+from quorate.diagnosis.suspect_state import list_overrides, offer_suspect_state
 from quorate.diagnosis.timeouts import is_state_undecided, list_slow_members, offer_longer_look
 from quorate.engine.recovery_option import NO_LOSS, RecoveryOption, build_restore_option
 from quorate.errors import BadInput, NoAnswer
@@ -250,6 +250,15 @@ def offer_restores(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
         *found,
         *offer_snapshot_files(case.name, case.seen, has_other_source=bool(found or case.seen.store_error)),
     )
+
+
+def advise_restore_despite_claim(case: DiagnosisContext) -> Advice | None:
+    """Advise a restore if the data has gone back under an operation that has ended. Adopting it would not help."""
+    if not (case.newest and find_impostor_evidence(case.seen) and find_cluster_setback(case.seen)):
+        return None
+    overrides = list_overrides(case, case.newest, {"claimed", "impostor", "quorum-healthy"})
+    way = next((each for each in offer_restores(case) if each.id in {MOMENT_OPTION, "backup"}), None)
+    return way.advice.with_arguments(*overrides).with_comment(f"only if no daemon runs {case.claim}") if way else None
 
 
 def offer_latest_moment(case: DiagnosisContext) -> RecoveryOption | None:

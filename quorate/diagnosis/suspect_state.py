@@ -1,5 +1,6 @@
 """Offer the newest state of a cluster that has gone back, as the last way to recover it."""
 
+from collections.abc import Collection
 from contextlib import suppress
 
 from quorate.advice import advise
@@ -37,8 +38,10 @@ def offer_suspect_state(case: DiagnosisContext) -> RecoveryOption | None:
     return None
 
 
-def list_overrides(case: DiagnosisContext, origin: Manifest | MemberHoldings) -> tuple[str, ...]:
-    """List the options with which a person vouches for suspect data."""
+def list_overrides(
+    case: DiagnosisContext, origin: Manifest | MemberHoldings, gate_ids: Collection[str] = SUSPICION_GATE_IDS
+) -> tuple[str, ...]:
+    """List the options with which a person passes those of these gates that refuse."""
     judged = RestoreCase(case.settings, case.seen, origin)
-    gates = [rule.id for rule in RESTORE_GATES if rule.id in SUSPICION_GATE_IDS and rule.check(judged)]
+    gates = [rule.id for rule in RESTORE_GATES if rule.id in gate_ids and rule.check(judged)]
     return (*(word for gate in gates for word in ("--override-gate", gate)), "--reason", "why") if gates else ()

@@ -157,7 +157,7 @@ class Operator:
         tried = {verb: self.choices[operation, verb] for verb in offered}
         if verb := choose_answer(tried, goes_back=self.injection.case.goes_back):
             self.choices[operation, verb] += 1
-            self.ask(verb, operation, *(WAIT if verb in {"rollback", "abort"} else ()))
+            self.ask(verb, operation, *(WAIT if verb == "rollback" else ()))
 
     def follow_advice(self) -> None:
         """Type `quorate`, and follow its advice until it reports no failure."""

@@ -28,6 +28,7 @@ from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.membership import select_members
 from quorate.diagnosis.own_credentials import diagnose_own_credentials
 from quorate.diagnosis.quorum import get_quorum_state, mark_claim_running
+from quorate.diagnosis.recovery_options import advise_restore_despite_claim
 from quorate.diagnosis.remedy_wait import add_remedy_wait
 from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.diagnosis.startup import START_WAIT_S, describe_awaited
@@ -231,7 +232,8 @@ def add_daemon_state(health: ClusterHealth, daemon: DaemonPresence, runs: Mappin
         has_schedule = bool(context.settings.backup.schedule)
         return replace(health, findings=add_missing_daemon(health.findings, has_schedule=has_schedule))
     if runs is not None and context.claim and health.name not in runs:
-        return replace(health, findings=advise_adoption(health.findings, health.name, context.claim))
+        restore = advise_restore_despite_claim(context)
+        return replace(health, findings=advise_adoption(health.findings, health.name, context.claim, restore))
     return mark_running_claim(health, (runs or {}).get(health.name))
 
 
