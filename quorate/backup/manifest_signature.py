@@ -11,7 +11,11 @@ MANIFEST_NAMESPACE = "quorate-manifest"
 
 def sign_manifest(manifest: Manifest, signing: KeySigner) -> Manifest:
     """Sign a manifest; the same manifest and key always give the same bytes."""
-    return manifest.model_copy(update={"signature": signing.sign(MANIFEST_NAMESPACE, manifest.encode())})
+    return manifest.model_copy(update={"signature": signing.sign(MANIFEST_NAMESPACE, encode_signed_part(manifest))})
+
+
+def encode_signed_part(manifest: Manifest) -> bytes:
+    return manifest.model_copy(update={"signature": ""}).encode()
 
 
 def find_untrusted_backups(manifests: Iterable[Manifest], signers: TrustedSigners) -> Mapping[str, str]:
@@ -21,6 +25,5 @@ def find_untrusted_backups(manifests: Iterable[Manifest], signers: TrustedSigner
 
 
 def find_signature_problem(manifest: Manifest, trusted: tuple[str, ...], signatures: SignatureVerifier) -> str:
-    message = manifest.model_copy(update={"signature": ""}).encode()
     signers = TrustedSigners(signatures, trusted)
-    return signers.find_problem("its manifest", manifest.signature, MANIFEST_NAMESPACE, message)
+    return signers.find_problem("its manifest", manifest.signature, MANIFEST_NAMESPACE, encode_signed_part(manifest))

@@ -18,7 +18,7 @@ OWN_SIGNERS = TrustedSigners(SshSignatures(), own=SIGNING_KEY.public_key)
 
 def sign_anew(manifest: Manifest, key: Ed25519SigningKey = SIGNING_KEY) -> Manifest:
     """Replace the signature of a manifest, as a test has to after it has changed a field."""
-    return sign_manifest(strip_signature(manifest), key)
+    return sign_manifest(manifest, key)
 
 
 def strip_signature(manifest: Manifest) -> Manifest:

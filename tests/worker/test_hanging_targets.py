@@ -20,6 +20,7 @@ from tests.fakes.sshd import sshd
 from tests.support.demo_cluster import INVENTORY, SNAPSHOT_BYTES
 from tests.support.fast_command import run_quorate
 from tests.support.manifests import manifest
+from tests.support.signing import sign_on_machine
 from worker.runtime.temporal_server import find_free_port
 
 pytestmark = pytest.mark.slow
@@ -51,7 +52,7 @@ def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Place:
     there = Place(tmp_path)
     there.config.write_text(INVENTORY.format(state=tmp_path / "state", store=tmp_path / "store"))
     (tmp_path / "state").mkdir(mode=0o700)
-    kept = manifest()
+    kept = sign_on_machine(manifest(), tmp_path / "state")
     (tmp_path / "store" / kept.directory).mkdir(parents=True)
     (tmp_path / "store" / kept.directory / MANIFEST_FILE).write_bytes(kept.encode())
     (tmp_path / "store" / kept.key).write_bytes(SNAPSHOT_BYTES)

@@ -25,7 +25,7 @@ from tests.fakes.sshd import sshd
 from tests.support.demo_cluster import SSH
 from tests.support.in_process_cli import Capture
 from tests.support.manifests import STORED_BYTES, prod_manifest
-from tests.support.signing import FOREIGN_KEY, SIGNING_KEY
+from tests.support.signing import FOREIGN_KEY, SIGNING_KEY, strip_signature
 from tests.support.terminal_session import run_on_terminal
 from tests.support.visited_nodes import visited_node
 from worker.__main__ import run_command_line
@@ -86,7 +86,7 @@ def store_backup(minutes: int, signing: Ed25519SigningKey | None, key: AgeKey | 
     if key:
         encryption = Encryption(recipients=key.recipients)
         manifest = manifest.model_copy(update={"key": f"{manifest.key}.age", "encryption": encryption})
-    manifest = sign_manifest(manifest, signing) if signing else manifest
+    manifest = sign_manifest(manifest, signing) if signing else strip_signature(manifest)
     Path("store", manifest.directory).mkdir(parents=True)
     Path("store", manifest.key).write_bytes(STORED_BYTES)
     Path("store", manifest.manifest_key).write_bytes(manifest.encode())
