@@ -84,9 +84,9 @@ def newest_restore(product: QuorateCli) -> str:
     return max(each.name for each in (product.state / "operations").glob("restore-*"))
 
 
-def put_works(product: QuorateCli) -> bool:
+def put_works(product: QuorateCli, node: int = 0) -> bool:
     try:
-        put_key(product, "after-the-last-backup")
+        put_key(product, "after-the-last-backup", node)
     except AssertionError:
         return False
     return True
@@ -140,7 +140,7 @@ def restart_members(product: QuorateCli, script: str) -> None:
             run_on_node(product.lab, command, node)
     for node in range(3):
         run_on_node(product.lab, "systemctl restart --no-block etcd", node)
-    wait_until(lambda: put_works(product), poll_s=0.2)
+    wait_until(lambda: all(put_works(product, node) for node in range(3)), poll_s=0.2)
 
 
 def roll_back_machines(product: QuorateCli, lost_key: str) -> int:
