@@ -122,6 +122,7 @@ def test_init_on_emptied_cluster_asks_on_terminal_and_displaces_no_backup(
         ("Path of your copy of the key:", str(machine.home / "prod-age.key")),
         ("one of your machines? [y/N]", "y"),
         ("Is it the same? [y/N]", "y"),
+        ("into the encrypted backups? [y/N]", ""),  # no node has such a key, so the bundle has none
     ]
     code, screen = run_on_terminal(["init", other.node], answers, other.home, other.environment | other.aws_variables)
     assert (code, "your key file names this signer" in " ".join(screen.split())) == (3, True), screen
