@@ -6,9 +6,10 @@ Such a key is usually a lock. A restore gives it back to its former holder, with
 from dataclasses import dataclass, field
 
 from quorate.backup.catalogue import Manifest
+from quorate.backup.public_prefixes import get_public_prefix
 from quorate.continuous.changes import Transaction
 from quorate.continuous.object_keys import decode_key
-from quorate.database.content_digest import OTHER_PREFIXES, get_key_prefix, get_public_prefix
+from quorate.database.content_digest import OTHER_PREFIXES, get_key_prefix
 from quorate.etcd.heartbeats import is_heartbeat_key
 from quorate.etcd.own_keys import OWN_PREFIX
 from quorate.kubernetes.storage_names import REGISTRY_PREFIX

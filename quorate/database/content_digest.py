@@ -10,14 +10,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import islice
 
-from quorate.etcd.own_keys import OWN_PREFIX
 from quorate.kubernetes.storage_names import REGISTRY_PREFIX
 
 DIGEST_MODULUS = 1 << 256
 PREFIXES_MAX = 40  # number of prefixes that are listed
 COUNTED_MAX = 1000  # number of prefixes that are counted separately
 OTHER_PREFIXES = "…"
-PUBLIC_ROOTS = (REGISTRY_PREFIX, "/kubernetes.io/", OWN_PREFIX)
 UNLISTED_PREFIXES = (OTHER_PREFIXES, REGISTRY_PREFIX + OTHER_PREFIXES)  # stand for those beyond a limit
 KEY_DIRECTORIES = re.compile(rb".[^/]*(?:/[^/]*)?(?=/)", re.DOTALL)  # the first directory may begin with a slash
 
@@ -36,14 +34,6 @@ def get_key_prefix(key: str) -> str:
     first = key.find("/", 1)
     second = key.find("/", first + 1)
     return key[: second if second > 0 else first] if first > 0 else ""
-
-
-def get_public_prefix(prefix: str) -> str:
-    """Return what the manifest of an encrypted backup may show of a prefix.
-
-    Kubernetes has the kind in the second directory. Another client may have a name or a token there.
-    """
-    return prefix if prefix.startswith(PUBLIC_ROOTS) else get_key_prefix(prefix) or prefix
 
 
 def select_largest_prefixes(counts: Mapping[str, int]) -> tuple[str, ...]:

@@ -256,7 +256,7 @@ def advise_restore_despite_claim(case: DiagnosisContext) -> Advice | None:
     """Advise a restore if the data has gone back under an operation that has ended. Adopting it would not help."""
     if not (case.newest and find_impostor_evidence(case.seen) and find_cluster_setback(case.seen)):
         return None
-    overrides = list_overrides(case, case.newest, {"claimed", "impostor", "quorum-healthy"})
+    overrides = list_overrides(case, case.newest, {"claimed", "impostor", "quorum-healthy", "learner"})
     way = next((each for each in offer_restores(case) if each.id in {MOMENT_OPTION, "backup"}), None)
     return way.advice.with_arguments(*overrides).with_comment(f"only if no daemon runs {case.claim}") if way else None
 

@@ -29,10 +29,11 @@ from quorate.backup.catalogue import (
     strip_revision,
 )
 from quorate.backup.encryption_consent import UNENCRYPTED_FINDING, needs_earlier_backups
+from quorate.backup.public_prefixes import get_public_prefix
 from quorate.backup.request import BackupRequest
 from quorate.backup.restore_tools import NodeTool
 from quorate.backup.snapshot_file import SnapshotFile
-from quorate.database.content_digest import OTHER_PREFIXES, DatabaseContent, get_public_prefix
+from quorate.database.content_digest import OTHER_PREFIXES, DatabaseContent
 from quorate.database.page_check import PageCheckResult
 from quorate.engine.approved_plan import Step
 from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook

@@ -243,9 +243,14 @@ def reconfigured(quorate: QuorateCli, node: str, before: str, after: str) -> Non
     assert exit_code == 0, output
 
 
+def list_flag_notes(backup: dict) -> list[str]:
+    """Whether the members were compared depends on the size that earlier tests have given the database."""
+    return [each for each in backup["notes"] if not each.startswith("the members were not compared")]
+
+
 @pytest.mark.long
 def test_etcd_flag_changed_since_backup_is_named_with_both_values(quorate: QuorateCli) -> None:
-    assert quorate.backup()["notes"] == []
+    assert list_flag_notes(quorate.backup()) == []
     name = quorate.lab.nodes[1].name
     reconfigured(quorate, name, QUOTA, LESS)
     try:
@@ -271,7 +276,7 @@ def test_backup_works_without_ssh_and_names_nodes_missing_in_bundle(quorate: Quo
     finally:
         node_exec(quorate.lab, name, start)
     assert [finding.startswith(f"the bundle has no files of {name}: ") for finding in result["findings"]] == [True]
-    assert len(result["notes"]) == 2  # the node, and what its missing flags mean
+    assert len(list_flag_notes(result)) == 2  # the node, and what its missing flags mean
     assert name in result["notes"][0]
 
 
