@@ -275,7 +275,7 @@ class DrillActivities:
             etcd.delete(build_refused_key(request))
             etcd.delete(build_watch_key(request))
             for mistake in list_written_mistakes(request):
-                remove_written_keys(etcd, mistake)
+                remove_written_keys(etcd, mistake, request.operation)
 
         ask_any_member(partial(self.services.etcds.at, ticket=ticket), request.targets, clean)
 

@@ -11,7 +11,10 @@ from temporalio import activity
 from activities.cluster.queries import ask_any_member
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
+from activities.undelete.record_write import write_absent_records
 from quorate.converge import Heartbeat
+from quorate.errors import Unreachable
+from quorate.etcd.transactions import GuardedWrite, StoredRecord, split_into_batches
 from quorate.ports import EtcdClient
 from quorate.runbooks.drill import KeyFingerprint, MistakeInput
 from quorate.scenario.fields import Mistake
@@ -26,13 +29,7 @@ class MistakenDeletionActivities:
     @activity.defn(name="drill.write", no_thread_cancel_exception=True)
     def write(self, task: MistakeInput) -> None:
         """Write keys with fixed names, so that a retry adds none."""
-
-        def put(etcd: EtcdClient, tick: Heartbeat) -> None:
-            for number, key in enumerate(list_written_keys(task.mistake)):
-                etcd.put(key, task.request.operation.encode())
-                tick(f"{number} keys written")
-
-        self._through_any(task, put)
+        self._through_any(task, lambda etcd, tick: write_own_keys(etcd, task.mistake, task.request.operation, tick))
 
     @activity.defn(name="drill.fingerprint", no_thread_cancel_exception=True)
     def fingerprint(self, task: MistakeInput) -> KeyFingerprint:
@@ -53,19 +50,26 @@ class MistakenDeletionActivities:
         return ask_any_member(at, task.request.targets, lambda etcd: ask(etcd, self.services.tick))
 
 
-def list_written_keys(mistake: Mistake) -> list[str]:
-    return [f"{mistake.prefix}{number:05}" for number in range(mistake.writes)]
+def list_written_keys(mistake: Mistake) -> list[bytes]:
+    return [f"{mistake.prefix}{number:05}".encode() for number in range(mistake.writes)]
 
 
-def remove_written_keys(etcd: EtcdClient, mistake: Mistake) -> None:
-    """Remove the drill's own keys. The prefix may also have those of users, which the restore has brought back."""
-    own = {key.encode() for key in list_written_keys(mistake)}
-    present = set(etcd.list_keys(mistake.prefix.encode()))
-    if present <= own:
-        etcd.delete_prefix(mistake.prefix)
-    else:
-        for key in sorted(present & own):
-            etcd.delete(key.decode())
+def write_own_keys(etcd: EtcdClient, mistake: Mistake, operation: str, tick: Heartbeat) -> None:
+    """Write the id of the drill into each of its keys. A user's key of the same name keeps its value."""
+    records = dict.fromkeys(list_written_keys(mistake), StoredRecord(operation.encode()))
+    for batch in split_into_batches(records):
+        write_absent_records(etcd, batch)
+        tick(f"writing keys below {mistake.prefix}")
+
+
+def remove_written_keys(etcd: EtcdClient, mistake: Mistake, operation: str) -> None:
+    """Remove the keys that have the id of the drill as their value. The prefix may also have those of users."""
+    present = etcd.read_records(list_written_keys(mistake))
+    own = {key: record for key, record in present.items() if record.value == operation.encode()}
+    for batch in split_into_batches(own):
+        guards = {key: record.revision for key, record in batch.items()}
+        if not etcd.commit_write(GuardedWrite(guards, deletes=tuple(batch))):
+            raise Unreachable("a client has changed a key of the drill while it was removed")
 
 
 def fingerprint_keys(etcd: EtcdClient, prefix: str, tick: Heartbeat) -> KeyFingerprint:

@@ -5,13 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from activities.drill.mistaken_deletion import remove_written_keys
 from quorate.engine.plan import Plan
 from quorate.errors import Refusal
 from quorate.node.firewall.client_firewall import WITNESS_TABLE, ClientFirewall
 from quorate.node.supervision.distribution_unit import K3sUnit
-from quorate.scenario.fields import Mistake
-from tests.fakes.etcd import FakeCluster
 from tests.fakes.machine import Machine, Unit, inode
 from tests.support.demo_cluster import LIVE
 from tests.support.demo_plans import node_plan, plan
@@ -81,16 +78,6 @@ def test_witness_of_a_servers_rule_exists_from_the_bar_until_clients_are_admitte
     assert runner.machine.tables == {WITNESS_TABLE}
     run_steps(runner, "admit")
     assert runner.machine.tables == set()
-
-
-@pytest.mark.parametrize("users_keys", [(), ("/app/config",)])
-def test_drill_removes_only_its_own_keys_below_the_prefix_of_a_mistake(users_keys: tuple[str, ...]) -> None:
-    cluster = FakeCluster()
-    for key in (*users_keys, "/app/00000", "/app/00001"):
-        cluster.add(key, b"x")
-    with cluster.at(node_plan("a").target) as etcd:
-        remove_written_keys(etcd, Mistake(prefix="/app/", writes=2))
-    assert tuple(cluster.keys()) == users_keys
 
 
 def test_undo_starts_no_member_that_had_no_quorum_and_has_lost_its_data(tmp_path: Path) -> None:

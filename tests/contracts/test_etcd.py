@@ -20,6 +20,7 @@ from activities.adapters.etcd import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd.client import GrpcEtcd, GrpcEtcds
 from activities.adapters.etcd.connection import ERROR_KINDS, map_grpc_error, map_grpc_errors
 from activities.adapters.local.local_secrets import LocalSecrets
+from activities.drill.mistaken_deletion import remove_written_keys, write_own_keys
 from activities.streams.compression import decompress_any
 from activities.streams.snapshot_reader import check_pages
 from activities.undelete.record_write import write_absent_records
@@ -45,6 +46,7 @@ from quorate.etcd.members_in_database import read_stored_members
 from quorate.etcd.transactions import GuardedWrite, StoredRecord, split_into_batches
 from quorate.ports import EtcdClient
 from quorate.restore.client_writes import build_whole_log_command, count_client_writes
+from quorate.scenario.fields import Mistake
 from tests.fakes.database import blobs, of_revisions
 from tests.fakes.etcd import FakeCluster
 from tests.support.etcd_processes import (
@@ -187,6 +189,18 @@ def test_guarded_write_never_overwrites_and_records_are_read_at_a_revision(minor
         etcd.compact(written + 1)
         with pytest.raises(Failed):
             etcd.read_records(wanted, written)
+
+
+def test_drill_changes_and_removes_no_key_of_a_user_below_its_prefix(etcd: EtcdClient) -> None:
+    mistake, theirs = Mistake(prefix="/drilled/", writes=100), [b"/drilled/00001", b"/drilled/00002", b"/drilled/a"]
+    etcd.put("/drilled/00001", b"theirs")
+    write_own_keys(etcd, mistake, "drill-1", lambda _: None)
+    assert etcd.count("/drilled/") == 100
+    etcd.put("/drilled/00002", b"theirs")
+    etcd.put("/drilled/a", b"theirs")
+    remove_written_keys(etcd, mistake, "drill-1")
+    left = etcd.read_records(etcd.list_keys(b"/drilled/"))
+    assert {key: record.value for key, record in left.items()} == dict.fromkeys(theirs, b"theirs")
 
 
 def etcdctl(cluster: EtcdCluster, *argv: str) -> str:

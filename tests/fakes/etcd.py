@@ -10,7 +10,7 @@ from quorate.converge import Heartbeat
 from quorate.errors import BadInput, Failed, Missing, Unreachable
 from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, KeyValue, ListedMember
-from quorate.etcd.transactions import StoredRecord
+from quorate.etcd.transactions import ABSENT, GuardedWrite, StoredRecord
 from quorate.ports import EtcdClient
 from tests.fakes import database
 
@@ -151,7 +151,19 @@ class FakeEtcd:
     def read_records(self, keys: Iterable[bytes], revision: int = 0) -> dict[bytes, StoredRecord]:
         self._answers()
         there = self.cluster.keys(revision)
-        return {key: StoredRecord(there[key.decode()], 0, 0, 0) for key in keys if key.decode() in there}
+        written = {key: at for at, key, _ in self.cluster.history if at <= (revision or self.cluster.revision)}
+        return {key: StoredRecord(there[name], written[name]) for key in keys if (name := key.decode()) in there}
+
+    def commit_write(self, write: GuardedWrite) -> int:
+        self._writes()
+        found = {key: record.revision for key, record in self.read_records(write.guards).items()}
+        if any(found.get(key, ABSENT) != revision for key, revision in write.guards.items()):
+            return 0
+        for key, record in write.puts.items():
+            self.cluster.add(key.decode(), record.value)
+        for key in write.deletes:
+            self.delete(key.decode())
+        return self.cluster.revision
 
     def count(self, prefix: str, revision: int = 0) -> int:
         self._answers()
