@@ -63,7 +63,8 @@ class ClusterHistory(ClusterRecords):
 
     def replaced(self, data: MemberData, others: Iterable[MemberData]) -> str:
         """Return evidence that a restore has replaced the member's cluster by another one, or ""."""
-        later = self.list_successors(data.cluster_id, only_admitted=False)
+        if not (later := self.list_successors(data.cluster_id, only_admitted=False)):
+            return ""
         holders = sorted(each.member for each in others if each.cluster_id in later)
         newest = max(self.counting, key=age, default=None)
         where = ", ".join(holders) or (f"backup {newest.id}" if newest and newest.cluster_id in later else "")
@@ -72,6 +73,16 @@ class ClusterHistory(ClusterRecords):
         operation = next(link.operation for link in self.lineages if link.after == later[-1])
         evidence = f"{data.member} belongs to cluster {data.cluster_id}, which {operation} has replaced"
         return f"{evidence}; see {where}" if where else evidence
+
+    def find_newcomers(self, data: Mapping[str, MemberData]) -> dict[str, str]:
+        return {name: why for name, each in data.items() if (why := self.newcomer(each, list_other_data(data, name)))}
+
+    def find_foreign_members(self, data: Mapping[str, MemberData]) -> tuple[dict[str, str], dict[str, str]]:
+        """Return the evidence for the members that are younger than the cluster, and for the replaced ones."""
+        young = self.find_newcomers(data)
+        old = {name: each for name, each in data.items() if name not in young}
+        reasons = {name: self.replaced(each, list_other_data(old, name)) for name, each in old.items()}
+        return young, {name: why for name, why in reasons.items() if why}
 
     def compared(self, data: MemberData) -> bool:
         """Tell whether anything is known to compare the data with."""
@@ -240,21 +251,19 @@ def find_cluster_id(seen: ClusterState) -> str:
 
 def find_newcomers(seen: ClusterState, data: Mapping[str, MemberData] | None = None) -> dict[str, str]:
     """Return by member the evidence that it is younger than the cluster."""
-    known, there = build_cluster_history(seen), collect_member_data(seen) if data is None else data
-    return {name: why for name, each in there.items() if (why := known.newcomer(each, list_other_data(there, name)))}
+    return build_cluster_history(seen).find_newcomers(collect_member_data(seen) if data is None else data)
 
 
 def find_replaced_members(seen: ClusterState, data: Mapping[str, MemberData] | None = None) -> dict[str, str]:
     """Return by member the evidence that a restore has replaced its cluster."""
-    known, there = build_cluster_history(seen), collect_member_data(seen) if data is None else data
-    young = find_newcomers(seen, there)
-    old = {name: each for name, each in there.items() if name not in young}
-    return {name: why for name, each in old.items() if (why := known.replaced(each, list_other_data(old, name)))}
+    return build_cluster_history(seen).find_foreign_members(collect_member_data(seen) if data is None else data)[1]
 
 
 def find_foreign_members(seen: ClusterState, data: Mapping[str, MemberData] | None = None) -> dict[str, str]:
     """Return by member why its data does not belong to the cluster."""
-    return {**find_newcomers(seen, data), **find_replaced_members(seen, data)}
+    there = collect_member_data(seen) if data is None else data
+    young, replaced = build_cluster_history(seen).find_foreign_members(there)
+    return young | replaced
 
 
 def find_furthest_data(seen: ClusterState, data: Iterable[MemberData]) -> MemberData | None:

@@ -93,9 +93,15 @@ class ClusterRecords:
 
     def list_backups(self, cluster_id: str) -> tuple[Manifest, ...]:
         """Return the backups of a cluster id. Imports, and those before an accepted fall, prove nothing."""
-        own = [each for each in self.manifests if each.cluster_id == cluster_id and not each.is_imported]
-        since = max((age(each) for each in own if each.accepted), default=None)
-        return tuple(each for each in own if since is None or age(each) >= since)
+        return self._backups_by_id.get(cluster_id, ())
+
+    @cached_property
+    def _backups_by_id(self) -> dict[str, tuple[Manifest, ...]]:
+        by_id: dict[str, list[Manifest]] = {}
+        for each in self.manifests:
+            if not each.is_imported:
+                by_id.setdefault(each.cluster_id, []).append(each)
+        return {cluster_id: select_since_acceptance(backups) for cluster_id, backups in by_id.items()}
 
     def find_highest_revision(self, cluster_id: str) -> int:
         """Return the highest revision seen under this id; 0 if none is known."""
@@ -149,6 +155,11 @@ class ClusterRecords:
         if newest.accepted:
             return at < newest.created_at.timestamp() + BACKUP_TIME_ERROR_S
         return at < min(newest.created_at, newest.date_by_nodes().created_at).timestamp()
+
+
+def select_since_acceptance(backups: list[Manifest]) -> tuple[Manifest, ...]:
+    since = max((age(each) for each in backups if each.accepted), default=None)
+    return tuple(each for each in backups if since is None or age(each) >= since)
 
 
 def is_far_ahead(revision: int, of: int) -> bool:
