@@ -490,6 +490,15 @@ class TestMembers:
         with pytest.raises(Unreachable, match="without a the quorum would be lost: 1 of 2"):
             membership.run(step)
 
+    @pytest.mark.parametrize("step", ["add", "promote"])
+    def test_replacement_is_refused_if_the_removed_member_is_back(self, step: str) -> None:
+        membership = MembershipSteps()
+        membership.run("remove")
+        membership.cluster.left.clear()
+        with pytest.raises(Refusal, match="is in the cluster again"):
+            membership.run(step)
+        assert not membership.cluster.joined
+
     def test_learner_that_never_catches_up_fails_promotion(self) -> None:
         membership = MembershipSteps()
         membership.run("remove")

@@ -21,6 +21,7 @@ from quorate.cluster.state import Lineage
 from quorate.continuous.follower_state import ChainEnd, FollowerState
 from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.recovery_options import advise_restore_despite_claim
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation import OperationResult, StepRecord
 from quorate.engine.operation_records import encode_result
@@ -32,9 +33,10 @@ from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.supervision.systemd import SystemdUnit
 from tests.fakes.etcd import CLUSTER, FakeCluster
 from tests.support.backup_steps import BackupRun
+from tests.support.cluster_states import HEALTHY, node_with_etcd
 from tests.support.demo_cluster import LIVE, inventory
 from tests.support.manifests import BACKUP_TIME, manifest, prod_manifest, store_with
-from tests.support.state_changes import build_state
+from tests.support.state_changes import build_state, change_state
 
 CHAIN = f"000001-20270115T080000Z-{CLUSTER}"
 BUMPED = 10**9
@@ -227,6 +229,16 @@ def test_member_with_more_than_a_majority_that_was_rolled_back_is_the_source(tmp
     disks = {"a": build_log(420, term=3), "b": build_log(420, term=3), "c": build_log(520)}
     ways = diagnose_stopped(tmp_path, disks, manifests=(manifest(300),))
     assert ways == [("from-member", "c"), ("backup", ""), ("suspect-state", "a")]
+
+
+@pytest.mark.parametrize(("backed_up", "is_advised"), [(300, True), (41, False)])
+def test_restore_is_advised_despite_a_claim_only_if_the_data_has_gone_back(tmp_path, backed_up, is_advised):
+    nodes = dict.fromkeys("abc", node_with_etcd(claim="replace-1 1 1"))
+    seen = change_state(HEALTHY, nodes=nodes, manifests=(manifest(backed_up),))
+    case = DiagnosisContext("demo", inventory(tmp_path).clusters["demo"], seen, BACKUP_TIME)
+    advice = advise_restore_despite_claim(case)
+    assert bool(advice) == is_advised
+    assert not advice or all(f"--override-gate {gate}" in str(advice) for gate in ("claimed", "quorum-healthy"))
 
 
 def list_kept_revisions(index, **rules):

@@ -148,6 +148,12 @@ def test_open_gap_is_a_finding_and_the_backup_counts(cli: InProcessCli) -> None:
     assert (check.state, str(check.advice)) == ("WARN", "quorate backup demo")
 
 
+def test_doctor_names_the_new_default_source_of_an_inventory_that_has_none(cli: InProcessCli) -> None:
+    note, _ = check_change_log(load_settings(cli.config), "demo")
+    assert (note.ok, note.is_note) == (True, True)
+    assert "`default_source: backup`" in note.evidence
+
+
 def test_metrics_and_webhooks_follow_the_log_and_backups_stay_possible(tmp_path: Path) -> None:
     site = MonitoredCluster(tmp_path, has_change_log=True)
     site.keep(build_recent_backup())
