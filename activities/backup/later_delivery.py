@@ -168,4 +168,4 @@ def find_hold_reason(
             return f"its manifest in {name} is not the one that was published"
     manifest = next(iter(holders.values()))
     quarantine = merge_indexes([indexes[name] for name in holders]).quarantined.get(manifest.id, "")
-    return quarantine or find_signature_problem(manifest, (*signers.trust, signers.own), signers.verifier)
+    return quarantine or find_signature_problem(manifest, signers.known_keys, signers.verifier)

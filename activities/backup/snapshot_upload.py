@@ -55,7 +55,6 @@ from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.member_choice import choose_backup_member, choose_least_damaged_member, list_member_problems
 from quorate.backup.merged_index import merge_indexes
 from quorate.backup.site_loss import lacked_ca_keys
-from quorate.cluster.records import ClusterRecords
 from quorate.converge import Heartbeat
 from quorate.engine.operation_records import load_lineages
 from quorate.errors import AlreadyThere, Failed, NoAnswer, QuorateError, Refusal, Unreachable
@@ -187,19 +186,20 @@ class SnapshotActivities:
         """Stream, read back and publish in one step, for a member that is already chosen."""
 
         def put() -> StreamedSnapshot:
-            request, earlier = task.request, list[Manifest]()
+            request, services = task.request, self.services
 
-            def read_earlier(cluster: str) -> None:
-                store = self.services.stores.stores.at(request.store)
-                earlier.extend(self.services.read_backup_index(store, request.store, cluster).manifests)
+            def read_earlier() -> BackupIndex:
+                store = services.stores.stores.at(request.store)
+                return services.read_backup_index(store, request.store, request.cluster)
 
-            listing = (threads := AttemptThreads(1)).submit(read_earlier, request.cluster)
+            listing = (threads := AttemptThreads(1)).submit(read_earlier)
             threads.shutdown(wait=False)
             streamed = self.upload(task, ticket, tick)
-            wait([listing], LISTING_S)  # an outage does not wait for a silent store
-            known = tuple(earlier)
-            dating = list_time_corrections(known, streamed.started, 0.0)
-            suspects = ClusterRecords(known, tuple(each for each in known if each.counts)).suspects
+            is_listed = wait([listing], LISTING_S).done and not listing.exception()  # an outage waits for no store
+            index = listing.result() if is_listed else BackupIndex((), {})
+            signers = services.find_signers(request.cluster)
+            dating = list_time_corrections(index.manifests, streamed.started, 0.0)
+            suspects = self.setbacks.read_records(request.cluster, index, (), signers, streamed.started).suspects
             setback = next(
                 (each.setback for each in suspects if each.cluster_id == get_choice(task).cluster_id), None
             )

@@ -61,7 +61,7 @@ def find_other_signer(data: bytes, key: str, signers: TrustedSigners) -> str:
     signature = split_segment(data, key)[1].partition(b"\n")[2].decode(errors="replace")
     check_segment(data, key, signers.add_signer(signature))
     signer = read_signer(signature)
-    return "" if signer in {*signers.trust, signers.own} else signer
+    return "" if signer in signers.known_keys else signer
 
 
 def decrypt_body(segment: CheckedSegment, cipher: Cipher, identities: tuple[str, ...]) -> bytes:

@@ -17,14 +17,14 @@ from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.streams.node_upload import FileSource, send_file, send_restore_tool
 from activities.streams.pipeline import RateLimit
-from activities.streams.snapshot_reader import check_pages, feed_examination
+from activities.streams.snapshot_reader import check_pages, feed_examination, find_content_difference
 from quorate.advice import advise
-from quorate.backup.catalogue import Manifest, ManifestContent, parse_manifest, read_small_object
+from quorate.backup.catalogue import Manifest, parse_manifest, read_small_object
 from quorate.backup.image_programs import ETCD, RESTORE_TOOL
 from quorate.backup.marks import Mark, MarkKind, date_after_overruled, write_mark
 from quorate.backup.restore_tools import choose_stored_tool
 from quorate.converge import Decide, Heartbeat, converge, require_success
-from quorate.database.content_digest import OTHER_PREFIXES, DatabaseContent
+from quorate.database.content_digest import DatabaseContent
 from quorate.database.snapshot_check import SnapshotCheck, join_blobs
 from quorate.errors import BadInput, Busy, CommandFailed, Corrupt, DidNotConverge, Refusal
 from quorate.etcd.members import get_minor_version
@@ -314,7 +314,8 @@ class SandboxActivities:
             digest = self.services.hosts.process_output(task.request.node, command, ticket, read_content)
         except Corrupt as error:
             return BackupComparison(differs=f"the restored data is damaged: {error}")
-        return BackupComparison(compare_content(found[0], manifest.content), facts={"content": digest})
+        difference = find_content_difference(found[0], manifest.content, "the restored data")
+        return BackupComparison(difference, facts={"content": digest})
 
     def _start(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> BackupComparison:
         manifest, trial = self._manifest(task, ticket), task.request.trial
@@ -444,13 +445,3 @@ def append_sha256(chunks: Iterable[bytes]) -> Iterator[bytes]:
         whole.update(chunk)
         yield chunk
     yield whole.digest()
-
-
-def compare_content(found: DatabaseContent, wanted: ManifestContent) -> str:
-    is_listed_alike = found.prefixes == wanted.prefixes or OTHER_PREFIXES in wanted.prefixes
-    if (found.digest, found.records) == (wanted.digest, wanted.records) and is_listed_alike:
-        return ""
-    return (
-        f"the restored data has {found.records} records with the content digest {found.digest[:12]}…, but the "
-        f"manifest says {wanted.records} with {wanted.digest[:12]}…"
-    )

@@ -103,10 +103,11 @@ class SiteProof:
 
     def prove_kit(self, kit: KitCluster) -> None:
         """Trust only what the kit trusts. The daemon's own key and its cache of the store are in its state."""
-        signers = TrustedSigners(self.services.signatures, kit.settings.trust)
-        self.services = replace(self.services, find_signers=lambda _: signers, read_backup_index=read_uncached_index)
+        self.services = replace(self.services, read_backup_index=read_uncached_index)
         manifest = self.choose_backup(kit)
-        signers = replace(signers, own=read_signer(manifest.signature))  # a kit without `trust` has a finding
+        own = read_signer(manifest.signature)  # a kit without `trust` has a finding
+        signers = TrustedSigners(self.services.signatures, kit.settings.trust, own)
+        self.services = replace(self.services, find_signers=lambda _: signers)
         bundle = self.open_bundle(kit, manifest)
         request = site_proof.build_site_request(self.request, kit, manifest)
         self.serve_backup(request, *self.make_files(kit, manifest, bundle, request))

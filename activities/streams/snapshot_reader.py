@@ -55,18 +55,23 @@ def verify_snapshot(store: ObjectStore, cipher: Cipher, manifest: Manifest, iden
         drain_stream(pieces)
         return
     walked = check_pages(pieces).end(examination.usage)
-    check_content(walked.content, manifest.content, manifest.id)
+    if difference := find_content_difference(walked.content, manifest.content, manifest.id):
+        raise Corrupt(difference)
     check_page_counts(walked, manifest)
 
 
-def check_content(found: DatabaseContent, wanted: ManifestContent, snapshot: str) -> None:
-    """Compare the content. Which of very many prefixes are listed can depend on the release that counted them."""
+def find_content_difference(found: DatabaseContent, wanted: ManifestContent, subject: str) -> str:
+    """Say how the content differs from the manifest; "" if it does not.
+
+    Which of very many prefixes are listed can depend on the release that counted them.
+    """
     is_listed_alike = found.prefixes == wanted.prefixes or OTHER_PREFIXES in wanted.prefixes
-    if (found.digest, found.records) != (wanted.digest, wanted.records) or not is_listed_alike:
-        raise Corrupt(
-            f"{snapshot} has {found.records} records with the content digest {found.digest[:12]}…, but its "
-            f"manifest says {wanted.records} with {wanted.digest[:12]}…"
-        )
+    if (found.digest, found.records) == (wanted.digest, wanted.records) and is_listed_alike:
+        return ""
+    return (
+        f"{subject} has {found.records} records with the content digest {found.digest[:12]}…, but its "
+        f"manifest says {wanted.records} with {wanted.digest[:12]}…"
+    )
 
 
 def check_page_counts(found: PageCheckResult, manifest: Manifest) -> None:

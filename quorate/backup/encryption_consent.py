@@ -33,7 +33,7 @@ def has_unencrypted_backups(manifests: Sequence[Manifest], signers: TrustedSigne
     """
     plain = (each for each in reversed(manifests) if not (each.encryption or each.is_imported or each.is_taken_alone))
     usual = (each for each in plain if NO_CONSENT_CHECK not in each.verification.unchecked)
-    return any(not find_signature_problem(each, (*signers.trust, signers.own), signers.verifier) for each in usual)
+    return any(not find_signature_problem(each, signers.known_keys, signers.verifier) for each in usual)
 
 
 def needs_earlier_backups(request: BackupRequest) -> bool:

@@ -20,6 +20,11 @@ class TrustedSigners:
         """The keys that make a backup usable: those of `trust`, or else that of this machine."""
         return self.trust or tuple(filter(None, (self.own,)))
 
+    @property
+    def known_keys(self) -> tuple[str, ...]:
+        """The keys of `trust` and that of this machine, which always believes its own log and its own marks."""
+        return (*self.trust, self.own)
+
     def add_signer(self, signature: str) -> "TrustedSigners":
         """Add the signer of a backup that a person has named, which also covers its change log and its tool."""
         key = read_signer(signature)
@@ -36,7 +41,7 @@ class TrustedSigners:
             return f"{subject}: {error}"
         if parsed.namespace != namespace:
             return f"{subject} has a signature for {parsed.namespace!r}, not for {namespace!r}"
-        if parsed.key not in (*self.trust, self.own):
+        if parsed.key not in self.known_keys:
             return f"{subject} {describe_unlisted_signer(parsed.key)}"
         return ""
 
