@@ -18,6 +18,7 @@ from quorate.node.supervision.supervised_processes import NodeServices, Supervis
 from quorate.node.supervision.systemd import FENCE_DIRECTORY
 from quorate.remote.command import Command, Node, build_rename_command, format_root_ssh, quote_script
 from quorate.remote.disk_sync import build_file_sync, build_synced_removal, get_parent
+from quorate.remote.mounts import build_mount_script
 
 DRILL_OPERATION = "drill"  # cluster name in a drill's claim, so that it does not conflict with claims of operations
 DRILL_TABLE = "inet quorate_drill"
@@ -176,7 +177,9 @@ class WipedMember:
 
     @property
     def back(self) -> RemovalTimer:
-        return RemovalTimer(self.stopped.timer, self.stopped.after_s, self.script)
+        """The timer. While the disk is not mounted, it does nothing, and stays for the next boot."""
+        guard = f'unmounted=$( {build_mount_script((self.live,))} ); [ -z "$unmounted" ] || exit 1'
+        return RemovalTimer(self.stopped.timer, self.stopped.after_s, f"{guard}\n{self.script}")
 
     def look(self) -> Probe:
         return self.stopped.look() | Probe(paths=(self.live, self.aside, self.earlier_swaps, *self.drop_ins))

@@ -14,6 +14,7 @@ from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.node.supervision.static_pod import StaticPod
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.remote.command import Command, Node, format_root_ssh
+from quorate.remote.mounts import FSTAB
 from quorate.scenario.fault import (
     DRILL_TABLE,
     REPLACED_FILE_NOTE,
@@ -162,13 +163,15 @@ class TestHiddenData:
             self.lift(wipe)
         assert Path(wipe.aside, "db").read_text() == "real"
 
-    @pytest.mark.parametrize("obstacle", ["", "claim", "other data"])
+    @pytest.mark.parametrize("obstacle", ["", "claim", "other data", "missing mount"])
     def test_timer_starts_the_member_only_on_its_own_data(self, wipe: WipedMember, tmp_path: Path, obstacle: str):
         if obstacle == "claim":
             Path(wipe.stopped.claim).touch()
-        elif obstacle:
+        elif obstacle == "other data":
             self.fill(wipe, "of an etcd that started empty")
-        subprocess.run(["sh", "-c", f"systemctl() {{ :; }}; {wipe.script}"], capture_output=True, check=False)
+        (tmp_path / "fstab").write_text(f"/dev/sdb {tmp_path} ext4 nofail" * (obstacle == "missing mount"))
+        script = wipe.back.script.replace(FSTAB, f"{tmp_path}/fstab")
+        subprocess.run(["sh", "-c", f"systemctl() {{ :; }}; {script}"], capture_output=True, check=False)
         assert Path(wipe.aside if obstacle else wipe.live, "db").read_text() == "real"
         assert (tmp_path / "manifests/etcd.yaml").exists() == (not obstacle)
 
