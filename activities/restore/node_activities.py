@@ -276,7 +276,9 @@ class NodeActivities:
         """Count the writes that a rollback would discard. This leaves the claim as it is."""
         started, began = self.services.clock.time(), self.services.clock.monotonic()
         hosts, node, clients, writes = self.services.hosts, task.share.node, task.share.clients, 0
-        if not (task.share.etcd.runs_control_plane and clients.has_stayed_closed(hosts.survey(node, clients.look()))):
+        seen = hosts.survey(node, clients.look() | task.data_dir.look())
+        if not (task.share.etcd.runs_control_plane and clients.has_stayed_closed(seen)):
+            task.data_dir.require_own_names(seen, has_started=True)  # a log that is not visible may have writes
             _, log = list_data_paths(task)
             writes = hosts.process_output(
                 node,

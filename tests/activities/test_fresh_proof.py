@@ -60,14 +60,14 @@ def test_restore_starts_no_member_whose_swapped_data_is_gone(tmp_path: Path) -> 
     assert runner.machine.units["etcd.service"].state == "inactive"
 
 
-def test_rollback_takes_no_other_directory_for_the_previous_data(tmp_path: Path) -> None:
+@pytest.mark.parametrize("verb", ["nodes.count_writes", "nodes.put_back"])
+def test_rollback_takes_no_other_directory_for_the_previous_data(tmp_path: Path, verb: str) -> None:
     runner = StepRunner(tmp_path)
     run_steps(runner, "claim", "stage", "bar", "fence", "swap", "start")
     unmount_data(runner.machine)
     create_empty_database(runner.machine)
-    swap = runner.plan.get_step("swap")
     with pytest.raises(Refusal, match="mount it"):
-        runner.run(swap, swap.undo)
+        runner.run(runner.plan.get_step("swap"), verb)
 
 
 def test_witness_of_a_servers_rule_exists_from_the_bar_until_clients_are_admitted(tmp_path: Path) -> None:
