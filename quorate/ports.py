@@ -332,7 +332,7 @@ class RevisionSamples(Protocol):
     def last(self, cluster: str) -> RevisionSample | None:
         """Return the latest sample; if two cluster ids were sampled at once, the one with the higher revision."""
 
-    def heights(self, cluster: str, since: float = 0.0) -> dict[str, int]:
+    def read_highest_revisions(self, cluster: str, since: float = 0.0) -> dict[str, int]:
         """Return the highest revision that each cluster id is known to have served."""
 
     def thin(self, cluster: str, now: float) -> None:

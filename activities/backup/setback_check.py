@@ -8,7 +8,7 @@ from quorate.backup.catalogue import BackupIndex, Manifest, Setback, prefer_own_
 from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.backup.signers import TrustedSigners
 from quorate.cluster.records import ClusterRecords, get_clock_start
-from quorate.cluster.state import Lineage
+from quorate.cluster.state import Lineage, NotedSetback
 from quorate.continuous.follower_state import FollowerState
 from quorate.converge import Clock, Heartbeat
 from quorate.errors import QuorateError
@@ -25,6 +25,8 @@ class SetbackCheck:
     read_follower: Callable[[str], FollowerState | None] = lambda _cluster: None
     read_clock: Callable[[str, float], Mapping[str, int]] = lambda _cluster, _since: {}
     is_own_restore: Callable[[Lineage], bool] = lambda _link: True
+    read_note: Callable[[str], NotedSetback | None] = lambda _cluster: None
+    keep_note: Callable[[str, NotedSetback], None] = lambda _cluster, _note: None
 
     def wait_for_follower(self, cluster: str, clock: Clock, tick: Heartbeat) -> None:
         """Wait until a follower that has just connected has compared the cluster with its log.
@@ -48,7 +50,8 @@ class SetbackCheck:
             heights.update(self.read_clock(cluster, get_clock_start(counting, now)))
         links = tuple(replace(each, is_own=self.is_own_restore(each)) for each in lineages)
         manifests = trusted if counting else index.manifests
-        return ClusterRecords(manifests, counting, links, heights, follower.wipes, follower.head)
+        note = self.read_note(cluster)
+        return ClusterRecords(manifests, counting, links, heights, follower.wipes, follower.head, note)
 
 
 def select_newest_trusted(index: BackupIndex, signers: TrustedSigners) -> tuple[Manifest, ...]:

@@ -143,6 +143,8 @@ class SnapshotActivities:
             lineages = load_lineages(group, cluster)
             records = self.setbacks.read_records(cluster, index, lineages, signers, self.services.clock.time())
             setback = prove_setback(records, choice, partial(self._linearizable_revision, task, ticket))
+            if setback:
+                self.setbacks.keep_note(cluster, records.build_note(setback, choice.cluster_id))
             return index, find_backup_baseline(index, lineages, choice.cluster_id), setback
 
         if needs_earlier_backups(task.request):

@@ -32,7 +32,7 @@ from quorate.cluster.late_answers import LONGER_LOOK_S, list_undecided
 from quorate.cluster.left_out_members import LeftOutMember, drop_returned_members
 from quorate.cluster.outdated_answers import is_quorum_doubtful, list_doubtful_members, select_exited_members
 from quorate.cluster.records import get_clock_start
-from quorate.cluster.state import BackupListing, ClusterState, LastWrites, Lineage, WriteStop
+from quorate.cluster.state import BackupListing, ClusterState, LastWrites, Lineage, NotedSetback, WriteStop
 from quorate.cluster.write_stop import find_write_stop
 from quorate.continuous.changes import Moment
 from quorate.continuous.follower_state import FollowerState
@@ -171,6 +171,7 @@ class ClusterSurveyor:
     is_logged_in: Callable[[Node], bool] = assume_no_login
     read_samples: Callable[[str, float], tuple[RevisionSample, ...]] = lambda _cluster, _since: ()
     read_follower: Callable[[str], FollowerState | None] = lambda _cluster: None
+    read_setback: Callable[[str], NotedSetback | None] = lambda _cluster: None
     read_write_stop: Callable[[str], WriteStop | None] = lambda _cluster: None
     keep_write_stop: Callable[[str, WriteStop | None], None] = lambda _cluster, _stop: None
     releases: ReleaseFiles | None = None
@@ -254,6 +255,7 @@ class ClusterSurveyor:
             writes=LastWrites(
                 follower=follower if follower and follower.wipes else NOT_ASKED,
                 log_head=follower.head if follower else None,
+                noted_setback=self.read_setback(name),
             ),
             own_addresses=find_own_addresses(cluster)
             if is_relayed(cluster) and not cluster.is_forwarded

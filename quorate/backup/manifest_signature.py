@@ -19,7 +19,7 @@ def encode_signed_part(manifest: Manifest) -> bytes:
 
 
 def find_untrusted_backups(manifests: Iterable[Manifest], signers: TrustedSigners) -> Mapping[str, str]:
-    """By id, why no trusted key has signed a manifest."""
+    """Return by id why a backup is not signed by a trusted key."""
     keys, signatures = signers.backup_keys, signers.verifier
     return {each.id: why for each in manifests if (why := find_signature_problem(each, keys, signatures))}
 

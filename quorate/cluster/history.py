@@ -157,6 +157,7 @@ def build_cluster_history(seen: ClusterState) -> ClusterHistory:
         clock=get_answer(seen.recent_clock, seen.clock_revisions),
         wipes=seen.writes.follower.wipes if seen.writes.follower else (),
         log_head=find_log_head(seen),
+        noted_setback=seen.writes.noted_setback,
         quorum=quorum,
         majority_revisions=find_majority_revisions(seen, quorum),
         is_claimed=any(node.holder for node in seen.reachable.values()),
@@ -208,18 +209,18 @@ def find_majority_revisions(seen: ClusterState, quorum: int) -> dict[str, int]:
 
 def find_cluster_setback(seen: ClusterState) -> Setback | None:
     """Return the recorded state behind which the cluster has gone back, now or since its last usable backup."""
-    known = build_cluster_history(seen)
-    if not known.majority_revisions:
-        return known.open_setback
-    return next(filter(None, map(known.find_present_setback, sorted(known.majority_revisions))), None)
+    history = build_cluster_history(seen)
+    if not history.majority_revisions:
+        return history.open_setback
+    return next(filter(None, map(history.find_present_setback, sorted(history.majority_revisions))), None)
 
 
 def find_suspect_members(seen: ClusterState) -> dict[str, str]:
     """Return the members whose data is that of a cluster that has gone back, each with the evidence."""
     foreign, there = find_foreign_members(seen), collect_member_data(seen)
-    known = build_cluster_history(seen)
-    served = {*known.majority_revisions, *(each.cluster_id for each in known.suspects)}
-    suspect_ids = {each for each in served if known.find_present_setback(each)}
+    history = build_cluster_history(seen)
+    served = {*history.majority_revisions, *(each.cluster_id for each in history.suspects)}
+    suspect_ids = {each for each in served if history.find_present_setback(each)}
     return {name: why for name, why in foreign.items() if there[name].cluster_id in suspect_ids}
 
 
@@ -271,12 +272,12 @@ def find_furthest_data(seen: ClusterState, data: Iterable[MemberData]) -> Member
 
     Logs of two clusters cannot be compared, so data of the cluster's last known id comes first.
     """
-    known, by_id = build_cluster_history(seen), dict[str, list[MemberData]]()
+    history, by_id = build_cluster_history(seen), dict[str, list[MemberData]]()
     for each in data:
         by_id.setdefault(each.cluster_id, []).append(each)
     if not by_id:
         return None
-    group = max(by_id, key=lambda each: (each == known.current, max(one.revision for one in by_id[each])))
+    group = max(by_id, key=lambda each: (each == history.current, max(one.revision for one in by_id[each])))
     return max(by_id[group], key=lambda each: each.order)
 
 

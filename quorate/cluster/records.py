@@ -1,4 +1,4 @@
-"""What Quorate has recorded of a cluster, and whether a cluster that serves has gone back behind it.
+"""Quorate's records of a cluster, which show whether the cluster that serves has gone back behind them.
 
 A backup counts only if it agrees with the earlier records, or if a person has accepted it. So the newest backup that
 counts stands for all records before it. A restore that has let clients in does the same.
@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 
 from quorate.backup.catalogue import Manifest, Setback, age
-from quorate.cluster.state import Lineage
+from quorate.cluster.state import Lineage, NotedSetback
 from quorate.continuous.follower_state import ChainEnd, LogHead
 from quorate.continuous.log_index import BACKUP_TIME_ERROR_S
 from quorate.continuous.log_records import get_chain_cluster_id
@@ -33,6 +33,7 @@ class ClusterRecords:
     clock: Mapping[str, int] = field(default_factory=dict)
     wipes: tuple[ChainEnd, ...] = ()  # that the change log has seen
     log_head: LogHead | None = None
+    noted_setback: NotedSetback | None = None
 
     @cached_property
     def reference(self) -> Manifest | None:
@@ -55,16 +56,16 @@ class ClusterRecords:
     def suspects(self) -> tuple[Manifest, ...]:
         """The backups of the setback that nothing has ended yet, the oldest first."""
         found = (each for each in self.manifests if not each.counts and each.setback)
-        since = age(self.reference) if self.reference else ()
-        return tuple(
-            each for each in found if age(each) > since and each.setback and each.setback.cluster_id == self.current
-        )
+        later = (each for each in found if age(each) > self._reference_age)
+        return tuple(each for each in later if each.setback and each.setback.cluster_id == self.current)
 
     @cached_property
     def open_setback(self) -> Setback | None:
-        """The setback that a backup or the change log has recorded, until a restore or an accepted backup."""
-        recorded = (*(each.setback for each in self.suspects), *self._open_wipes)
-        return next((each for each in recorded if each and each.cluster_id == self.current), None)
+        """The setback that a backup, the log or this machine has recorded, until a restore or an accepted backup."""
+        return next((each for each, _ in self._open_setbacks if each.cluster_id == self.current), None)
+
+    def build_note(self, setback: Setback, serving_id: str) -> NotedSetback:
+        return NotedSetback(setback, serving_id, self._reference_age)
 
     def find_setback(self, cluster_id: str, revision: int | None = None) -> Setback | None:
         """Return the recorded state behind which a cluster has gone back; None if it has not.
@@ -129,9 +130,20 @@ class ClusterRecords:
         return tuple(each for each in self.lineages if each.is_admitted and (each.is_own or each.after in backed_up))
 
     @cached_property
-    def _open_wipes(self) -> tuple[Setback, ...]:
-        wipes = (each for each in self.wipes if not (each.closed_at or self._is_before_reference(each.found_at)))
-        return tuple(Setback(get_chain_cluster_id(each.chain), each.revision) for each in wipes)
+    def _reference_age(self) -> tuple[float, ...]:
+        return age(self.reference) if self.reference else ()
+
+    @cached_property
+    def _open_setbacks(self) -> list[tuple[Setback, str]]:
+        """The setbacks that no later reference has ended, each with the id of the cluster that has gone back."""
+        found = [(each.setback, each.cluster_id) for each in self.suspects if each.setback]
+        for wipe in self.wipes:
+            if not (wipe.closed_at or self._is_before_reference(wipe.found_at)):
+                cluster_id = get_chain_cluster_id(wipe.chain)
+                found.append((Setback(cluster_id, wipe.revision), cluster_id))
+        if (note := self.noted_setback) and self._reference_age <= note.reference_age:
+            found.append((note.setback, note.serving_id))
+        return found
 
     def is_just_restored(self, cluster_id: str) -> bool:
         """Tell whether the last restore has made this id, and no backup of it counts yet."""
@@ -141,8 +153,7 @@ class ClusterRecords:
 
     def _has_returned(self, cluster_id: str) -> bool:
         """Tell whether this is the true cluster, and only another id has served in its place."""
-        suspect_ids = {*(each.cluster_id for each in self.suspects), *(each.cluster_id for each in self._open_wipes)}
-        return cluster_id == self.current and cluster_id not in suspect_ids
+        return cluster_id == self.current and all(cluster_id != serving_id for _, serving_id in self._open_setbacks)
 
     def _is_before_reference(self, at: float) -> bool:
         """Tell whether the reference is later than a record, also by the clocks of the nodes.

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
-from quorate.backup.catalogue import Manifest, prefer_own_backups
+from quorate.backup.catalogue import Manifest, Setback, prefer_own_backups
 from quorate.backup.snapshot_file import FoundSnapshot
 from quorate.backup.undelivered import StoreGap
 from quorate.backup.untrusted_backups import UntrustedBackup, list_untrusted_backups
@@ -94,6 +94,15 @@ class WriteStop:
 
 
 @dataclass(frozen=True, slots=True)
+class NotedSetback:
+    """A setback that this machine has proved. The note is needed if a store lacks the backup that records it."""
+
+    setback: Setback
+    serving_id: str  # of the cluster that has gone back
+    reference_age: tuple[float, ...]  # of the newest backup that counted; a later one ends the setback
+
+
+@dataclass(frozen=True, slots=True)
 class LastWrites:
     """The last writes, which show what each source would lose. A survey asks if a restore may be needed."""
 
@@ -103,6 +112,7 @@ class LastWrites:
     follower: FollowerState | NotAsked | None = NOT_ASKED  # None: this machine knows no follower
     earlier_stop: WriteStop | None = None  # as an earlier look from this machine has seen it
     log_head: LogHead | None = None  # as the follower had published it before the members were asked
+    noted_setback: NotedSetback | None = None
     has_untrusted_log: bool = False  # the store has a chain whose signer is not trusted
 
 

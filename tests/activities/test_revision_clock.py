@@ -167,7 +167,7 @@ class TestFile:
         here.add("demo", (tick(20, 6, led=False),))
         assert there.since("demo", 15) == (tick(20, 6, led=False),)
         assert len(there.since("demo", 0)) == 3
-        assert (max(there.heights("demo").values()), there.heights("nobody")) == (7, {})
+        assert (max(there.read_highest_revisions("demo").values()), there.read_highest_revisions("nobody")) == (7, {})
 
     def test_thinning_removes_only_expired_revision_samples(self, tmp_path: Path) -> None:
         file = SqliteRevisionSamples(tmp_path / "clock.db")
@@ -202,9 +202,11 @@ class TestFile:
     def test_reading_revision_samples_creates_no_file(self, tmp_path: Path) -> None:
         file = SqliteRevisionSamples(tmp_path / "clock.db")
         file.thin("demo", 0)
-        assert (file.since("demo", 0), file.heights("demo"), list(tmp_path.iterdir())) == ((), {}, [])
+        assert (file.since("demo", 0), file.read_highest_revisions("demo"), list(tmp_path.iterdir())) == ((), {}, [])
 
-    @pytest.mark.parametrize("use", [lambda file: file.heights("demo"), lambda file: file.add("demo", (tick(1, 1),))])
+    @pytest.mark.parametrize(
+        "use", [lambda file: file.read_highest_revisions("demo"), lambda file: file.add("demo", (tick(1, 1),))]
+    )
     def test_damaged_revision_clock_file_is_named(
         self, tmp_path: Path, use: Callable[[SqliteRevisionSamples], object]
     ) -> None:
@@ -222,12 +224,14 @@ class TestHighWater:
         file = SqliteRevisionSamples(tmp_path / "clock.db")
         file.add("demo", (tick(1, 3 * 10**9, "an id of before"),))
         whole, surveyed = inventory(tmp_path), SurveyedCluster(tmp_path)
-        seen = self.surveyor(surveyed, file.heights).survey("demo", whole.clusters["demo"], whole.stores["here"])
+        seen = self.surveyor(surveyed, file.read_highest_revisions).survey(
+            "demo", whole.clusters["demo"], whole.stores["here"]
+        )
         assert seen.high_water() == 3 * 10**9
 
     def test_damaged_revision_clock_does_not_prevent_restore(self, tmp_path: Path) -> None:
         (tmp_path / "clock.db").write_bytes(b"no database at all" * 100)
         whole, surveyed = inventory(tmp_path), SurveyedCluster(tmp_path)
-        read_clock = SqliteRevisionSamples(tmp_path / "clock.db").heights
+        read_clock = SqliteRevisionSamples(tmp_path / "clock.db").read_highest_revisions
         seen = self.surveyor(surveyed, read_clock).survey("demo", whole.clusters["demo"], whole.stores["here"])
         assert seen.high_water() == max(each.revision for each in seen.manifests)

@@ -1,7 +1,7 @@
 """Data that has gone back behind Quorate's records stays suspect until a restore or an accepted backup."""
 
 from dataclasses import replace
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -34,9 +34,11 @@ from quorate.node.supervision.systemd import SystemdUnit
 from tests.fakes.etcd import CLUSTER, FakeCluster
 from tests.support.backup_steps import BackupRun
 from tests.support.cluster_states import HEALTHY, node_with_etcd
+from tests.support.daemon_metrics import MonitoredCluster
 from tests.support.demo_cluster import LIVE, inventory
 from tests.support.manifests import BACKUP_TIME, manifest, prod_manifest, store_with
 from tests.support.state_changes import build_state, change_state
+from worker.daemon.monitoring.setback_watch import SetbackWatch
 
 CHAIN = f"000001-20270115T080000Z-{CLUSTER}"
 BUMPED = 10**9
@@ -45,7 +47,7 @@ BUMPED = 10**9
 class Backups(BackupRun):
     """Backups of one name, a minute apart, with what the daemon's machine has recorded."""
 
-    follower = None
+    follower = note = None
     heights = ()  # of the revision clock: time, cluster id and revision
 
     @property
@@ -53,7 +55,8 @@ class Backups(BackupRun):
         def read_clock(_cluster, since):
             return {id_: revision for at, id_, revision in self.heights if at >= since}
 
-        return replace(super().snapshots, setbacks=SetbackCheck(lambda _cluster: self.follower, read_clock))
+        notes = {"read_note": lambda _cluster: self.note, "keep_note": lambda _, note: setattr(self, "note", note)}
+        return replace(super().snapshots, setbacks=SetbackCheck(lambda _cluster: self.follower, read_clock, **notes))
 
     def take(self, revision, cluster_id=CLUSTER, accepted=""):
         self.clock.now += 60
@@ -88,9 +91,35 @@ def backups():
 def test_backups_stay_suspect_after_the_cluster_has_passed_the_revision_of_the_log(backups):
     backups.follow(500)
     assert backups.take(310) == "suspect"
-    backups.follower = None  # as on another machine: only the store remembers
+    backups.follower = backups.note = None  # as on another machine: only the store remembers
     assert (backups.take(900), backups.latest) == ("suspect", 300)
     assert load_manifests(backups.store, "prod")[-1].setback == Setback(CLUSTER, 500)
+
+
+@pytest.mark.parametrize("cluster_id", [CLUSTER, "ab"])
+def test_backups_stay_suspect_if_no_store_shows_the_first_suspect_one(backups, cluster_id):
+    before = dict(backups.store.objects)
+    assert backups.take(200, cluster_id) == "suspect"
+    backups.store.objects = before
+    assert (backups.take(400, cluster_id), backups.latest) == ("suspect", 300)
+    assert backups.take(410, cluster_id, accepted="it is rebuilt") == "degraded"
+    assert backups.take(420, cluster_id) == "verified"
+
+
+@pytest.mark.parametrize("is_only_lagging", [False, True])
+def test_daemon_remembers_a_setback_although_its_extra_backup_fails(tmp_path, is_only_lagging):
+    site = MonitoredCluster(tmp_path)
+    site.keep(manifest(300).model_copy(update={"created_at": datetime(2026, 1, 1, tzinfo=UTC)}))
+    site.cluster.revision = 400 if is_only_lagging else 200
+    site.cluster.behind = dict.fromkeys("abc", 200 * is_only_lagging)
+    exporter = site.exporter()
+    exporter.look()
+    (monitor,) = exporter.monitor.clusters
+    SetbackWatch(monitor, None, lambda start: start.close()).back_up_if_behind()
+    note = monitor.wiring.noted_setbacks.read("demo")
+    counting = (monitor.measured_backup,)
+    setback = ClusterRecords(counting, counting, noted_setback=note).find_setback("c1", 400)
+    assert setback == (None if is_only_lagging else Setback("c1", 300))
 
 
 def test_other_data_under_a_known_revision_is_suspect(backups):

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 import pytest
+from pydantic import TypeAdapter
 
 from quorate.cluster.revision_loss import account_backup_loss, account_member_loss, account_moment_loss
 from quorate.cluster.state import BackupListing, LastWrites, OutageDetails, WriteStop
@@ -15,7 +16,7 @@ from quorate.etcd.revision_clock import NO_QUORUM, RevisionSample
 from tests.support.cluster_states import HEALTHY, QUORUM_LOST
 from tests.support.manifests import manifest
 from tests.support.moment_on_fakes import MOMENT
-from worker.state.write_stops import WriteStopFiles
+from worker.state.cluster_notes import ClusterNotes
 
 BACKUP = manifest()
 TAKEN_AT = BACKUP.created_at.timestamp()
@@ -37,7 +38,7 @@ def estimate_loss(seen):
 
 
 def test_loss_of_a_lost_quorum_does_not_grow_between_commands_without_a_daemon(tmp_path):
-    files, figures = WriteStopFiles(tmp_path), []
+    files, figures = ClusterNotes(tmp_path, "write-stop", TypeAdapter(WriteStop)), []
     for after_s in (60, 200, 3000, 6000):
         seen = look(after_s, earlier_stop=files.read("demo"))
         files.write("demo", find_write_stop(seen, seen.writes.earlier_stop))

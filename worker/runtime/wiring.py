@@ -37,8 +37,10 @@ from quorate.backup.catalogue import BackupIndex
 from quorate.backup.mark_signatures import MarkCheck
 from quorate.backup.merged_index import merge_indexes
 from quorate.cluster.late_answers import LONGER_LOOK_S
+from quorate.cluster.state import NotedSetback, WriteStop
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.restored_state import RestoredState
+from quorate.engine.operation_records import get_type_adapter
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store as StoreSettings
 from quorate.ports import ObjectStore, SecretResolver
@@ -48,13 +50,13 @@ from worker.runtime.configured_stores import ConfiguredStores
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.runtime.own_outcome import seal_outcome
 from worker.runtime.store_wiring import CLI_CHAIN, StoreWiring
+from worker.state.cluster_notes import ClusterNotes
 from worker.state.follower_states import read_follower_states
 from worker.state.left_out_records import LeftOutRecords
 from worker.state.passed_drills import list_drilled_clusters
 from worker.state.recent_restores import has_restored_id, read_failed_restores
 from worker.state.removed_members import RemovedMemberNotes
 from worker.state.store_gaps import read_store_gaps
-from worker.state.write_stops import WriteStopFiles
 
 if TYPE_CHECKING:
     from activities.adapters.crypto.x509_renewal import X509Composer
@@ -250,7 +252,7 @@ class Wiring(StoreWiring):
             cipher=self.cipher,
             signatures=self.signatures,
             open_backup_index=self.open_backup_index,
-            read_clock=self.revision_samples.heights,
+            read_clock=self.revision_samples.read_highest_revisions,
             left_out=self.left_out_records.read_members,
             explain_unusable_kubeconfig=self.explain_unusable_kubeconfig,
             explain_refused_forwarding=self.explain_refused_forwarding,
@@ -266,6 +268,7 @@ class Wiring(StoreWiring):
             read_write_stop=self.write_stops.read,
             keep_write_stop=self.write_stops.write,
             read_follower=self.read_follower,
+            read_setback=self.noted_setbacks.read,
             is_own_restore=self.is_own_restore,
             releases=self.releases,
             read_removed=self.removed_members.read,
@@ -282,8 +285,12 @@ class Wiring(StoreWiring):
         return read_follower_states(self.settings.state).get(cluster)
 
     @property
-    def write_stops(self) -> WriteStopFiles:
-        return WriteStopFiles(self.settings.state)
+    def write_stops(self) -> ClusterNotes[WriteStop]:
+        return ClusterNotes(self.settings.state, "write-stop", get_type_adapter(WriteStop))
+
+    @property
+    def noted_setbacks(self) -> ClusterNotes[NotedSetback]:
+        return ClusterNotes(self.settings.state, "setback", get_type_adapter(NotedSetback))
 
     def _plan_site_restore(self, surveyor: RestoreSurveyor, request: "OperationRequest[Any]") -> "Plan":
         from activities.site.site_survey import SiteSurveyor

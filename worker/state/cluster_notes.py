@@ -1,40 +1,41 @@
-"""The file with the time since which a cluster takes no writes. Each look at a lost quorum reads and replaces it."""
+"""Small files in which this machine notes one fact for each cluster, such as since when it takes no writes."""
 
 import os
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from threading import get_ident
+from typing import Generic, TypeVar
 
-from pydantic import ValidationError
+from pydantic import TypeAdapter, ValidationError
 
-from quorate.cluster.state import WriteStop
-from quorate.engine.operation_records import get_type_adapter
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class WriteStopFiles:
-    """Without the file, a loss only has a wider bound. So no error of the disk is reported."""
+class ClusterNotes(Generic[T]):
+    """A note only adds to what the stores and the members show. So no error of the disk is reported."""
 
     state: Path
+    name: str
+    adapter: TypeAdapter[T]
 
-    def read(self, cluster: str) -> WriteStop | None:
+    def read(self, cluster: str) -> T | None:
         try:
-            stop: WriteStop = get_type_adapter(WriteStop).validate_json(self._get_path(cluster).read_bytes())
+            return self.adapter.validate_json(self._get_path(cluster).read_bytes())
         except (OSError, ValidationError):
             return None
-        return stop
 
-    def write(self, cluster: str, stop: WriteStop | None) -> None:
-        """Replace the file, or remove it if the cluster may take writes."""
+    def write(self, cluster: str, note: T | None) -> None:
+        """Replace the file, or remove it if `note` is None."""
         path = self._get_path(cluster)
         with suppress(OSError):
-            if stop is None:
+            if note is None:
                 path.unlink(missing_ok=True)
                 return
             part = path.with_suffix(f".{os.getpid()}-{get_ident()}.part")
-            part.write_bytes(get_type_adapter(WriteStop).dump_json(stop))
+            part.write_bytes(self.adapter.dump_json(note))
             part.replace(path)
 
     def _get_path(self, cluster: str) -> Path:
-        return self.state / f"write-stop-{cluster}.json"
+        return self.state / f"{self.name}-{cluster}.json"

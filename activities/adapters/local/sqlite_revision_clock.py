@@ -55,13 +55,13 @@ class SqliteRevisionSamples:
         with self._open_transaction() as database:
             return read_samples(database, "cluster = ? AND heard >= ?", (cluster, at))
 
-    def heights(self, cluster: str, since: float = 0.0) -> dict[str, int]:
+    def read_highest_revisions(self, cluster: str, since: float = 0.0) -> dict[str, int]:
         """Return the highest revision of each cluster id that the cluster has had since a time."""
         if not self.path.exists():
             return {}
         with self._open_transaction() as database:
-            asked = "SELECT cluster_id, max(revision) FROM ticks WHERE cluster = ? AND heard >= ? GROUP BY 1"
-            return {str(id_): int(revision) for id_, revision in database.execute(asked, (cluster, since)) if id_}
+            query = "SELECT cluster_id, max(revision) FROM ticks WHERE cluster = ? AND heard >= ? GROUP BY 1"
+            return {str(id_): int(revision) for id_, revision in database.execute(query, (cluster, since)) if id_}
 
     def last(self, cluster: str) -> RevisionSample | None:
         if not self.path.exists():

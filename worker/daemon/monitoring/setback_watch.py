@@ -1,15 +1,21 @@
-"""Take a backup when a cluster without a change log is behind its newest backup.
+"""Record it when a cluster without a change log is behind its newest backup.
 
-Only a backup records that in the store. By the next scheduled one, the cluster may have passed the old revision.
+By the next scheduled backup, the cluster may have passed the old revision. An extra backup records the setback in the
+store, and a note in the state directory does so if that backup fails.
 """
 
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 
-from quorate.backup.catalogue import Manifest
+from activities.cluster.queries import ask_any_member
+from quorate.backup.catalogue import Manifest, Setback, age
+from quorate.cluster.state import NotedSetback
 from quorate.continuous.log_index import BACKUP_TIME_ERROR_S
-from quorate.errors import Busy
+from quorate.errors import Busy, QuorateError
+from quorate.etcd.members import build_etcd_target
 from quorate.etcd.revision_clock import RevisionSample
+from quorate.ports import EtcdClient
 from quorate.schedule.due_runs import SCHEDULE_ACTOR
 from worker.daemon.extra_backup import start_extra_backup
 from worker.daemon.monitoring.cluster_monitor import ClusterMonitor
@@ -27,9 +33,25 @@ class SetbackWatch:
     def back_up_if_behind(self) -> None:
         backup, sample = self.monitor.measured_backup, self.monitor.last_tick
         if backup and sample and backup.id != self.compared_backup and is_behind_backup(sample, backup):
+            self._note_if_proved(backup, sample)
             with suppress(Busy):
                 self.run_in_loop(start_extra_backup(self.operations, self.monitor.name, SCHEDULE_ACTOR))
                 self.compared_backup = backup.id
+
+    def _note_if_proved(self, backup: Manifest, sample: RevisionSample) -> None:
+        """Read through the quorum, because a member that has just started may not have applied its log yet."""
+        if sample.cluster_id != backup.cluster_id:  # a restore may have made this id, which only a backup can tell
+            return
+        monitor, cluster = self.monitor, self.monitor.cluster
+        targets = (build_etcd_target(cluster, each) for each in cluster.members)
+        with suppress(QuorateError):
+            if ask_any_member(monitor.wiring.surveyor.etcds.at, targets, partial(is_behind_in_quorum, backup)):
+                note = NotedSetback(Setback(backup.cluster_id, backup.revision), backup.cluster_id, age(backup))
+                monitor.wiring.noted_setbacks.write(monitor.name, note)
+
+
+def is_behind_in_quorum(backup: Manifest, etcd: EtcdClient) -> bool:
+    return etcd.look().cluster_id == backup.cluster_id and etcd.linearizable_revision() < backup.revision
 
 
 def is_behind_backup(sample: RevisionSample, backup: Manifest) -> bool:
