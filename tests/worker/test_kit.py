@@ -237,7 +237,7 @@ def test_kit_check_names_changes_since_export(tmp_path: Path) -> None:
     site, kit = Site(tmp_path), str(tmp_path / "kit.zip")
     export_kit(site.wiring, Path(kit), datetime.now(UTC))
     assert run("--config", str(site.config), "kit", "check", kit)[1]["findings"] == []
-    site.config.write_text(site.config.read_text() + "# another line\n")
+    site.config.write_text(site.config.read_text().replace("/var/lib/etcd/default", "/var/lib/etcd/other"))
     (tmp_path / "state" / "known_hosts").write_text("")
     site.keep_tool("3.6.15")
     code, output = run("--config", str(site.config), "kit", "check", kit)
