@@ -25,7 +25,6 @@ from quorate.drill.steady_state import ClusterReadings
 from quorate.engine.recovery_times import Check
 from quorate.errors import NoAnswer, QuorateError, Unreachable
 from quorate.etcd.data_loss import account_loss
-from quorate.etcd.hash_comparison import get_scan_limit_bytes
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV
 from quorate.etcd.membership import order_leader_last
 from quorate.node.data.data_directory import NodeClaim
@@ -197,12 +196,9 @@ class DrillActivities:
         seen = {name: each for name, each in members.items() if isinstance(each, EtcdStatus)}
         if len(seen) < len(members):
             return {name: each for name, each in members.items() if isinstance(each, NoAnswer)}, ""
-        most_mib = get_scan_limit_bytes(task.request.settings.backup.compare_mib) >> 20
-        if (size := max(each.db_bytes for each in seen.values())) > most_mib << 20:
-            return {}, (
-                f"not compared: the database has {size >> 20} MiB, at most {most_mib} MiB are compared "
-                "(backup.compare_mib)"
-            )
+        size_bytes, request = max(each.db_bytes for each in seen.values()), task.request
+        if reason := steady_state.explain_uncompared(size_bytes, request.settings.backup.compare_mib, request.actor):
+            return {}, reason
         revision = min(each.revision for each in seen.values())
         targets = {each.name: each for each in task.request.targets}
         return {name: try_asking(self._hash, ticket, targets[name], revision) for name in order_leader_last(seen)}, ""

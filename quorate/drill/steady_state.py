@@ -5,8 +5,10 @@ from dataclasses import dataclass, field
 
 from quorate.engine.recovery_times import Check
 from quorate.errors import NoAnswer
+from quorate.etcd.hash_comparison import get_scan_limit_bytes
 from quorate.etcd.members import EtcdStatus, HashKV, compute_quorum
 from quorate.scenario.fields import SteadyCheck
+from quorate.text.actor_names import is_automatic
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +54,17 @@ def _check_no_alarms(id_: str, readings: ClusterReadings) -> Check:
     if not readings.answering:
         return Check(id_, "none", "no member answers", None)
     return Check(id_, "none", ", ".join(armed) or "none", not armed)
+
+
+def explain_uncompared(size_bytes: int, compare_mib: int | None, actor: str) -> str:
+    """Say why the members must not hash their data; "" if they may. A person has read that in the plan."""
+    most_bytes = get_scan_limit_bytes(compare_mib)
+    if size_bytes <= most_bytes or (compare_mib is None and not is_automatic(actor)):
+        return ""
+    return (
+        f"not compared: the database has {size_bytes >> 20} MiB, at most {most_bytes >> 20} MiB are compared "
+        "(backup.compare_mib)"
+    )
 
 
 def _check_same_data(id_: str, readings: ClusterReadings) -> Check:

@@ -12,7 +12,7 @@ from quorate.drill.checks import check_files_unchanged, check_operation_outcome
 from quorate.drill.coverage import DrillRun, list_drill_coverage
 from quorate.drill.fault_effects import FaultObservation, find_stop_condition
 from quorate.drill.fault_effects import run_fault_checks as watching
-from quorate.drill.steady_state import ClusterReadings
+from quorate.drill.steady_state import ClusterReadings, explain_uncompared
 from quorate.drill.steady_state import run_steady_checks as steadiness
 from quorate.drill.targets import (
     build_fault_input,
@@ -43,6 +43,7 @@ from quorate.runbooks.drill import (
 from quorate.runbooks.prove import ProveResult, describe_unserved
 from quorate.scenario.fault import REPLACED_FILE_NOTE, HiddenFiles, NetworkCut, StoppedProcess
 from quorate.scenario.fields import Fault, Proven
+from quorate.schedule.due_runs import SCHEDULE_ACTOR
 from tests.support.drill_workflow import INVENTORY_TEXT, INVENTORY_WITH_DRILLS
 from worker.scenarios import find_scenario
 
@@ -465,3 +466,13 @@ def test_scenario_of_ones_own_does_not_lower_approval_to_the_requester(approvers
     text = f"{INVENTORY_WITH_DRILLS}    approval: {{people: 2, approvers: {approvers}}}\n"
     with pytest.raises(Refusal, match="needs two named approvers"):
         build_drill_request(parse_inventory(text, "quorate.yaml"), "demo", own, "drill-1", "ada")
+
+
+@pytest.mark.parametrize(
+    ("actor", "compare_mib", "is_compared"),
+    [("kim", None, True), ("kim", 20, False), (SCHEDULE_ACTOR, None, False), (SCHEDULE_ACTOR, 30, True)],
+)
+def test_drill_compares_large_members_if_a_person_has_started_it_or_the_inventory_allows_it(
+    actor: str, compare_mib: int | None, *, is_compared: bool
+) -> None:
+    assert (not explain_uncompared(22 << 20, compare_mib, actor)) == is_compared
