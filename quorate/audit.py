@@ -70,8 +70,11 @@ def mask_secrets(argv: tuple[str, ...]) -> list[str]:
 _SECRET = re.compile(r"(?i)((?:password|passwd|secret|token|api[-_]?key)[a-z_-]*[=:]\s*)[^\s'\"]+")
 
 
-def find_broken_records(chains: Mapping[str, Iterable[str]]) -> tuple[str, ...]:
-    """Describe every changed, missing or reordered record of one operation. `chains` maps file names to lines."""
+def find_broken_records(chains: Mapping[str, Iterable[str]], outcome_count: int = 0) -> tuple[str, ...]:
+    """Describe every changed, missing or reordered record of one operation. `chains` maps file names to lines.
+
+    A seal follows each outcome of the operation, so a trail with fewer seals has lost its end.
+    """
     found: list[str] = []
     hashes: dict[str, list[str]] = {}
     records: list[dict[str, Any]] = []
@@ -80,6 +83,8 @@ def find_broken_records(chains: Mapping[str, Iterable[str]]) -> tuple[str, ...]:
         hashes[name] = [record["hash"] for record in good]
         records += good
         found += wrong
+    if chains and not found and sum(record.get("event") == "seal" for record in records) < outcome_count:
+        found.append("the end of the trail is missing: the operation has ended, but its seal is not there")
     return (*found, *_find_missing_records(records, hashes))
 
 

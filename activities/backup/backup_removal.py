@@ -3,7 +3,7 @@
 import json
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -84,13 +84,14 @@ class PruneActivities:
             now=now,
             needed=self._find_backups_for_moments(store, request, index.sound(doubted)),
         )
+        rows = decide_signed_retention(index, request.retention, around)
+        if not all(row.stays for row in rows) and (held := self._find_protected_elsewhere(request)):
+            rows = decide_signed_retention(
+                index, request.retention, replace(around, needed={**held, **around.needed})
+            )
         times = list_stray_times(index, now, attended=request.shown is not None)
         known = find_published_snapshots(store, request.cluster, min(times) - DAY_S, max(times)) if times else {}
-        return (
-            decide_signed_retention(index, request.retention, around),
-            find_stray_directories(index, known, hidden, now, attended=request.shown is not None),
-            hidden,
-        )
+        return rows, find_stray_directories(index, known, hidden, now, attended=request.shown is not None), hidden
 
     def remove_chosen(self, task: PruneStepInput, ticket: Ticket, tick: Heartbeat) -> PruneResult:
         store = self.services.stores.at(task.request.store, ticket)
@@ -124,6 +125,21 @@ class PruneActivities:
         index = ChangeLog(store, request.cluster, self.services.cipher, signers, self.services.load_key).read_index()
         counting = [each for each in sound if each.counts]
         return find_backups_for_moments(index, counting, request.keep_s, self.services.clock.time())
+
+    def _find_protected_elsewhere(self, request: PruneRequest) -> Mapping[str, str]:
+        """Say by id why a backup stays whose mark may not have reached this store."""
+        services, cluster, held = self.services, request.cluster, dict[str, str]()
+        for name, settings in services.list_stores(cluster).items():
+            if settings.place == request.store.place:
+                records = services.undelivered.list_backups(cluster) if services.undelivered else ()
+                owed = (each.snapshot for each in records if each.store == name and each.is_protected)
+                held |= dict.fromkeys(owed, "it is protected, and its mark is not delivered yet")
+                continue
+            with suppress(QuorateError):
+                index = services.read_backup_index(services.stores.stores.at(settings), settings, cluster)
+                protected = (each.id for each in index.manifests if index.standing(each).protected)
+                held |= dict.fromkeys(protected, f"it is protected in the store {name}")
+        return held
 
     def _list_hidden_keys(self, store: ObjectStore, cluster: str) -> tuple[str, ...]:
         """List keys with hidden versions; empty if the store lists no versions, which prevents no removal."""

@@ -16,13 +16,12 @@ from activities.streams.snapshot_reader import verify_snapshot
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, read_small_object
 from quorate.backup.marks import (
-    UNMARKED,
     Mark,
     MarkKind,
     MarkName,
     MarkState,
     date_after_overruled,
-    read_mark_states,
+    read_stored_marks,
     write_mark,
 )
 from quorate.converge import Heartbeat
@@ -83,8 +82,7 @@ class VerifyActivities:
     ) -> str:
         """Mark a bundle whose state has changed. Damage leads to no quarantine, because the snapshot is sound."""
         if defect := bundle_defect(store, self.services.cipher, manifest, identities):
-            keys = (each.key for each in store.ls(f"{manifest.directory}/marks/"))  # `marks` counts the listing too
-            if not read_mark_states(keys).get(manifest.directory, UNMARKED).bundle_damaged:
+            if not read_stored_marks(store, manifest.directory).bundle_damaged:  # `marks` counts the listing too
                 self._mark(store, manifest, MarkKind.BUNDLE_DAMAGED, ticket, defect)
         elif marks.bundle_damaged:
             self._mark(store, manifest, MarkKind.BUNDLE_SOUND, ticket)
@@ -94,7 +92,8 @@ class VerifyActivities:
         try:
             verify_snapshot(store, self.services.cipher, manifest, identities)
         except Corrupt as error:
-            self._mark(store, manifest, MarkKind.QUARANTINED, ticket, str(error))
+            if not read_stored_marks(store, manifest.directory).quarantined:  # a later mark would overrule a copy
+                self._mark(store, manifest, MarkKind.QUARANTINED, ticket, str(error))
             raise
 
     def _due(self, store: ObjectStore, request: VerifyRequest) -> DueVerifications:

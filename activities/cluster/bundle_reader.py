@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from activities.streams.checksums import StreamChecksum, drain_stream, verify_sha256
 from activities.streams.compression import decompress_zstd
+from activities.streams.damage_check import DamageCheck
 from activities.streams.encryption import decrypt_stream
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, ManifestBundle
@@ -73,7 +74,8 @@ def read_verified_bundle(
     stored = verify_sha256(store.get(wanted.key), wanted.stored_sha256, wanted.key)
     clear = decrypt_stream(cipher, stored, recipients, identities, wanted.key)
     tar = limit_chunks(decompress_zstd(clear, wanted.key), BUNDLE_BYTES_MAX, wanted.key, Corrupt)
-    return verify_sha256(tar, wanted.sha256, wanted.key)
+    check = DamageCheck(store, cipher, wanted.key, recipients, identities)
+    return check.watch_chunks(verify_sha256(tar, wanted.sha256, wanted.key))
 
 
 def get_bundle(manifest: Manifest) -> ManifestBundle:

@@ -1,4 +1,4 @@
-"""Read a backup, or a moment of the change log, as an ordinary snapshot. The store is only read."""
+"""Read a backup, or a moment of the change log, as an ordinary snapshot."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -8,6 +8,7 @@ from itertools import zip_longest
 from typing import TypeVar
 
 from activities.engine.store_wrappers import StoreWrapper
+from activities.streams.damage_check import DamageRecorder
 from quorate.audit import AuditedAct
 from quorate.converge import ActRun, ActsDone, Clock, Heartbeat
 from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
@@ -275,6 +276,12 @@ class AuditedStore(StoreWrapper):
 
     def get(self, key: str) -> Iterator[bytes]:
         return self.writer.record_call(("store", "get", key), lambda: self.store.get(key))
+
+    def record_damage(self, key: str, ticket: Ticket | None = None) -> str:
+        if not isinstance(store := self.store, DamageRecorder):
+            return ""
+        ticket = ticket or self.writer.ticket
+        return self.writer.record_call(("store", "record-damage", key), lambda: store.record_damage(key, ticket))
 
     def abandon(self, upload: IncompleteUpload) -> None:
         self.writer.record_call(("store", "abandon", upload.key, upload.id), lambda: self.store.abandon(upload))

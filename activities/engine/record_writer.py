@@ -65,8 +65,8 @@ class RecordWriter:
 
         What the store does not take is sent later, and another store of the cluster gets the whole record at once.
         """
+        remote_heads = self.read_remote_heads()  # first, because an outcome without a seal means a damaged trail
         self._write_locally(entry)
-        remote_heads = self.read_remote_heads()
         with map_record_errors(entry.operation, self.root):
             self.note_outcome(self.root / entry.operation)
             self.journals(entry.operation).seal(remote_heads)

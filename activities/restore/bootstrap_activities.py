@@ -9,6 +9,7 @@ from activities.engine.services import Services
 from activities.restore.node_activities import build_node_ticket, define_activity
 from activities.streams.checksums import verify_sha256
 from activities.streams.compression import decompress_zstd
+from activities.streams.damage_check import DamageCheck
 from activities.streams.encryption import decrypt_stream
 from activities.streams.node_upload import send_to_node
 from quorate.advice import advise
@@ -133,9 +134,11 @@ class BootstrapActivities:
     def _read_data(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> StoredData:
         assert task.store, "a restore always has one"
         snapshot, key = task.snapshot, task.snapshot.key
-        stored = verify_sha256(self.services.stores.at(task.store, ticket).get(key), snapshot.stored_sha256, key)
+        store = self.services.stores.at(task.store, ticket)
+        stored = verify_sha256(store.get(key), snapshot.stored_sha256, key)
         compressed = decrypt_stream(self.services.cipher, stored, snapshot.recipients, snapshot.identities, key)
-        chunks = decompress_zstd(compressed, key)
+        damage = DamageCheck(store, self.services.cipher, key, snapshot.recipients, snapshot.identities)
+        chunks = damage.watch_chunks(decompress_zstd(compressed, key))
         return parse_stored_data(read_database_keys(chunks, STORED_PREFIXES, self.services.fold_directory, tick))
 
     def _read_server(self, node_plan: NodePlan, program: str, ticket: Ticket) -> ServerState:

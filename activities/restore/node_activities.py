@@ -10,6 +10,7 @@ from activities.attempt import track_transfer
 from activities.engine.services import Services
 from activities.streams.checksums import verify_sha256
 from activities.streams.compression import decompress_any
+from activities.streams.damage_check import DamageCheck
 from activities.streams.encryption import decrypt_stream
 from activities.streams.node_upload import FileSource, send_file, send_program, send_restore_tool
 from activities.streams.shared_reads import SharedReads
@@ -490,7 +491,9 @@ class NodeActivities:
         is_whole = file.count_received_bytes(seen) == file.size_bytes
         check = build_trailer_check(file.path, snapshot.db_sha256) if is_whole else file.check_sha256(snapshot.sha256)
         source = FileSource(snapshot.key, read_chunks, check, is_zstd=True, zstd_bytes=snapshot.stored_bytes)
-        send_file(host, seen, file, source, self.services.tick)
+        damage = DamageCheck(store, self.services.cipher, snapshot.key, snapshot.recipients, snapshot.identities)
+        with damage.watch_errors():
+            send_file(host, seen, file, source, self.services.tick)
         host.do((task.data_dir.arrived(file.path),), self.services.tick)
 
     def _clear(self, stored: Iterator[bytes], snapshot: SnapshotRef) -> Iterator[bytes]:

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from activities.streams.checksums import check_before_last, drain_stream, verify_sha256
 from activities.streams.compression import decompress_zstd
+from activities.streams.damage_check import DamageCheck
 from activities.streams.encryption import decrypt_stream
 from quorate.backup.catalogue import Manifest, ManifestContent
 from quorate.database.content_digest import OTHER_PREFIXES, DatabaseContent
@@ -28,9 +29,10 @@ def read_snapshot(
     key = manifest.key
     stored = verify_sha256(store.get(key), manifest.stored_sha256, key)
     pieces = join_blobs(decompress_zstd(decrypt_stream(cipher, stored, manifest.recipients, identities, key), key))
-    return check_before_last(
+    checked = check_before_last(
         feed_examination(pieces, examination), lambda: check_facts(examination.facts(), manifest)
     )
+    return DamageCheck(store, cipher, key, manifest.recipients, identities).watch_chunks(checked)
 
 
 def feed_examination(pieces: Iterator[bytes], examination: SnapshotCheck) -> Iterator[bytes]:

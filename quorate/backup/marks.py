@@ -160,6 +160,11 @@ def read_mark_states(keys: Iterable[str]) -> Mapping[str, MarkState]:
     return found
 
 
+def read_stored_marks(store: ObjectStore, directory: str) -> MarkState:
+    """List the marks of one snapshot now. They count by their names."""
+    return read_mark_states(each.key for each in store.ls(f"{directory}/marks/")).get(directory, UNMARKED)
+
+
 def is_notable_mark(key: str) -> bool:
     """Whether a key is a mark other than `verified`, which every backup has."""
     found = MARK_KEY.match(key)

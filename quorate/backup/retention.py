@@ -1,12 +1,14 @@
 """Decide which backups may be removed, from manifests and marks alone, for all lineages of a cluster's name.
 
 Age is measured from the newest backup that counts, not from now: if no backup was taken for a month, or a clock is
-wrong, no backup grows older. If the nodes have contradicted a backup's time, both times count.
+wrong, no backup grows older. If the nodes have contradicted a backup's time, both times count. A long pause between
+two backups counts only as a usual interval, because all clocks may have jumped forward in it.
 """
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from heapq import nlargest
 from itertools import groupby, pairwise, takewhile
 
 from quorate.backup.catalogue import BackupIndex, Manifest, age, find_newest_backup
@@ -22,6 +24,7 @@ PERIOD_FORMATS: Mapping[str, str] = {  # ISO weeks, so that no week is split at 
 
 CLOCK_AHEAD_MAX = timedelta(minutes=5)  # allowed difference between two clocks
 HELD_IMPORT_REASON = "it is imported, and its time is unknown: it is kept until `quorate snapshots unprotect`"
+PAUSES_MAX = 3  # within one span; further long intervals are the rhythm of the backups
 MIXED_CLUSTERS_HOLD = timedelta(days=30)  # after the last backup of the other cluster
 
 
@@ -39,7 +42,7 @@ class RetentionContext:
     """Facts about the snapshots beyond manifests and marks, each by id.
 
     `doubted`: without a trusted signature; `used`: by which open operation. `now` is None if the time is unknown.
-    `needed`: why the change log needs it.
+    `needed`: why the change log, or a protection in another store, needs it.
     """
 
     doubted: Mapping[str, str]
@@ -194,7 +197,8 @@ def apply_retention_rules(counting: list[Manifest], policy: Retention) -> dict[s
         for number, each in enumerate(select_newest_per_period(counting, period)[:wanted], 1):
             keep(each, f"{rule} {number} of {wanted}")
     for each in select_recent_backups(counting, policy.keep_within):
-        keep(each, f"within {policy.keep_within / 3600:g} h of the newest")
+        is_older = (counting[0].created_at - each.created_at).total_seconds() > policy.keep_within
+        keep(each, f"within {policy.keep_within / 3600:g} h of the newest{', without pauses' if is_older else ''}")
     for number, each in enumerate(counting[: policy.min_verified], 1):
         keep(each, f"{number} of the {policy.min_verified} that are always kept")
     return kept
@@ -212,5 +216,26 @@ def select_recent_backups(counting: list[Manifest], span_s: float) -> list[Manif
     """Select the backups within the span, and all that were taken after one of those."""
     if not counting or not span_s:
         return []
-    ages_s = [(counting[0].created_at - each.created_at).total_seconds() for each in counting]
+    ages_s = (
+        (counting[0].created_at - each.created_at).total_seconds() - paused_s
+        for each, paused_s in zip(counting, sum_pauses(counting), strict=True)
+    )
     return counting[: max((number for number, age_s in enumerate(ages_s, 1) if age_s <= span_s), default=0)]
+
+
+def sum_pauses(counting: list[Manifest]) -> list[float]:
+    """Sum for each backup the seconds since then that may not have passed; `counting` has the newest first.
+
+    That is the time by which the longest intervals since then exceed the next longest one. For the newest backups,
+    the intervals before them show what is usual.
+    """
+    intervals_s = [
+        max(0.0, (later.created_at - each.created_at).total_seconds()) for later, each in pairwise(counting)
+    ]
+    usual_s = min(intervals_s[: PAUSES_MAX + 1], default=0.0)
+    sums_s, longest_s = [0.0], list[float]()
+    for interval_s in intervals_s:
+        longest_s = nlargest(PAUSES_MAX + 1, (*longest_s, interval_s))
+        usual_s = longest_s[-1] if len(longest_s) > PAUSES_MAX else usual_s
+        sums_s.append(sum(each - usual_s for each in longest_s))
+    return sums_s

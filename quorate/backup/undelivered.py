@@ -20,6 +20,7 @@ class UndeliveredBackup:
     error: str = ""  # of the last try; "" before the first one has ended
     held_reason: str = ""  # why it must not be copied, such as a quarantine
     due_at: float = 0.0  # of the next try
+    is_protected: bool = False  # the store has missed the mark `protected`, so its retention keeps the backup
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
 from quorate.backup.catalogue import Manifest, age
-from quorate.backup.retention import select_recent_backups
+from quorate.backup.retention import select_recent_backups, sum_pauses
 from quorate.continuous.log_index import Chain, LogIndex
 from quorate.continuous.log_records import LogRecord
 from quorate.continuous.segment import SegmentName
@@ -79,8 +79,9 @@ def compute_keep_limit(backups: Collection[Manifest], keep_s: float, now: float)
     dated = [each.date_by_nodes() for each in sorted(backups, key=age, reverse=True)]
     if not dated:
         return -keep_s
-    error_s = min(each.clock_error_s for each in dated[: len(select_recent_backups(dated, keep_s)) + 1])
-    return min(now, dated[0].created_at.timestamp() + error_s) - keep_s
+    count = len(select_recent_backups(dated, keep_s))
+    error_s = min(each.clock_error_s for each in dated[: count + 1])
+    return min(now, dated[0].created_at.timestamp() + error_s) - keep_s - max(sum_pauses(dated)[:count], default=0.0)
 
 
 def list_needed_backups(

@@ -99,7 +99,7 @@ class ReportInput:
 
     @cached_property
     def broken(self) -> tuple[str, ...]:
-        return find_broken_records(self.chains)
+        return find_broken_records(self.chains, 1 if self.outcome else 0)
 
     @property
     def sealed(self) -> bool:

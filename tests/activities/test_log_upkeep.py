@@ -301,7 +301,7 @@ def test_old_chain_goes_with_its_records() -> None:
     store.objects |= store_with(newer).objects
     end = write_log(log, newer, make_transactions(900, 1, start=newer.created_at.timestamp()))
     for _ in range(2):
-        maintain(log, now=newer.created_at.timestamp())
+        maintain(log, keep_s=HOUR_S / 2, now=newer.created_at.timestamp())
     assert {key.split("/")[2] for key in store.objects if key.startswith(LOG_FOLDER)} == {end.chain}
 
 

@@ -85,6 +85,8 @@ def test_corrupt_snapshot_fails_restore_before_stop(quorate: QuorateCli) -> None
     result = quorate.restore(*OVERRIDE, exit_code=9)
     assert (result["outcome"], result["error"]["kind"]) == ("undone", "corrupt")
     assert f"{key} cannot be decrypted: its content was changed" in result["error"]["message"]
+    marks = client.list_objects_v2(Bucket=s3.bucket, Prefix=f"quorate/{key.rpartition('/')[0]}/marks/")["Contents"]
+    assert sum(each["Key"].endswith("-quarantined") for each in marks) == 1
     quorate.backup()
 
 

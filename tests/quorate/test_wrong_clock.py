@@ -6,6 +6,8 @@ from datetime import timedelta
 import pytest
 
 from quorate.backup.catalogue import (
+    BackupIndex,
+    Manifest,
     find_newest_backup,
     list_time_corrections,
     load_backup_index,
@@ -47,6 +49,19 @@ def test_last_backup_is_the_newest_and_those_of_the_true_last_hours_stay(seed):
             compute_keep_limit(backups, 4 * 3600, now.timestamp())
             <= min(each.created_at for each in backups[-5:]).timestamp()
         )
+
+
+@pytest.mark.parametrize("jumps", [(30,), (30, 31), (26, 30, 33)])
+def test_jump_of_all_clocks_removes_no_backup_and_no_moment_early(jumps):
+    backups = list[Manifest]()
+    for hour in range(60):
+        backups.append(prod_manifest(60 * hour + 500_000 * sum(hour >= each for each in jumps), revision=100 + hour))
+        around = RetentionContext({}, {}, backups[-1].created_at)
+        rows = decide_retention(BackupIndex(tuple(backups), {}), Retention(keep_within="1d"), around)
+        backups = [row.manifest for row in reversed(rows) if row.stays]
+        assert len(backups) == min(hour + 1, 25)
+        limit = compute_keep_limit(backups, 12 * 3600, backups[-1].created_at.timestamp())
+        assert hour < 12 or limit == backups[-13].created_at.timestamp()
 
 
 def test_protection_overrules_a_mark_from_the_future():

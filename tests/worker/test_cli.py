@@ -507,6 +507,14 @@ class TestAudit:
         assert (code, output["error"]["kind"]) == (7, "corrupt")
         assert "one.jsonl line 2" in output["broken"][0]
 
+    @pytest.mark.parametrize("records", ["state/operations", "store/demo/operations"])
+    def test_audit_verify_exits_7_for_ended_operation_without_seal(self, cli: InProcessCli, records: str) -> None:
+        cli.keep_trail("restore-1", *AUDIT_RECORDS)
+        (record := cli.root / records / "restore-1").mkdir(parents=True, exist_ok=True)
+        (record / "outcome.json").write_text('{"outcome": "restored"}')
+        code, output = cli.json("audit", "verify", "restore-1")
+        assert (code, "the end of the trail is missing" in output["broken"][0]) == (7, True)
+
     def test_audit_show_reads_missing_trail_from_store(self, cli: InProcessCli) -> None:
         path = cli.keep_trail("restore-1", *AUDIT_RECORDS)
         there = cli.root / "store" / "demo" / "operations" / "restore-1" / "audit"

@@ -1,5 +1,6 @@
 """Old records of routine runs go, everything that somebody still needs stays, and no figure changes."""
 
+import os
 import time
 from datetime import UTC, datetime
 from pathlib import Path
@@ -133,6 +134,14 @@ def test_locked_copy_in_store_does_not_keep_record_here(site: MonitoredCluster) 
 def test_retention_of_less_than_an_hour_is_refused(tmp_path: Path, period: str) -> None:
     with pytest.raises(BadInput, match="keep_routine"):
         _ = MonitoredCluster(tmp_path, f"records: {{keep_routine: {period}}}\n").settings
+
+
+def test_trail_that_has_lost_its_seal_is_broken(site: MonitoredCluster) -> None:
+    home = site.record(format_operation_id("backup", 1, 0), {})
+    trail = home / "audit" / "one.jsonl"
+    trail.write_text("".join(trail.read_text().splitlines(keepends=True)[:-1]))
+    os.utime(home / "outcome.json", (1, 1))
+    assert OperationHistory(site.settings.operations).read_operations()[home.name].broken
 
 
 def test_changed_trail_among_many_records_is_found_within_one_round(site: MonitoredCluster) -> None:

@@ -29,7 +29,9 @@ from quorate.continuous.stored_log import StoredLog
 from quorate.converge import Heartbeat
 from quorate.engine.operation_records import RecordFile
 from quorate.errors import Denied, NearQuota, NoSpace, Unreachable
+from quorate.inventory.backup_policy import Retention
 from quorate.ports import StoredObject
+from quorate.runbooks.prune import PruneRequest
 from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.change_log import append_log, make_transactions, write_log
@@ -289,7 +291,7 @@ class TestChangeLog:
 
     @pytest.mark.parametrize("plan_place", ["here", "second", "state directory", "nowhere"])
     def test_open_restore_keeps_its_segments_in_every_store(self, daemon: Daemon, plan_place: str) -> None:
-        used, *_ = (daemon.add_backup("here", minutes) for minutes in (0, 30, 120))
+        used, *_ = (daemon.add_backup("here", minutes) for minutes in (0, 30, 60, 90, 120))
         daemon.memory["second"].objects |= daemon.memory["here"].objects
         written = make_transactions(100, 130, start=BACKUP_TIME.timestamp() - 1, every_s=60)
         write_log(daemon.open_writer(), used, written, per_segment=30)
@@ -485,6 +487,32 @@ def test_protection_goes_to_every_store_and_names_one_that_has_not_got_it(daemon
     change_protection(daemon.wiring, replace(change, protects=False), fields={}, warn=warnings.append)
     assert "the store here has not got the mark" in warnings[-1]
     assert not read_marks(daemon.wiring, backup, "second").protected
+
+
+def list_removable(daemon: Daemon, store: str) -> list[str]:
+    settings = daemon.wiring.settings.get_store("prod", store)
+    request = PruneRequest("prune-1", "prod", settings, "ada", Retention(last=1, min_verified=1))
+    rows, _, _ = daemon.wiring.prune_activities.look(daemon.wiring.stores.at(settings), request)
+    return [row.manifest.id for row in rows if not row.stays]
+
+
+def test_store_that_has_missed_a_protection_keeps_the_backup_and_gets_the_mark_later(daemon: Daemon) -> None:
+    backup, other, *_ = (daemon.add_backup(store, minutes) for store in daemon.stores for minutes in range(3))
+    daemon.stores["second"].refusing.set()
+    change = ProtectionChange(snapshot=backup.id, store="", protects=True, actor="ada", reason="upgrade")
+    change_protection(daemon.wiring, change, fields={}, warn=print)
+    daemon.thaw()
+    daemon.stores["here"].refusing.set()
+    assert list_removable(daemon, "second") == [other.id]
+    daemon.thaw()
+    daemon.deliver()
+    assert (read_marks(daemon.wiring, backup, "second").protected, daemon.list_gaps()) == (True, [])
+
+
+def test_protection_in_one_store_keeps_the_backup_in_all(daemon: Daemon) -> None:
+    backup, other, *_ = (daemon.add_backup(store, minutes) for store in daemon.stores for minutes in range(3))
+    daemon.mark("here", backup, MarkKind.PROTECTED, 1)
+    assert list_removable(daemon, "second") == [other.id]
 
 
 def test_record_of_an_operation_goes_to_the_second_store_while_the_first_is_frozen(daemon: Daemon) -> None:

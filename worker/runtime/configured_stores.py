@@ -8,6 +8,7 @@ from typing import TypeVar
 
 from activities.adapters.stores.directory_store import DirectoryStore
 from activities.continuous.spool import SPOOL_FOLDER, StoreWithSpool
+from activities.engine.damage_marks import StoreWithDamageMarks
 from activities.engine.store_group import OpenStore, StoreGroup, ask_stores
 from activities.engine.store_watch import StoreProbe, WatchedStore
 from activities.engine.store_wrappers import ANSWER_S, CacheInvalidatingStore, TimeLimitedStore, TrackedStore
@@ -18,7 +19,7 @@ from quorate.continuous.segment import LOG_FOLDER
 from quorate.inventory.models import Inventory
 from quorate.inventory.stores import Store
 from quorate.link import SURVEY_ROUND_TRIPS
-from quorate.ports import ObjectStore, StoreCache
+from quorate.ports import KeySigner, ObjectStore, StoreCache
 from quorate.text.control_characters import show_on_one_line
 
 T = TypeVar("T")
@@ -51,6 +52,7 @@ class ConfiguredStores:
     cache: StoreCache
     state: Path
     get_inventory: Callable[[], Inventory]
+    load_key: Callable[[], KeySigner]  # signs the marks of damage
     is_interactive: bool = False  # a user waits at a terminal
     hung_at: dict[str, float] = field(default_factory=dict)  # when a store last gave no answer, by place
     defers_writes: bool = False  # new objects wait in the state directory
@@ -62,8 +64,10 @@ class ConfiguredStores:
 
     def at(self, settings: Store) -> ObjectStore:
         if len(self.list_stores("", settings)) == 1:
-            return self._open_one_of(settings, store_count=1)
-        return StoreGroup(partial(self._find_stores, settings), self.defers_writes)
+            store = self._open_one_of(settings, store_count=1)
+        else:
+            store = StoreGroup(partial(self._find_stores, settings), self.defers_writes)
+        return StoreWithDamageMarks(store, partial(self._find_copies, settings), self.load_key)
 
     def list_stores(self, cluster: str, settings: Store) -> dict[str, Store]:
         """Return by name the stores that `settings` stands for. A key of no known cluster may be in any copy."""
@@ -106,6 +110,16 @@ class ConfiguredStores:
     def _find_stores(self, settings: Store, key: str) -> dict[str, OpenStore]:
         stores = self.list_stores(get_key_cluster(key), settings)
         return {name: partial(self._open_one_of, each, len(stores)) for name, each in stores.items()}
+
+    def _find_copies(self, settings: Store, key: str) -> tuple[dict[str, OpenStore], list[str]]:
+        """Return all stores of the key's cluster, and the names of those that `settings` stands for."""
+        inventory, cluster = self.get_inventory(), get_key_cluster(key)
+        entry = inventory.clusters.get(cluster)
+        stores = {name: inventory.stores[name] for name in (entry.backup.stores if entry else ())}
+        places = {each.place for each in self.list_stores(cluster, settings).values()}
+        open_store = replace(self, defers_writes=False, is_only_store=False).open_alone
+        read_names = [name for name, each in stores.items() if each.place in places]
+        return {name: partial(open_store, each) for name, each in stores.items()}, read_names
 
     def _open_one_of(self, settings: Store, store_count: int) -> ObjectStore:
         """Open a store. If a reader of all stores has only this one, a person has named it or it has no copy."""

@@ -67,6 +67,7 @@ class StoreWiring:
             cache=self.store_cache,
             state=self.settings.state,
             get_inventory=lambda: self.settings.inventory,
+            load_key=lambda: self.signing_key,
             is_interactive=self.chain == CLI_CHAIN,
             links=self.links,
             probes=self.store_probes,

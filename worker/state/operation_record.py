@@ -29,9 +29,13 @@ class OperationRecord:
         return self.parse_json_file("plan.json")
 
     @property
+    def outcome_names(self) -> list[str]:
+        return [name for name in self.files if OUTCOME_KEY.search(f"/{name}")]
+
+    @property
     def outcome(self) -> dict[str, Any] | None:
         """The last outcome: an adopted operation has several."""
-        names = [name for name in self.files if OUTCOME_KEY.search(f"/{name}")]
+        names = self.outcome_names
         return self.parse_json_file(max(names, key=parse_turn)) if names else None
 
     @property

@@ -7,7 +7,6 @@ from typing import Any
 
 from starlette.responses import Response
 
-from quorate.audit import find_broken_records
 from quorate.errors import NoAnswer
 from worker.console.lists import read_choice, select_page
 from worker.console.operation_cache import read_detail, read_fresh_detail, read_stores
@@ -16,14 +15,15 @@ from worker.console.pages.operation import require_record
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
 from worker.service.json.audit import trail_json
-from worker.service.records.audit_trail import TrailVerification, parse_audit_records, verify_trail
+from worker.service.records.audit_trail import TrailVerification, parse_audit_records, verify_record, verify_trail
 from worker.service.text.audit import AUDIT_HEADINGS, build_audit_rows, describe_intact_trail
 from worker.state.operation_record import OperationRecord
 
 
 async def verify_shown_trail(request: ConsoleRequest, record: OperationRecord) -> TrailVerification:
     """Only a trail with problems needs the stores, which may have the chain of another daemon."""
-    operation, problems = record.operation, tuple(await asyncio.to_thread(find_broken_records, record.chains))
+    operation = record.operation
+    problems = (await asyncio.to_thread(verify_record, operation, record)).problems
     if problems:
         answer = await read_stores(
             request, "records", (operation, problems), lambda: verify_trail(request.wiring, operation)

@@ -1,11 +1,15 @@
 """Exclude a backup from the retention, or include it again, with a name and a reason."""
 
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from hashlib import sha256
 from typing import Any
 
+from quorate.backup.catalogue import Manifest
 from quorate.backup.marks import Mark, MarkKind, date_after_overruled, write_mark
+from quorate.backup.undelivered import UndeliveredBackup
 from quorate.errors import BadInput, QuorateError
 from quorate.remote.command import Ticket
 from quorate.text.control_characters import show_on_one_line
@@ -35,7 +39,7 @@ def change_protection(
 ) -> None:
     """Write the mark in this process, without a daemon, and record it in the state directory and in the store.
 
-    Each store is pruned by its own marks, so each store that has the backup gets one.
+    Each store that has the backup gets a mark. The daemon delivers a protection that a store has missed.
     """
     manifest, reason = find_snapshot(wiring, change.snapshot, change.store, warn=warn), change.reason.strip()
     kind = MarkKind.PROTECTED if change.protects else MarkKind.UNPROTECTED
@@ -54,5 +58,26 @@ def change_protection(
             raise errors[names[0]]
         for name, failure in errors.items():
             why = show_on_one_line(str(failure))
-            warn(f"warning: the store {name} has not got the mark, so repeat this command later: {why}")
+            if change.protects:
+                note_missed_protection(wiring, manifest, name, why)
+            remedy = (
+                "the daemon of this machine delivers it later" if change.protects else "repeat this command later"
+            )
+            warn(f"warning: the store {name} has not got the mark, so {remedy}: {why}")
         fields.update(protected=read_marks(wiring, manifest, marked[0]).protected)
+
+
+def note_missed_protection(wiring: Wiring, manifest: Manifest, store: str, error: str) -> None:
+    """Record the backup as undelivered. The daemon then copies what the store lacks of it, with its protection."""
+    record = UndeliveredBackup(
+        cluster=manifest.cluster,
+        store=store,
+        snapshot=manifest.id,
+        directory=manifest.directory,
+        manifest_sha256=sha256(manifest.encode()).hexdigest(),
+        since=time.time(),
+        is_locked=wiring.settings.get_cluster(manifest.cluster).backup.lock is not None,
+        error=error,
+        is_protected=True,
+    )
+    wiring.undelivered.write_record(record)

@@ -49,7 +49,9 @@ def prepare_pull(
     choice: MomentChoice | None = None,
 ) -> Pull:
     """Find the backup, and the moment if one is chosen. BadInput if one of the files exists."""
-    manifest, moment = find_trusted_snapshot(wiring, snapshot, choice, store, fields=fields, warn=warn)
+    manifest, moment = find_trusted_snapshot(
+        wiring, snapshot, choice, store, fields=fields, warn=warn, is_recovery=True
+    )
     fields["file"] = str(snapshot_file) if snapshot_file else None
     files = {step: path for step, path in (("bundle", bundle_file), ("snapshot", snapshot_file)) if path}
     for path in files.values():
@@ -59,7 +61,7 @@ def prepare_pull(
 
 
 def pull_backup(wiring: Wiring, pull: Pull, progress: Progress, fields: dict[str, Any]) -> Manifest:
-    """Write the files, and return the manifest that describes the snapshot. The store is only read."""
+    """Write the files, and return the manifest that describes the snapshot."""
     manifest, cluster = pull.manifest, pull.manifest.cluster
     if path := pull.files.get("bundle"):
         with progress.track_step("bundle"):

@@ -22,7 +22,7 @@ from worker.service.records.record_lookup import record_outcome
 def verify_snapshot(
     wiring: Wiring, snapshot: str, actor: str, *, store: str, fields: dict[str, Any], warn: Callable[[str], None]
 ) -> Manifest:
-    """Verify a snapshot and its bundle. Corrupt if one is damaged; `latest` skips only a damaged snapshot."""
+    """Verify a snapshot and its bundle. Corrupt if one is damaged; only a damaged snapshot is quarantined."""
     manifest, _ = find_trusted_snapshot(wiring, snapshot, None, store, fields=fields, warn=warn)
     cluster, ticket = manifest.cluster, Ticket(make_operation_id("verify"), 1, 1, "verify", actor)
     identities = wiring.settings.get_cluster(cluster).backup.identities
@@ -34,8 +34,7 @@ def verify_snapshot(
         try:
             defect = wiring.verify_activities.verify_backup(audited_store, manifest, marks, identities, ticket)
         except Corrupt as error:
-            message = f"{manifest.id} is quarantined, and `latest` skips it: {error}"
-            raise Corrupt(message, next=advise("snapshots ls", cluster)) from error
+            raise Corrupt(f"{manifest.id} is quarantined: {error}", next=advise("snapshots ls", cluster)) from error
         if defect:
             raise Corrupt(f"{manifest.id} is sound, but its bundle is not: {defect}", next=advise("backup", cluster))
     fields.update(list_sound_fields(manifest))
@@ -51,7 +50,7 @@ def verify_moment(
     fields: dict[str, Any],
     warn: Callable[[str], None],
 ) -> tuple[Manifest, Moment | None]:
-    """Fold a moment and check the result. Nothing is written: a mark would be about the backup, not the moment."""
+    """Fold a moment and check the result. Success gets no mark, because that would be about the backup."""
     backup, moment = find_trusted_snapshot(wiring, snapshot, choice, store, fields=fields, warn=warn)
     with open_snapshot_at(wiring, backup, moment, store) as opened:
         drain_stream(opened.read_chunks())
@@ -69,13 +68,20 @@ def find_trusted_snapshot(
     *,
     fields: dict[str, Any],
     warn: Callable[[str], None],
+    is_recovery: bool = False,
 ) -> tuple[Manifest, Moment | None]:
-    """Find a backup, and the moment if one is chosen. Refusal if a written `trust` lacks the backup's signer."""
+    """Find a backup, and the moment if one is chosen. Refusal if its signer is not trusted.
+
+    A recovery only warns if the inventory has no `trust`, because it may run on a new machine.
+    """
     manifest, moment = find_snapshot_at(wiring, snapshot, choice, store, warn=warn)
     fields.update(snapshot=manifest.id, ok=False, encrypted=manifest.encryption is not None)
     if untrusted := find_distrust(wiring, manifest):
-        if wiring.settings.get_cluster(manifest.cluster).trust:
-            raise Refusal(f"{manifest.id}: {untrusted.reason}", next=advise("snapshots ls", manifest.cluster))
+        if not is_recovery or wiring.settings.get_cluster(manifest.cluster).trust:
+            advice = advise("snapshots ls", manifest.cluster)
+            if untrusted.signer_key:
+                advice = advise("snapshots show", manifest.id, comment="shows how to trust its signer")
+            raise Refusal(f"{manifest.id}: {untrusted.reason}", next=advice)
         warn(f"warning: {show_on_one_line(untrusted.describe_with_hint(0))}.")
     return manifest, moment
 

@@ -8,7 +8,7 @@ from quorate.audit import find_broken_records, is_chain_sealed
 from quorate.errors import BadInput, Corrupt
 from quorate.report.audit_acts import read_audit_records
 from worker.runtime.store_wiring import StoreWiring
-from worker.service.records.record_lookup import add_stored_chains, find_record
+from worker.service.records.record_lookup import add_stored_files, find_record
 from worker.state.operation_record import OperationRecord
 
 
@@ -46,12 +46,15 @@ def find_trail(wiring: StoreWiring, operation: str) -> OperationRecord:
 
 
 def verify_trail(wiring: StoreWiring, operation: str) -> TrailVerification:
-    """Verify the trail. If something is wrong, add the chains that other daemons have stored, and verify again."""
-    record = find_trail(wiring, operation)
-    if problems := find_broken_records(record.chains):
-        record = add_stored_chains(wiring, record)
-        problems = find_broken_records(record.chains)
-    return TrailVerification(operation, record, tuple(problems))
+    """Verify the trail. Unless it is sealed and intact, add what only the store has, and verify again."""
+    verification = verify_record(operation, find_trail(wiring, operation))
+    if verification.problems or not verification.is_sealed:
+        return verify_record(operation, add_stored_files(wiring, verification.record))
+    return verification
+
+
+def verify_record(operation: str, record: OperationRecord) -> TrailVerification:
+    return TrailVerification(operation, record, find_broken_records(record.chains, len(record.outcome_names)))
 
 
 def parse_audit_records(record: OperationRecord) -> list[dict[str, Any]]:

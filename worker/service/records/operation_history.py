@@ -5,6 +5,7 @@ import os
 import shutil
 import sys
 import threading
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -29,6 +30,7 @@ from worker.state.removed_records import RunCounts, add_removed_counts
 PROVEN_VERDICTS = (DrillVerdict.PASSED, DrillVerdict.FINDINGS)  # verdicts of drills whose recovery time counts
 CLOCK_ADAPTER: TypeAdapter[RecoveryTimes] = TypeAdapter(RecoveryTimes)
 CHECKED_IN_TURN = 120  # at each reading; a year of hourly backups of one cluster then takes an hour
+SEAL_DELAY_S = 60.0  # from an outcome to its seal, at most
 REMOVING_DIRECTORY = "record.part"  # relative to the state directory
 
 
@@ -141,9 +143,11 @@ def read_finished_operation(directory: Path, files: Mapping[str, os.stat_result]
     operation = FinishedOperation(
         runs, fingerprint=fingerprint, cluster=cluster, recovery_s=read_recovery_s(record, runs)
     )
-    if not any(is_chain_sealed(lines) for lines in chains.values()):
+    outcome_count = sum(time.time() - end_times[name] > SEAL_DELAY_S for name in record.outcome_names)
+    if not chains or not (outcome_count or any(is_chain_sealed(lines) for lines in chains.values())):
         return operation  # the trail is not verified yet, because its last line may be half written
-    return replace(operation, sealed_at=max(map(read_seal_time, chains.values())), broken=find_broken_records(chains))
+    broken = find_broken_records(chains, outcome_count)
+    return replace(operation, sealed_at=max(map(read_seal_time, chains.values())), broken=broken)
 
 
 def read_recovery_s(record: OperationRecord, runs: Sequence[RunOutcome]) -> float | None:

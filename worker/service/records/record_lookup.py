@@ -80,12 +80,11 @@ def find_stored_record(wiring: "StoreWiring", operation: str) -> tuple[Operation
     return None, failures
 
 
-def add_stored_chains(wiring: "StoreWiring", record: OperationRecord) -> OperationRecord:
-    """Add the audit chains that other daemons have handed in to the store."""
+def add_stored_files(wiring: "StoreWiring", record: OperationRecord) -> OperationRecord:
+    """Add the files that only the store has, such as the audit chains of other daemons."""
     stored_record, _ = find_stored_record(wiring, record.operation)
-    stored_files = stored_record.files if stored_record else {}
-    chains = {name: text for name, text in stored_files.items() if name.startswith("audit/")}
-    return replace(record, files={**chains, **record.files})
+    record = read_local_record(wiring.settings.operations, record.operation) or record  # it may have ended meanwhile
+    return replace(record, files={**(stored_record.files if stored_record else {}), **record.files})
 
 
 def find_last_ended(root: Path, is_wanted: Callable[[dict[str, Any]], bool] = lambda _: True) -> str:

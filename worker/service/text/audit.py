@@ -32,7 +32,7 @@ def describe_intact_trail(verification: TrailVerification) -> str:
     size = f"{verification.record_count} records in {len(verification.record.chains)} chain(s)"
     if verification.is_sealed:
         return f"{size}, sealed: the operation has ended"
-    return f"{size}, not sealed yet: missing last lines cannot be detected"
+    return f"{size}, not sealed yet: the record has no outcome"
 
 
 def build_audit_rows(records: list[dict[str, Any]], command_width: int = 0) -> list[AuditRow]:

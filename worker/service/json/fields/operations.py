@@ -117,8 +117,8 @@ AUDIT = JsonObject(
         Field(
             "sealed",
             "boolean",
-            "From `verify`, true if the operation has ended and sealed its trail. Without a seal, missing last "
-            "records cannot be detected.",
+            "From `verify`, true if the operation has ended and sealed its trail. If it has ended without a "
+            "seal, `broken` says so.",
         ),
         Field(
             "broken",
