@@ -7,8 +7,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
-from quorate.backup.catalogue import load_backup_index
+from quorate.backup.catalogue import load_backup_index, load_manifests
+from quorate.backup.signers import read_signer
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.runbooks.adopt import PLAN_FILE
@@ -107,6 +109,11 @@ def test_every_manifest_and_mark_is_believed_and_every_snapshot_sound(left: Left
 def test_a_bundle_is_sound_and_opened_with_the_key_of_then(version: str, tmp_path: Path, capsys: Capture) -> None:
     left = Left(version, "demo", unpack_home(version, "demo", tmp_path / "home"))
     ((snapshot, *_),) = [left.ask(capsys, "snapshots", "ls", "demo")[1]["snapshots"]]
+    settings = load_settings(config := left.home / "quorate.yaml")
+    (manifest,) = load_manifests(Wiring(settings, chain="cli").stores.at(settings.get_store("demo")), "demo")
+    inventory = yaml.safe_load(config.read_text())  # the sample lacks the state directory with the signer's key
+    inventory["clusters"]["demo"]["trust"] = [read_signer(manifest.signature)]
+    config.write_text(yaml.safe_dump(inventory))
     code, said = left.ask(capsys, "snapshots", "verify", snapshot["snapshot"])
     assert (code, said["ok"]) == (0, True), said
     code, said = left.ask(capsys, "snapshots", "pull", snapshot["snapshot"], "--bundle", str(tmp_path / "bundle.tar"))
