@@ -5,6 +5,7 @@
   + Refusal                   4   a safety gate refused; nothing was changed
     - NoSpace                 4   a node's disk has no room for the data; nothing was written
     - NearQuota               4   a snapshot was ended, because its member would have reached its quota
+    - SudoLogged              4   sudo would record keys or data, and nobody has consented to that
     - OtherVersion            4   an open operation can only be finished by the version that began it
     - OtherInventory          4   the request was made from another inventory than the daemon's
   + NotApproved               5   denied, expired, or the plan has changed since
@@ -69,6 +70,10 @@ class NoSpace(Refusal):
 
 class NearQuota(Refusal):
     kind = "near-quota"
+
+
+class SudoLogged(Refusal):
+    kind = "sudo-logged"
 
 
 class OtherVersion(Refusal):

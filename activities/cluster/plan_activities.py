@@ -42,6 +42,7 @@ from quorate.node.supervision.freeze_note import FreezeNote
 from quorate.node.tls.leaf_files import list_replaced_files
 from quorate.ports import RemoteNodes, SecretResolver
 from quorate.remote.command import Command, Node, build_node
+from quorate.remote.sudo_log import require_sudo_consent
 from quorate.restore.untried_distributions import UNTRIED_GATE, add_untried_gate
 from quorate.runbooks import freeze, lay, maintain, replace_member, rotate_certificates, thaw, tidy
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
@@ -94,7 +95,7 @@ class PlanActivities:
     def plan(self, runbook: Runbook, request: OperationRequest[Any]) -> Plan:
         """Make the plan of a runbook that changes nodes."""
         plan = replace(self._make_plan(runbook, request), is_automatic=is_automatic(request.actor))
-        plan = name_exposed_secrets(plan, request.settings)
+        plan = name_exposed_secrets(plan, request)
         return add_untried_gate(plan, request, self.list_tried) if UNTRIED_GATE in runbook.gates else plan
 
     def _make_plan(self, runbook: Runbook, request: OperationRequest[Any]) -> Plan:
@@ -147,6 +148,8 @@ class PlanActivities:
         plan = replace_member.plan_replace_member(request, seen, hashes, servers)
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
         member = plan.chosen.replaced.member if plan.chosen.replaced else ""
+        if plan.refusals and seen.has_quorum and member in seen.reachable:
+            require_sudo_consent(servers)
         ways = find_recovery_options(exclude_left_out_nodes(case))
         return replace(plan, ways=tuple(way for way in ways if way.member == member or way.id == LONGER_LOOK_OPTION))
 

@@ -67,6 +67,7 @@ from quorate.node.programs.temporary_etcd import find_etcd_program
 from quorate.node.tls.leaf_files import get_unit
 from quorate.ports import ObjectStore
 from quorate.remote.command import Command, Node, build_node
+from quorate.remote.sudo_log import require_sudo_consent
 from quorate.restore.distribution_notes import require_no_other_servers
 from quorate.restore.estimates import RestoreVolume, estimate_restore, estimate_stored_bytes
 from quorate.restore.file_source import FileSource, build_file_manifest, omit_import, require_same_snapshot
@@ -552,6 +553,7 @@ class RestoreSurveyor(ClusterSurveyor):
                 self.hosts, nodes[name], log=kept[name].wal, database=databases[name], is_distant=is_distant
             ),
         )
+        require_sudo_consent(disks)
         return replace(seen, outage=replace(seen.outage, disks=disks, is_kept=True))
 
     def _add_url_mentions(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:

@@ -10,7 +10,7 @@ from activities.cluster.restore_survey import REACH_S, RestoreSurveyor
 from activities.cluster.start_survey import examine_start, open_planned_database, read_database_keys
 from activities.cluster.survey import ignore_message, is_relayed
 from activities.site.bundle_opening import BundleOpener
-from quorate.advice import advise
+from quorate.advice import Advice, advise
 from quorate.backup.catalogue import LATEST, Manifest, find_backup
 from quorate.cluster.answers import build_check_result
 from quorate.cluster.state import ClusterState
@@ -19,15 +19,17 @@ from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
 from quorate.engine.site_move import SiteMove
-from quorate.errors import BadInput, NoAnswer, QuorateError, Unreachable
+from quorate.errors import BadInput, Corrupt, Missing, NoAnswer, QuorateError, Refusal, Unreachable
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.missing_files import build_checksum_command, parse_checksums
 from quorate.remote.command import Command, Node, build_node
+from quorate.restore.moments import find_newer_moment
 from quorate.runbooks.restore import build_snapshot_ref
 from quorate.site import plan
 from quorate.site.addresses import AddressRewrite
+from quorate.site.bundle_choice import describe_skipped_backup, find_older_backup, has_usable_bundle
 from quorate.site.bundle_contents import BundleContents
 from quorate.site.credentials import list_credentials, locate_server_credentials, make_credentials
 from quorate.site.gates import NewNode, SiteSurvey, has_control_plane, list_old_ports
@@ -50,7 +52,18 @@ class SiteSurveyor:
         seen = replace(self, surveyor=surveyor)._add_moment_survey(request, seen)  # noqa: SLF001 - a copy of this one
         if seen.restore.moment_survey:
             manifest = seen.restore.moment_survey.backup
-            plan.require_new_machines(request, seen, manifest)
+        damaged, lineage = seen.backups.damaged_bundles, replace(seen, etcd={}).related()
+        older = find_older_backup(manifest, seen.counting, damaged, lineage)
+        is_latest = rename_to_lost_cluster(request).options.snapshot == LATEST
+        if older and is_latest and not has_usable_bundle(manifest, damaged):
+            made = self.plan_restore(replace(request, options=replace(request.options, snapshot=older.id)))
+            note = describe_skipped_backup(manifest, older, made.snapshot.revision)
+            if not request.options.moment and find_newer_moment(seen, older.revision):
+                note += ". With --at latest, the plan also takes the writes in the change log"
+            return replace(made, losses=(*made.losses, note))
+        if manifest.bundle is None:
+            message = f"{manifest.id} has no bundle with the files that new machines need"
+            raise Refusal(f"{message}; nothing was changed", next=advise_older_backup(request, older))
         nodes = {each.name: build_node(request.cluster, request.settings, each) for each in request.settings.members}
         # The survey has read the claims under the lost cluster's name.
         looks = self._look_at_all({name: nodes[name] for name in seen.reachable}, Probe(texts=(HOSTNAME_FILE,)))
@@ -59,7 +72,11 @@ class SiteSurveyor:
         if refused := plan.plan_source_refusal(request, seen, manifest):
             return refused
         hostnames = {name: look.texts.get(HOSTNAME_FILE, name) for name, look in looks.items()}
-        survey = self._survey_site(request, seen, manifest, nodes, hostnames)
+        try:
+            survey = self._survey_site(request, seen, manifest, nodes, hostnames)
+        except (Corrupt, Missing) as error:
+            message = f"the bundle of {manifest.id} is missing or damaged: {error}; nothing was changed"
+            raise Corrupt(message, next=advise_older_backup(request, older)) from error
         return plan.plan_site_restore(request, self._examine_servers(request, survey))
 
     def _survey_backup(self, request: OperationRequest[RestoreOptions]) -> tuple[ClusterState, Manifest]:
@@ -191,6 +208,14 @@ class SiteSurveyor:
 def rename_to_lost_cluster(request: OperationRequest[RestoreOptions]) -> OperationRequest[RestoreOptions]:
     old, wanted = request.options.get_other_cluster(request.cluster), request.options.snapshot
     return replace(request, cluster=old, options=RestoreOptions(LATEST if wanted == f"{old}/{LATEST}" else wanted))
+
+
+def advise_older_backup(request: OperationRequest[RestoreOptions], older: Manifest | None) -> Advice:
+    if older is None:
+        return advise("page", plan.SITE_PAGE)
+    endpoint = ("--endpoint", request.options.endpoint) if request.options.endpoint else ()
+    comment = "this older backup has a bundle; the plan says what it loses, and what --at would save"
+    return advise("plan restore", request.cluster, "--snapshot", older.id, *endpoint, comment=comment)
 
 
 def accepts_connection(target: str) -> bool:

@@ -12,7 +12,7 @@ from activities.drill.sandbox_session import SandboxSession
 from activities.undelete.handover import ObjectHandover
 from activities.undelete.served_objects import read_served_objects
 from quorate.converge import Heartbeat
-from quorate.engine.operation import OperationRequest
+from quorate.engine.operation import OperationRequest, allow_sudo_log
 from quorate.engine.undeletion import FormerState, UndeleteChoice
 from quorate.inventory.models import Inventory
 from quorate.kubernetes.recreation import Recreation
@@ -83,8 +83,12 @@ class DeletedObjects:
             format_operation_id("browse", time.time_ns() // 1_000_000, randbits(80)),
         )
         fields = {"cluster": request.cluster, "snapshot": state.snapshot, "exit": 0, "undelete": request.operation}
+        inventory = self.get_inventory()
+        if request.allows_sudo_log:
+            allowed = {request.cluster: allow_sudo_log(inventory.cluster(request.cluster))}
+            inventory = inventory.model_copy(update={"clusters": {**inventory.clusters, **allowed}})
         reading = build_reading_request(
-            self.get_inventory(),
+            inventory,
             request.cluster,
             operation,
             request.actor,

@@ -21,6 +21,7 @@ from quorate.engine.undeletion import Undeletion, Untouched
 from quorate.errors import NoAnswer
 from quorate.kubernetes.api_health import find_dead_webhook
 from quorate.node.controllers.controller_pause import find_controller_manager
+from quorate.remote.sudo_log import require_sudo_consent
 from quorate.runbooks.undelete import WRITES_RULE, get_choice, list_undelete_gates, plan_undelete
 from quorate.undelete.exact_gates import CONTROLLERS_RULE, RECORDS_RULE
 from quorate.undelete.exact_way import ExactWay, WayFacts, choose_way, list_addon_parts
@@ -44,6 +45,7 @@ class ExactPlanner:
         exact.kept_nodes.forget_operation(request)
         with exact.sources.open_records(request, tick, folds=folds) as past:
             nodes, servers = run_both(lambda: exact.planes.survey_nodes(request), lambda: self._ask_servers(request))
+            require_sudo_consent(nodes)
             gates = list(list_cluster_gates(request, past, nodes, servers))
             if not all(gate.overridable for gate in gates):
                 nothing = Undeletion(choice.namespace, choice.selectors, choice.moment, (), (), ())

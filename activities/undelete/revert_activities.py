@@ -29,6 +29,7 @@ from quorate.kubernetes.scaled_fields import get_field, is_autoscaler, list_auto
 from quorate.kubernetes.written_fields import list_field_managers
 from quorate.ports import EtcdClient
 from quorate.remote.command import Ticket
+from quorate.remote.sudo_log import require_sudo_consent
 from quorate.runbooks.revert import RevertStepInput, encode_reverted_items, get_reversion
 from quorate.undelete.comparison import name_object
 from quorate.undelete.record_keys import RecordKeys, decode_object
@@ -77,7 +78,9 @@ class ObjectVersions:
 
     @cached_property
     def keys(self) -> RecordKeys:
-        return self.planes.collect_keys(self.planes.survey_nodes(self.request))
+        nodes = self.planes.survey_nodes(self.request)
+        require_sudo_consent(nodes)
+        return self.planes.collect_keys(nodes)
 
     @cached_property
     def ways_to_rights(self) -> tuple[RecoveryOption, ...]:

@@ -14,7 +14,7 @@ from quorate.backup.request import BackupRequest, build_backup_request
 from quorate.drill.authorization import build_drill_request
 from quorate.engine.approval import check_requester_name
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan
-from quorate.engine.operation import AdoptedOperation, OperationRequest, apply_authority
+from quorate.engine.operation import AdoptedOperation, OperationRequest, apply_authority, consent_to_sudo_log
 from quorate.engine.options import RestoreOptions
 from quorate.errors import OtherInventory, Refusal
 from quorate.etcd.members import build_etcd_target
@@ -144,10 +144,10 @@ def rebuild_planned_request(request: OperationRequest, inventory: Inventory) -> 
         confirmed=False,
         adopted=None,
     )
-    own = apply_authority(own)
+    own = apply_authority(consent_to_sudo_log(own) if request.allows_sudo_log else own)
     if request.shown is None or request.shown.digest() != request.approved:
         return own
-    shown = use_own_references(request.shown, request.settings, settings)
+    shown = use_own_references(request.shown, request.settings, own.settings)
     return replace(own, shown=shown, approved=shown.digest())
 
 

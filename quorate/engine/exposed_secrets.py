@@ -2,8 +2,10 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+from typing import Any
 
 from quorate.engine.approved_plan import ApprovedPlan
+from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from quorate.inventory.models import Cluster
 
@@ -12,10 +14,19 @@ SECRET_VERBS = frozenset(
     {"nodes.stage", "nodes.lay", "site.lay", "site.fetch_credentials", "nodes.prepare_rejoin", "kubeadm.join"}
 )
 STORING_VERBS = frozenset({"backup", "members.take"})
+SUDO_CONSENT_NOTE = (
+    "sudo records input and output on some nodes; as confirmed, its log gets the keys and data of this operation"
+)
 
 
-def name_exposed_secrets(plan: Plan, settings: Cluster) -> Plan:
-    return replace(plan, losses=(*plan.losses, *describe_exposed_secrets(plan.chosen, settings)))
+def name_exposed_secrets(plan: Plan, request: OperationRequest[Any]) -> Plan:
+    plan = name_sudo_consent(plan, request)
+    return replace(plan, losses=(*plan.losses, *describe_exposed_secrets(plan.chosen, request.settings)))
+
+
+def name_sudo_consent(plan: Plan, request: OperationRequest[Any]) -> Plan:
+    """Name a consent that was given before the plan, because the plan itself is made from secrets."""
+    return replace(plan, losses=(*plan.losses, SUDO_CONSENT_NOTE)) if request.allows_sudo_log else plan
 
 
 def describe_exposed_secrets(chosen: ApprovedPlan, settings: Cluster) -> Iterator[str]:

@@ -26,7 +26,7 @@ from quorate.engine.reversion import Reversion, RevertedItems
 from quorate.engine.undeletion import UndeleteChoice, UndeletedObjects
 from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.key_differences import KeyDifference
-from quorate.inventory.machines import Authority
+from quorate.inventory.machines import Authority, Ssh
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
 from quorate.ssh_signatures import Signer
@@ -79,6 +79,7 @@ class OperationRequest(Generic[OptionsT_co]):
     backup: BackupRequest | None = None  # for the steps that take a backup; with None they are skipped
     timeout_s: float = 0.0  # of `quorate --timeout`: the daemon waits as long for each answer when it plans again
     may_scan: bool = False  # planning may make a member scan a large database; never for a plan that is only shown
+    allows_sudo_log: bool = False  # the actor lets sudo's log have the keys and data of this one operation
 
     __pydantic_serializer__: ClassVar[SchemaSerializer]  # Temporal's converter encodes a value without its type
 
@@ -128,6 +129,7 @@ class RequestPayload:
     with_old_token: bool = False
     flags: tuple[tuple[str, str], ...] = ()
     may_scan: bool = False
+    allows_sudo_log: bool = False
 
 
 COMMON_FIELDS = tuple(each.name for each in fields(OperationRequest) if each.name != "options")
@@ -170,6 +172,21 @@ def apply_authority(request: OperationRequest[OptionsT]) -> OperationRequest[Opt
         return request
     etcd = request.settings.etcd.model_copy(update={"authority": request.options.authority})
     return replace(request, settings=request.settings.model_copy(update={"etcd": etcd}))
+
+
+def consent_to_sudo_log(request: OperationRequest[OptionsT]) -> OperationRequest[OptionsT]:
+    """Put a person's consent into the request and its settings. The plan and every step read it there."""
+    return replace(request, allows_sudo_log=True, settings=allow_sudo_log(request.settings))
+
+
+def allow_sudo_log(settings: Cluster) -> Cluster:
+    """Return the settings with `allow_sudo_log` for all machines, also for the sandbox."""
+
+    def allow(ssh: Ssh | None) -> Ssh | None:
+        return ssh and ssh.model_copy(update={"allow_sudo_log": True})
+
+    sandbox = settings.sandbox and settings.sandbox.model_copy(update={"ssh": allow(settings.sandbox.ssh)})
+    return settings.model_copy(update={"ssh": allow(settings.ssh), "sandbox": sandbox})
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from quorate.node.facts import containers, diagnostics, effective_flags, file_listing, processes, static_pod_state
 from quorate.node.facts.probe import CONTROL_PATH, STAT_MARK, UNIT_PROPERTIES, Probe
 from quorate.node.facts.processes import KUBELET_UNIT
+from quorate.node.facts.secret_mask import MASK_SECRETS
 from quorate.node.supervision.supervised_processes import get_process
 from quorate.remote.mounts import build_mount_script
 
@@ -50,7 +51,7 @@ def _build_process_lines(probe: Probe) -> Iterator[str]:
             f"--property={UNIT_PROPERTIES} -- {KUBELET_UNIT}; echo; }}"
         )
     if probe.units:
-        yield f"systemctl show --property={UNIT_PROPERTIES} -- {shlex.join(probe.units)}"
+        yield f"systemctl show --property={UNIT_PROPERTIES} -- {shlex.join(probe.units)} | {MASK_SECRETS}"
 
 
 def _build_system_lines(probe: Probe) -> Iterator[str]:

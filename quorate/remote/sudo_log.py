@@ -4,9 +4,10 @@ To record them, sudo gives the command pipes of its own. So the streams are comp
 """
 
 import shlex
+from collections.abc import Mapping
 
 from quorate.advice import advise
-from quorate.errors import Refusal
+from quorate.errors import NoAnswer, SudoLogged
 from quorate.remote.command import Node
 
 SUDO_LOG_LINE = "allow_sudo_log: true"
@@ -42,5 +43,12 @@ def describe_sudo_log(names: str) -> str:
     )
 
 
-def build_sudo_log_refusal(names: str) -> Refusal:
-    return Refusal(describe_sudo_log(names), next=SUDO_LOG_PAGE)
+def build_sudo_log_refusal(names: str) -> SudoLogged:
+    return SudoLogged(describe_sudo_log(names), next=SUDO_LOG_PAGE)
+
+
+def require_sudo_consent(answers: Mapping[str, object]) -> None:
+    """Raise SudoLogged if a node was not read for lack of consent. The command then asks for it, and plans again."""
+    silent = {name: each for name, each in answers.items() if isinstance(each, NoAnswer)}
+    if names := [name for name, each in silent.items() if each.kind == SudoLogged.kind]:
+        raise build_sudo_log_refusal(", ".join(sorted(names)))

@@ -123,13 +123,14 @@ def find_fullest_backup(
 ) -> Manifest | None:
     """Return the newest of the backups that hold most of the missing files.
 
-    A backup taken after the loss holds fewer files of the node.
+    A backup taken after the loss holds fewer files of the node. A damaged bundle is the last choice.
     """
     counting = [
         each
         for each in manifests
         if each.counts and each.id not in seen.backups.discounted and list_bundle_files(each, name)
     ]
+    counting = [each for each in counting if each.id not in seen.backups.damaged_bundles] or counting
     has = {each.id: len(list_files_in_backup(each, name, lost)) for each in counting}
     most = max(has.values(), default=0)
     return find_newest_backup((each for each in counting if has[each.id] == most), seen.related())

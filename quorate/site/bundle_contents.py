@@ -28,7 +28,8 @@ class BundledNode:
 @dataclass(frozen=True, slots=True)
 class BundleContents:
     settings: Cluster  # the lost cluster's entry in the inventory, at the time of the backup
-    nodes: Mapping[str, BundledNode]
+    nodes: Mapping[str, BundledNode]  # of the members
+    api_machines: tuple[str, ...] = ()  # the machines without a member whose files it has
 
 
 def parse_bundle(tar: bytes, key: str) -> BundleContents:
@@ -45,7 +46,8 @@ def parse_bundle(tar: bytes, key: str) -> BundleContents:
         raise Corrupt(f"{key} has no inventory or no description of a node that this version can read") from error
     if not nodes:
         raise Corrupt(f"{key} has the files of no member")
-    return BundleContents(settings, nodes)
+    api_machines = tuple(each.name for each in settings.api_servers if f"/{each.name}/node.json" in packed)
+    return BundleContents(settings, nodes, api_machines)
 
 
 def build_node(name: str, about: Mapping[str, Any], packed: Mapping[str, PackedFile]) -> BundledNode:

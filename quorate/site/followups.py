@@ -56,8 +56,35 @@ def list_followups(cluster: str, survey: SiteSurvey, node_plans: tuple[NodePlan,
         yield f"credentials: the restore writes {', '.join(survey.made_credentials)}; keep a copy in another place"
     if settings.distribution or any(each.role != API_SERVER_PROGRAM for each in settings.control_plane):
         yield f"controllers: they stay stopped, also after a reboot, until you run `{advise('thaw', cluster)}`"
+    yield from describe_api_machines(survey)
     yield describe_clients(survey)
     yield from describe_other_processes(survey, node_plans)
+
+
+def describe_api_machines(survey: SiteSurvey) -> Iterator[str]:
+    """Name the API servers on machines without a member. The restore writes no file there, and starts nothing."""
+    old, backup, bundled = survey.bundle.settings, survey.manifest.id, survey.bundle.api_machines
+    missing = ", ".join(each.name for each in old.api_servers if each.name not in bundled)
+    if missing or old.has_unlisted_api_servers:
+        yield (
+            f"API servers: {backup} has no files of {missing or 'the machines that run them'}; a new one needs the "
+            "old key of the Secrets and the old key of the service accounts"
+        )
+    if not bundled:
+        return
+    pull = advise("snapshots pull", backup, "--bundle", "bundle.tar")
+    yield f"API servers: the restore neither writes their files nor starts them; get the files with `{pull}`"
+    for name in bundled:
+        folder = shlex.quote(name)
+        yield (
+            f"API server {name}: copy bundle.tar into an empty directory below /run on its new machine, run "
+            f"`tar -xf bundle.tar {folder} && sh {folder}/lay.sh` there as root, and delete that directory"
+        )
+    urls = ",".join(each.client_urls[0] for each in survey.settings.members)
+    yield (
+        f"API servers, before you start them: their files have the old addresses, so set --etcd-servers={urls}, and "
+        "give each its own new address and a certificate for it; Quorate does not hold their controllers"
+    )
 
 
 def describe_clients(survey: SiteSurvey) -> str:

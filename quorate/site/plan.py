@@ -87,7 +87,7 @@ FETCH_CREDENTIALS_STEP = Step(
 
 
 def require_new_machines(request: OperationRequest[RestoreOptions], seen: ClusterState, manifest: Manifest) -> None:
-    """Raise BadInput if the cluster has data of its own, and Refusal if the backup cannot make a cluster."""
+    """Raise BadInput if the cluster has data of its own, and Refusal if it cannot be made on new machines."""
     data_dir = request.settings.etcd.data_dir
     if used := sorted(
         {*seen.answering, *(name for name, node in seen.reachable.items() if node.has_database(data_dir))}
@@ -99,11 +99,6 @@ def require_new_machines(request: OperationRequest[RestoreOptions], seen: Cluste
         )
     require_supported(request.settings)
     require_no_other_servers(request.settings)
-    if manifest.bundle is None:
-        raise Refusal(
-            f"{manifest.id} has no bundle with the files that new machines need; nothing was changed",
-            next=advise("page", SITE_PAGE),
-        )
 
 
 def require_supported(settings: Cluster) -> None:

@@ -12,7 +12,9 @@ from quorate.backup.encryption_consent import UNENCRYPTED_FINDING, UNENCRYPTED_L
 from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.request import ApiMachine, BackupRequest
 from quorate.backup.site_loss import has_ca_keys, lacked_ca_keys
-from quorate.engine.exposed_secrets import describe_exposed_secrets, name_exposed_secrets
+from quorate.engine.exposed_secrets import SUDO_CONSENT_NOTE, describe_exposed_secrets, name_exposed_secrets
+from quorate.engine.operation import OperationRequest, consent_to_sudo_log
+from quorate.engine.options import RestoreOptions
 from quorate.errors import Refusal
 from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT, UNENCRYPTED_CONSENT, Backup
 from quorate.runbooks.rolling_plan import BACKUP_STEP
@@ -162,10 +164,12 @@ def test_backup_has_no_bundle_if_sudo_would_record_it() -> None:
 @pytest.mark.parametrize("is_logged", [False, True])
 def test_plan_of_a_restore_names_the_log_of_sudo_and_keeps_its_digest(is_logged: bool) -> None:
     quiet = plan()
+    request = OperationRequest("restore-1", "demo", SETTINGS, quiet.chosen.store, "ann", RestoreOptions())
     shares = tuple(replace(each, is_sudo_logged=is_logged and each.member == "b") for each in quiet.chosen.shares)
-    named = name_exposed_secrets(replace(quiet, chosen=replace(quiet.chosen, shares=shares)), SETTINGS)
+    named = name_exposed_secrets(replace(quiet, chosen=replace(quiet.chosen, shares=shares)), request)
     assert [each[:9] for each in named.losses[len(quiet.losses) :]] == ["sudo on b"] * is_logged
     assert named.chosen.digest() == quiet.chosen.digest()
+    assert name_exposed_secrets(quiet, consent_to_sudo_log(request)).losses[-1] == SUDO_CONSENT_NOTE
 
 
 @pytest.mark.parametrize("verb", ["members.take", BACKUP_STEP.verb])

@@ -15,6 +15,7 @@ from tests.support.e2e.api_servers import (
 )
 from tests.support.e2e.inventory_edits import temporary_fields
 from tests.support.e2e.lab_histories import record_history
+from tests.support.e2e.logging_sudo import record_sudo
 from tests.support.e2e.quorate_cli import run_on_node
 from tests.support.mistakes.seeds import OWNED, delete_by_label, delete_namespace
 from tests.support.mistakes.small_cluster import run_small_cluster
@@ -108,6 +109,16 @@ def test_encrypted_secret_comes_from_before_its_mark(cluster):
     cluster.shop.kubectl("delete secret/web --cascade=foreground")
     assert [each["name"] for each in cluster.undelete()["created"]] == ["web"]
     assert cluster.shop.list_differences() == set()
+
+
+def test_encrypted_secret_comes_back_behind_a_logging_sudo_only_with_consent(cluster):
+    cluster.shop.kubectl("delete secret/web")
+    cluster.wait_for_log()
+    with record_sudo(cluster.shop.lab) as is_logged:
+        refused = cluster.cli.json("undelete", "prod", "--namespace", "shop", "--dry-run", exit_code=4)
+        assert (refused["error"]["kind"], is_logged("EncryptionConfiguration")) == ("sudo-logged", False)
+        assert [each["name"] for each in cluster.undelete()["created"]] == ["web"]
+        assert is_logged("EncryptionConfiguration")
 
 
 def test_token_comes_back_with_its_account_and_is_renewed_for_a_replaced_one(cluster):

@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from activities.adapters.crypto.signing_key import load_signing_key
 from deploy.lab.lab import Lab, digest, load, node_exec, wreck
 from quorate.backup.catalogue import load_manifests
 from tests.support.e2e.labs import run_lab
+from tests.support.e2e.logging_sudo import record_sudo
 from tests.support.e2e.new_machine import NewMachine, set_up_machine
 from tests.support.e2e.next_commands import NEXT_LINE
 from tests.support.s3_stores import open_s3_store
@@ -253,3 +255,27 @@ def test_secrets_reach_the_log_of_sudo_and_an_unencrypted_store_only_with_consen
         restore(machine, f"quorate restore prod --snapshot {backup['snapshot']}")
     finally:
         run_on_node(f"rm {rule}")
+
+
+def test_file_on_a_node_and_kept_data_are_restored_behind_a_logging_sudo(machine: NewMachine, store: str) -> None:
+    lab, node = machine.lab, machine.lab.nodes[0]
+    backup = protect(machine, store)
+    machine.type(f"quorate snapshots pull {backup} saved.db")
+    subprocess.run(["docker", "cp", machine.home / "saved.db", f"{node.container}:/root/saved.db"], check=True)
+    healthy = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
+    member = yaml.safe_load(machine.cli.config.read_text())["clusters"]["prod"]["members"][0]["name"]
+    from_file = ("restore", "prod", "--snapshot", f"{member}:/root/saved.db", *healthy)
+    with record_sudo(lab) as is_logged:
+        for words in (("plan", *from_file), (*from_file, "--dry-run", "--confirm", "prod")):
+            error = machine.cli.json(*words, exit_code=4)["error"]
+            assert (error["kind"], "--dry-run" in error["next"], "plan" in error["next"].split()) == (
+                "sudo-logged",
+                False,
+                False,
+            )
+        assert not is_logged("members_removed")  # a bucket of every database
+        restored = machine.cli.json(*from_file, "--confirm", "prod")
+        assert (restored["outcome"], is_logged("members_removed")) == ("restored", True)
+        from_kept = ("restore", "prod", "--from-kept", restored["operation"], *healthy)
+        assert machine.cli.json(*from_kept, "--dry-run", exit_code=4)["error"]["kind"] == "sudo-logged"
+        assert machine.cli.json(*from_kept, "--confirm", "prod")["outcome"] == "restored"

@@ -20,6 +20,7 @@ from tests.support.e2e.drills import (
 from tests.support.e2e.inventory_edits import temporary_cluster_fields
 from tests.support.e2e.k3s_lab import K3S_MARKS
 from tests.support.e2e.lab_secrets import SECRETS, create_secret, read_secret
+from tests.support.e2e.logging_sudo import record_sudo
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.replaced_member import replace_member
 
@@ -45,6 +46,16 @@ def test_wiped_first_server_joins_again_and_keeps_its_pods(k3s: QuorateCli) -> N
     assert run_on_node(lab, f"ls {JOIN_FILE} 2>/dev/null || true") == ""
     assert any("founds a new cluster" in each for each in result["findings"])
     assert k3s.run("audit", "verify", result["operation"]).returncode == 0
+
+
+def test_server_is_replaced_behind_a_logging_sudo_and_its_token_is_read_only_with_consent(k3s: QuorateCli) -> None:
+    lab, name = k3s.lab, k3s.lab.nodes[2].name
+    with record_sudo(lab) as is_logged:
+        refused = k3s.json("replace-member", k3s.cluster, name, *HEALTHY, "--dry-run", exit_code=4)
+        assert (refused["error"]["kind"], is_logged("^file.*/server/token")) == ("sudo-logged", False)
+        assert replace_member(k3s, name, *HEALTHY)["outcome"] == "replaced"
+        assert is_logged("^file.*/server/token")
+    await_ready(lab, READY_S)
 
 
 def test_server_with_another_token_is_refused_and_keeps_its_data(k3s: QuorateCli) -> None:

@@ -9,7 +9,7 @@ import pytest
 from quorate.admission.requests import AnyRequest, admit_adoption, admit_request, admit_restore
 from quorate.backup.request import build_backup_request
 from quorate.drill.authorization import build_drill_request
-from quorate.engine.operation import AdoptedOperation, OperationRequest, apply_authority
+from quorate.engine.operation import AdoptedOperation, OperationRequest, apply_authority, consent_to_sudo_log
 from quorate.engine.options import CertificateOptions, MembershipOptions, RestoreOptions
 from quorate.errors import Refusal
 from quorate.inventory.models import Inventory
@@ -118,6 +118,12 @@ def test_authority_that_a_person_names_is_kept_and_that_of_a_copy_is_not() -> No
     assert admit_request(typed, OWN) == typed != request_restore(OWN)
     copy = build_inventory(etcd={"authority": {"cert": "file:/safe/ca.crt", "key": "file:/safe/ca.key"}})
     assert admit_request(request_restore(copy), OWN).settings.etcd.authority is None
+
+
+def test_consent_to_the_log_of_sudo_holds_only_for_the_request_that_states_it() -> None:
+    confirmed = consent_to_sudo_log(request_restore(OWN))
+    assert admit_request(confirmed, OWN) == confirmed
+    assert admit_request(replace(confirmed, allows_sudo_log=False), OWN) == request_restore(OWN)
 
 
 def test_unknown_cluster_is_refused() -> None:

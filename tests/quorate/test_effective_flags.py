@@ -15,7 +15,8 @@ from quorate.node.facts.effective_flags import (
     parse_config_file,
     parse_unit_files,
 )
-from quorate.node.facts.probe import parse_probe_output
+from quorate.node.facts.probe import Probe, parse_probe_output
+from quorate.node.probe_script import build_probe_script
 from tests.support.local_node import run_with_systemctl
 
 pytestmark = pytest.mark.slow
@@ -183,3 +184,33 @@ def test_probe_script_reads_settings_of_stopped_unit(tmp_path: Path) -> None:
     assert found.environment == {"ETCD_NAME": "kim", "OTHER": "a b"}
     assert found.flags(started)["data-dir"] == "/var/lib/etcd"
     assert done.stderr == ""
+
+
+@pytest.mark.parametrize(
+    ("unit", "command", "kept_words"),
+    [
+        ("k3s.service", "/bin/k3s server --token hunter2 --etcd-s3-secret-key=hunter2", "/bin/k3s server"),
+        ("k3s.service", "/bin/k3s -d /srv server -t hunter2 --agent-token=hunter2", "/bin/k3s -d /srv server"),
+        ("rke2-server.service", "/bin/env RKE2_TOKEN=hunter2 /bin/rke2 server", "/bin/rke2 server"),
+        ("k0scontroller.service", "/bin/k0s controller --config=/k0s.yaml", "--config=/k0s.yaml"),
+        ("api.service", "/bin/kube-apiserver --encryption-provider-config=HERE/keys.yaml", "/keys.yaml"),
+        ("etcd.service", "/bin/etcd --initial-cluster-token one --auth-token=jwt", "token one --auth-token=jwt"),
+    ],
+)
+def test_survey_of_a_stopped_unit_prints_no_secret(tmp_path: Path, unit: str, command: str, kept_words: str) -> None:
+    (tmp_path / "keys.yaml").write_text("secret: hunter2\n")
+    (tmp_path / "unit.env").write_text("K3S_TOKEN='hunter2'\nETCDCTL_PASSWORD=hunter2\n")
+    start = f"{{ path=/bin/x ; argv[]={command.replace('HERE', str(tmp_path))} ; ignore_errors=no }}"
+    systemctl = f"""case "$*" in
+      *--property=*) printf 'Id=%s\\nExecStart=%s\\n' {unit} '{start}' ;;
+      *MainPID*) echo 0 ;;
+      *EnvironmentFiles*) echo '{tmp_path}/unit.env (ignore_errors=yes)' ;;
+      *Environment*) echo 'K3S_TOKEN=hunter2 AWS_SECRET_ACCESS_KEY=hunter2' ;;
+      *ExecStart*) echo '{start}' ;;
+    esac"""
+    script = build_probe_script(Probe(units=(unit,), spaces=(str(tmp_path),)))
+    printed = run_with_systemctl(tmp_path, systemctl, script).stdout
+    rows = [line.split("\t") for line in printed.splitlines()]
+    files = [base64.b64decode(row[-1]).decode() for row in rows if row[0] in {"variables", "settings"}]
+    assert "hunter2" not in printed + "".join(files)
+    assert kept_words in " ".join(parse_probe_output(printed).units[unit].argv)

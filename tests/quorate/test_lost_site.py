@@ -510,3 +510,17 @@ def test_virtual_ip_does_not_start_on_machines_that_its_peers_do_not_know(bundle
 def test_command_for_a_node_without_its_role_has_the_annotation_of_kubeadm():
     old = KubeNode("a", (), labels={"node-role.kubernetes.io/control-plane": ""}, cri_socket="unix:///run/c.sock")
     assert f"node x {CRI_SOCKET_ANNOTATION}=unix:///run/c.sock" in find_control_plane_role([old]).format_commands("x")
+
+
+def test_plan_gives_the_commands_for_api_servers_on_other_machines_and_names_those_without_files() -> None:
+    entry = build_entry(OLD)
+    hosts = {"api-1": "10.0.1.1", "api-2": "10.0.1.2"}
+    entry["kubernetes"]["api_servers"] = [
+        {"name": name, "host": host, "unit": "kube-apiserver.service"} for name, host in hosts.items()
+    ]
+    nodes = (pack_node(name, host, OLD, has_ca_key=True) for name, host in (OLD | {"api-1": "10.0.1.1"}).items())
+    tar = b"".join(write_bundle_tar(yaml.safe_dump({"clusters": {"demo": entry}}), nodes))
+    survey = build_survey(parse_bundle(tar, "bundle"))
+    notes = "\n".join(plan_site_restore(build_request(survey), survey).afterwards)
+    assert f"`quorate snapshots pull {MANIFEST.id} --bundle bundle.tar`" in notes
+    assert ("sh api-1/lay.sh" in notes, "api-2/lay.sh" in notes, "no files of api-2" in notes) == (True, False, True)

@@ -202,6 +202,9 @@ class TestLaying:
         since = bundled("/var/lib/kubelet/config.yaml", minutes=15)
         assert lay.choose_bundle_backup(request_, seen(BARE, WHOLE, since)) == WHOLE
         assert lay.choose_bundle_backup(request_, seen(NODE, WHOLE, since)) == since
+        sound = seen(NODE, WHOLE, since)
+        damaged = replace(sound, listing=replace(sound.backups, damaged_bundles=frozenset({since.id})))
+        assert lay.choose_bundle_backup(request_, damaged) == WHOLE
 
     def test_lay_offers_rollback_until_temporary_names_are_removed(self, request_: OperationRequest) -> None:
         plan = planned(request_, replace(BARE, paths=DB))

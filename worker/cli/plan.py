@@ -78,6 +78,7 @@ def restore(
     with options such as --confirm.
     """
     from quorate.engine.options import RestoreOptions
+    from worker.cli.common.sudo_consent import advise_consent
     from worker.service.backups.file_names import resolve_snapshot_option
     from worker.service.json.plans import RESTORE_FIELDS, plan_json
     from worker.service.operations.plan_and_run import make_plan
@@ -104,7 +105,8 @@ def restore(
             with_old_token=with_old_token,
         )
         request = build_request(wiring.settings, "restore", cluster, requester, options, store=store)
-        plan = use_other_store(make_plan(wiring, "restore", request), store)
+        with advise_consent(cli.rebuild_command(verb="restore", without=("dry_run", "output"))):
+            plan = use_other_store(make_plan(wiring, "restore", request), store)
     if output is OutputForm.JSON:
         print_json(plan_json(plan, cli.format_advice))
     else:
@@ -135,6 +137,7 @@ def replace_member(
     you will run, with options such as --confirm.
     """
     from quorate.engine.options import ReplacementOptions
+    from worker.cli.common.sudo_consent import advise_consent
     from worker.service.json.plans import REPLACEMENT_FIELDS, replacement_plan_json
     from worker.service.operations.plan_and_run import make_plan
     from worker.service.operations.requests import build_request
@@ -144,11 +147,13 @@ def replace_member(
     with json_errors(cli, output, dict.fromkeys(REPLACEMENT_FIELDS), after_refusal=advise("page", runbook)):
         wiring = cli.build_wiring()
         options = ReplacementOptions(select_replaced_member(member, odd_one_out=odd_one_out))
-        plan = make_plan(wiring, runbook, build_request(wiring.settings, runbook, cluster, requester, options))
+        real_command = cli.rebuild_command(verb=runbook, without=("dry_run", "output"))
+        with advise_consent(real_command):
+            plan = make_plan(wiring, runbook, build_request(wiring.settings, runbook, cluster, requester, options))
     if output is OutputForm.JSON:
         print_json(replacement_plan_json(plan, cli.format_advice))
     else:
-        print_plan(cli, plan, cli.rebuild_command(verb=runbook, without=("dry_run", "output")))
+        print_plan(cli, plan, real_command)
     return REFUSED_EXIT if plan.refusals else 0
 
 

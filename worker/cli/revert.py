@@ -67,6 +67,7 @@ def revert(
     from worker.cli.common.dry_run import end_dry_run
     from worker.cli.common.follow import print_result
     from worker.cli.common.planned_command import check_requester, follow_planned_operation
+    from worker.cli.common.sudo_consent import plan_with_consent
     from worker.cli.views.plan import render_plan
     from worker.cli.views.revert import render_differences
     from worker.service.json.plans import dry_run_plan_json
@@ -89,7 +90,7 @@ def revert(
             check_requester(cli, request)
             check_confirmation(cli, "revert", cluster, shared.confirm)
             check_daemon_runs(wiring.settings, has_daemon=asyncio.run(has_free_daemon(wiring.settings, cluster)))
-        planned = prepare_revert(wiring, request, query)
+        planned = plan_with_consent(cli, shared, request, fields, lambda asked: prepare_revert(wiring, asked, query))
         plan, reversion = planned.plan, get_reversion(planned.request)
         if output is OutputForm.TABLE:
             print_text(render_differences(planned.differences, cli.style) + render_plan(plan, cli.style))

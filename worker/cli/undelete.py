@@ -1,6 +1,7 @@
 """`quorate undelete`: create a deleted namespace, or deleted objects, again."""
 
-from contextlib import nullcontext
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -19,7 +20,10 @@ from worker.cli.views.terminal import format_next
 from worker.service.exit_codes import FINDINGS
 
 if TYPE_CHECKING:
+    from quorate.engine.operation import OperationRequest
     from quorate.engine.plan import Plan
+    from worker.service.backups.progress import Progress
+    from worker.service.mistakes.undelete import PlannedUndelete
 
 ObjectsArgument = Annotated[
     list[str] | None,
@@ -94,15 +98,11 @@ def undelete(
     from worker.cli.common.confirmation import ask_for_name, check_confirmation
     from worker.cli.common.dry_run import advise_real_command, end_dry_run
     from worker.cli.common.follow import print_result
-    from worker.cli.common.interrupts import cleanup_on_interrupt
-    from worker.cli.common.local_progress import open_local_progress
     from worker.cli.common.planned_command import check_requester, follow_planned_operation, print_refusal
-    from worker.cli.views.backups import REMOVING_NOTICE
+    from worker.cli.common.sudo_consent import plan_with_consent
     from worker.cli.views.plan import render_plan
     from worker.service.json.undelete import undelete_plan_json, undelete_source_json
     from worker.service.mistakes.undelete import (
-        EXACT_PLANNING_TITLES,
-        PLANNING_TITLES,
         build_undelete_request,
         find_deletion_scope,
         list_source_options,
@@ -134,19 +134,12 @@ def undelete(
             check_requester(cli, request)
             check_confirmation(cli, "undelete", cluster, shared.confirm)
             check_daemon_runs(wiring.settings, has_daemon=asyncio.run(has_free_daemon(wiring.settings, cluster)))
-        titles, place = (EXACT_PLANNING_TITLES, "cluster") if is_exact else (PLANNING_TITLES, "sandbox")
-        with (
-            nullcontext() if is_exact else cleanup_on_interrupt(REMOVING_NOTICE),
-            open_local_progress(
-                output,
-                heading=f"PLAN undelete {cluster}",
-                titles=titles,
-                place=place,
-                is_verbose=cli.is_verbose,
-                precedes_plan=True,
-            ) as progress,
-        ):
-            planned = plan_undelete(wiring, request, moment, progress, store=store)
+
+        def make_plan(asked: "OperationRequest") -> "PlannedUndelete":
+            with open_planning_progress(cli, output, cluster, is_exact=is_exact) as progress:
+                return plan_undelete(wiring, asked, moment, progress, store=store)
+
+        planned = plan_with_consent(cli, shared, request, fields, make_plan)
         plan, undeletion = planned.plan, planned.plan.chosen.undeletion
         assert undeletion
         fields.update(undelete_source_json(plan))
@@ -166,6 +159,30 @@ def undelete(
             confirmed = PlannedRequest(planned.request, plan, has_daemon=True)
             result = follow_planned_operation(cli, wiring.settings, confirmed, shared, fields)
     return print_result(result, cli, output)
+
+
+@contextmanager
+def open_planning_progress(
+    cli: CliContext, output: OutputForm, cluster: str, *, is_exact: bool
+) -> Iterator["Progress"]:
+    from worker.cli.common.interrupts import cleanup_on_interrupt
+    from worker.cli.common.local_progress import open_local_progress
+    from worker.cli.views.backups import REMOVING_NOTICE
+    from worker.service.mistakes.undelete import EXACT_PLANNING_TITLES, PLANNING_TITLES
+
+    titles, place = (EXACT_PLANNING_TITLES, "cluster") if is_exact else (PLANNING_TITLES, "sandbox")
+    with (
+        nullcontext() if is_exact else cleanup_on_interrupt(REMOVING_NOTICE),
+        open_local_progress(
+            output,
+            heading=f"PLAN undelete {cluster}",
+            titles=titles,
+            place=place,
+            is_verbose=cli.is_verbose,
+            precedes_plan=True,
+        ) as progress,
+    ):
+        yield progress
 
 
 def check_way_and_state(*, exact: bool, through_api: bool, deletion: int | None, state: str | int | None) -> None:

@@ -13,7 +13,9 @@ from typing import Any
 
 import yaml
 
+from quorate.inventory.distributions import find_unit_distribution
 from quorate.node.facts.processes import CLUSTER_PROGRAMS, PodManifest
+from quorate.node.facts.secret_mask import MASK_SECRETS
 from quorate.node.facts.unit_command import (
     StartedProgram,
     UnitScript,
@@ -48,9 +50,10 @@ for p in $(pidof etcd); do
 done
 """
 # Paths are split and may hold wildcards, as systemd allows for an EnvironmentFile.
+# Named files are read only for etcd's flag `config-file`: those of the control plane have keys.
 _UNIT = r"""
 if [ "$(systemctl show -p MainPID --value UNIT)" = 0 ]; then
-  v=$(systemctl show -p Environment --value UNIT | tr '\n\t' '  ')
+  v=$(systemctl show -p Environment --value UNIT | mask | tr '\n\t' '  ')
   w=$(systemctl show -p ExecStart --value UNIT | sed -n 's/.*argv\[\]=\(.*\) ; ignore_errors=.*/\1/p')
   e=$(systemctl show -p EnvironmentFiles --value UNIT | sed 's/ (ignore_errors=.*//')
   d=$(systemctl show -p WorkingDirectory --value UNIT) s= o=
@@ -58,13 +61,15 @@ if [ "$(systemctl show -p MainPID --value UNIT)" = 0 ]; then
     case "$f" in /*) [ -f "$f" ] && [ "$(head -c 2 "$f" | tr -d '\0')" = '#!' ] && { s=$f; break; } ;; esac
   done
   printf 'environment\t%s\t%s\t%s\n' UNIT "$d" "$v"
-  for f in $e; do [ -f "$f" ] && printf 'variables\t%s\t%s\n' UNIT "$(base64 -w0 "$f")"; done
+  for f in $e; do [ -f "$f" ] && printf 'variables\t%s\t%s\n' UNIT "$(mask <"$f" | base64 -w0)"; done
   if [ -n "$s" ]; then
-    printf 'script\t%s\t%s\t%s\n' UNIT "$s" "$(head -c 65536 "$s" | base64 -w0)"
+    printf 'script\t%s\t%s\t%s\n' UNIT "$s" "$(head -c 65536 "$s" | mask | base64 -w0)"
     o=$(sed -n 's/^[[:space:]]*\(\.\|source\)[[:space:]]\{1,\}//p' "$s" | tr -d "\"'")
-    for f in $o; do [ -f "$f" ] && printf 'sourced\t%s\t%s\n' UNIT "$(base64 -w0 "$f")"; done
+    for f in $o; do [ -f "$f" ] && printf 'sourced\t%s\t%s\n' UNIT "$(mask <"$f" | base64 -w0)"; done
   fi
-  { printf '%s\n' "$w" "$v"; cat $e $s $o </dev/null; } 2>/dev/null | tr -d "\"'" |
+  t=$({ printf '%s\n' "$w" "$v"; cat $e $s $o </dev/null; } 2>/dev/null | tr -d "\"'")
+  printf '%s\n' "$t" | grep -qE '(^|[^a-z-])--?config-file|ETCD_CONFIG_FILE' || t=
+  printf '%s\n' "$t" |
     grep -oE '(config-file[= ]+|CONFIG_FILE=)[^ ;$][^ ;]*|/[^ ;:,=]+\.(ya?ml|conf|json)' |
     sed -E 's/^(config-file[= ]+|CONFIG_FILE=)//' | sort -u | while read -r f; do
       case "$f" in /*) at=$f ;; *) at=${d#[-!]}/$f ;; esac
@@ -75,8 +80,12 @@ fi
 
 
 def build_flags_script(units: tuple[str, ...]) -> str:
-    """Build a POSIX shell script for a survey. A unit's files are read only if it has no process."""
-    return "\n".join([_PROCESSES, *(_UNIT.replace("UNIT", shlex.quote(unit)) for unit in units)])
+    """Build a POSIX shell script for a survey. A unit's files are read only if it has no process.
+
+    Those of a distribution are never read: they have its token, and no flags of etcd.
+    """
+    scripts = (_UNIT.replace("UNIT", shlex.quote(unit)) for unit in units if not find_unit_distribution(unit))
+    return "\n".join([f"mask() {{ {MASK_SECRETS}; }}", _PROCESSES, *scripts])
 
 
 @dataclass(slots=True)

@@ -8,6 +8,7 @@ from typing import Any
 
 import yaml
 
+from quorate.node.facts.secret_mask import MASK_SECRETS
 from quorate.text.yaml_reader import load_typed_yaml
 
 ETCD_PROGRAM = "etcd"
@@ -35,7 +36,7 @@ u=$(for d in /etc/systemd/system /run/systemd/system /usr/local/lib/systemd/syst
   grep -lsE '^[[:space:]]*ExecStart=.*(%s)' "$d"/*.service "$d"/*.service.d/*.conf "$d"/*.wants/*.service
   [ -f "$d/etcd.service" ] && echo "$d/etcd.service"
 done | sed 's,\.d/[^/]*$,,; s,.*/,,' | grep -v '@\.service$' | sort -u)
-[ -z "$u" ] || { echo; systemctl show --property=%s -- $u; }
+[ -z "$u" ] || { echo; systemctl show --property=%s -- $u | %s; }
 """
 _MANIFESTS = r"""
 d=$(sed -n 's/^staticPodPath:[[:space:]]*"\{0,1\}\([^"]*\)"\{0,1\}$/\1/p' /var/lib/kubelet/config.yaml 2>/dev/null)
@@ -125,7 +126,11 @@ def build_program_script(properties: str) -> str:
     It takes a node twice as long.
     """
     return "\n".join(
-        [build_process_script(), _TOOLS % " ".join(ETCD_TOOLS), _UNITS % ("|".join(CLUSTER_PROGRAMS), properties)]
+        [
+            build_process_script(),
+            _TOOLS % " ".join(ETCD_TOOLS),
+            _UNITS % ("|".join(CLUSTER_PROGRAMS), properties, MASK_SECRETS),
+        ]
     )
 
 

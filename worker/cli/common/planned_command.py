@@ -26,6 +26,7 @@ from worker.cli.common.follow import OperationFollower, print_result
 from worker.cli.common.operation_options import SOURCE_PARAMETERS, SharedOptions, is_source_named
 from worker.cli.common.other_users import ask_about_other_users
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.sudo_consent import plan_with_consent
 from worker.cli.views.plan import render_plan
 from worker.cli.views.terminal import format_next
 from worker.inventory_file import Settings
@@ -73,7 +74,13 @@ def run_planned_command(
             # Only the hashes show which member differs. Other operations compare the members once they are confirmed.
             request = replace(request, may_scan=name == "replace-member")
         starts_at_once = bool(shared.confirm) and not shared.dry_run
-        planned = asyncio.run(plan_operation(planner, name, request, starts_at_once=starts_at_once))
+        planned = plan_with_consent(
+            cli,
+            shared,
+            request,
+            fields,
+            lambda asked: asyncio.run(plan_operation(planner, name, asked, starts_at_once=starts_at_once)),
+        )
         plan = planned.plan
         fields |= {field: value for field, value in planned_result_json(plan).items() if field in fields}
         if plan.refusals:

@@ -121,6 +121,7 @@ def render_lay_plan(plan: Plan, colour: TextColours) -> str:
             "state now:\n" + "\n".join(f"  {line}" for line in plan.seen),
             format_section(describe_laid_files(plan)),
             f"{starts.heading}: {', '.join(starts.lines)}",
+            *(f"{colour('warning', 'yellow')} {each}" for each in plan.losses[1:]),
             *(f"{colour('afterwards', 'yellow')} {each}" for each in plan.afterwards),
             "steps:\n" + format_steps(plan),
             f"digest {chosen.digest()}",

@@ -14,6 +14,7 @@ from quorate.backup.catalogue import Manifest
 from quorate.backup.request import BackupRequest
 from quorate.backup.snapshot_file import FileLocation, SnapshotFile
 from quorate.converge import Heartbeat
+from quorate.engine.operation import allow_sudo_log
 from quorate.errors import BadInput
 from quorate.etcd.members import get_minor_version
 from quorate.restore.file_source import find_file_cluster_id
@@ -71,9 +72,11 @@ def store_file(
     *,
     tick: Heartbeat,
     track_step: StepTracker = track_nothing,
+    allows_sudo_log: bool = False,
 ) -> Manifest:
     """Check, encrypt and store the snapshot, and publish it with a manifest. `describe` may refuse the file."""
     cluster, files = wiring.settings.get_cluster(request.cluster), SnapshotFiles(wiring.hosts, wiring.fold_directory)
+    cluster = allow_sudo_log(cluster) if allows_sudo_log else cluster
     fields["operation"] = request.operation
     with record_outcome(wiring, request.operation, "degraded", fields), ExitStack() as stack:
         with track_step("check"):

@@ -15,12 +15,13 @@ from quorate.continuous.bursts import BURST_GAP_S, find_common_prefix
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.object_keys import decode_key, format_object_key, name_key, parse_object_key
 from quorate.continuous.versions import Version, VersionAction, list_versions
+from quorate.engine.exposed_secrets import name_sudo_consent
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RevertOptions
 from quorate.engine.plan import Plan
 from quorate.engine.reversion import Reversion, RevertItem
 from quorate.engine.undeletion import Omission, UndeleteChoice
-from quorate.errors import BadInput, Forbidden, Refusal, Unreachable
+from quorate.errors import BadInput, Forbidden, Refusal, SudoLogged, Unreachable
 from quorate.etcd.transactions import StoredRecord
 from quorate.kubernetes.encryption import is_encrypted
 from quorate.kubernetes.object_content import FieldDifference
@@ -121,6 +122,8 @@ def prepare_revert(wiring: Wiring, request: OperationRequest, query: RevertQuery
                     shown.append(ItemDifferences(name, differences, is_secret))
                     if fields := versions.list_kept_fields(key, former[key], present[key]):
                         kept.append(Omission(name, f"an autoscaler manages {', '.join(fields)}", tuple(fields)))
+            except SudoLogged:
+                raise  # the command asks for consent
             except (Refusal, Forbidden) as error:
                 left_alone.append(versions.explain_failure(name, error))
         kept += list_created_beside(past, items, query.namespace)
@@ -131,7 +134,7 @@ def prepare_revert(wiring: Wiring, request: OperationRequest, query: RevertQuery
         query.namespace, query.prefix, seen_revision, tuple(items.values()), tuple(left_alone), tuple(kept)
     )
     request = replace(request, options=RevertOptions(reversion))
-    return PlannedRevert(request, plan_revert(request), tuple(shown))
+    return PlannedRevert(request, name_sudo_consent(plan_revert(request), request), tuple(shown))
 
 
 def select_keys(present: Iterable[bytes], query: RevertQuery) -> list[bytes]:

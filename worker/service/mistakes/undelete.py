@@ -10,6 +10,7 @@ from activities.undelete.exact_planner import ExactPlanner
 from activities.undelete.handover import FormerContent
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.object_keys import decode_key
+from quorate.engine.exposed_secrets import name_sudo_consent
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import UndeleteOptions
 from quorate.engine.plan import Plan
@@ -77,7 +78,7 @@ def plan_undelete(
     with closing(SourceSearch(wiring, request.cluster, store, progress)) as search:
         planned = plan_from_best_source(search, request, wanted)
     request = planned.request
-    plan = add_untried_gate(planned.plan, request, wiring.list_tried_distributions)
+    plan = add_untried_gate(name_sudo_consent(planned.plan, request), request, wiring.list_tried_distributions)
     if any(gate.id == RIGHTS_RULE.id for gate in plan.refusals):
         plan = replace(plan, ways=wiring.exact_activities.planes.offer_admin_binding(request))
     choice = replace(get_choice(request), planning_s=round(time.monotonic() - began, 3))

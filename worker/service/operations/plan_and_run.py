@@ -52,7 +52,7 @@ class Planner:
 def make_plan(wiring: "Wiring", runbook: str, request: OperationRequest[Any]) -> Plan:
     """Survey the cluster and make the plan. The Temporal server is not asked."""
     if runbook == "restore":  # `wiring.plan_activities` loads Temporal's library, which `plan restore` does not need
-        plan = name_exposed_secrets(wiring.surveyor.plan(request), request.settings)
+        plan = name_exposed_secrets(wiring.surveyor.plan(request), request)
         return add_untried_gate(plan, request, wiring.list_tried_distributions)
     return wiring.plan_activities.plan(get_runbook(runbook), request)
 

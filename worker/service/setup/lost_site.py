@@ -20,6 +20,7 @@ from quorate.inventory.models import Cluster
 from quorate.inventory.writer import InventoryEntry, build_entry
 from quorate.node.facts.diagnostics import DiagnosticsRequest
 from quorate.node.facts.probe import Probe
+from quorate.site.bundle_choice import find_older_backup, has_usable_bundle
 from quorate.site.bundle_contents import BundleContents, parse_bundle
 from quorate.site.endpoint import find_old_endpoint, parse_endpoint_address
 from quorate.site.new_entry import BlankMachine, build_new_entry, list_left_out_fields, list_usable_addresses
@@ -88,6 +89,9 @@ def open_newest_bundle(plan: ProtectionPlan) -> BundleContents:
     """Open the bundle of the backup that a restore would choose. A signer that the person trusts has signed it."""
     manifest = plan.newest
     assert manifest
+    if not has_usable_bundle(manifest, damaged := plan.earlier.damaged_bundles):
+        sound = (each for each in plan.trusted_backups if each.id not in plan.earlier.quarantined)
+        manifest = find_older_backup(manifest, sound, damaged) or manifest
     if manifest.bundle is None:
         raise Refusal(
             f"{manifest.id} has no bundle with the files that new machines need; nothing was written",
