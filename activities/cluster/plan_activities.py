@@ -148,7 +148,8 @@ class PlanActivities:
         plan = replace_member.plan_replace_member(request, seen, hashes, servers)
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
         member = plan.chosen.replaced.member if plan.chosen.replaced else ""
-        if plan.refusals and seen.has_quorum and member in seen.reachable:
+        has_join_file = plan.chosen.replaced and plan.chosen.replaced.join_file
+        if not has_join_file and seen.has_quorum and member in seen.reachable:
             require_sudo_consent(servers)
         ways = find_recovery_options(exclude_left_out_nodes(case))
         return replace(plan, ways=tuple(way for way in ways if way.member == member or way.id == LONGER_LOOK_OPTION))

@@ -1,5 +1,7 @@
 """What a backup stores only with consent, and what its bundle has by default."""
 
+import io
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -15,8 +17,10 @@ from quorate.backup.site_loss import has_ca_keys, lacked_ca_keys
 from quorate.engine.exposed_secrets import SUDO_CONSENT_NOTE, describe_exposed_secrets, name_exposed_secrets
 from quorate.engine.operation import OperationRequest, consent_to_sudo_log
 from quorate.engine.options import RestoreOptions
-from quorate.errors import Refusal
+from quorate.errors import NotApproved, Refusal
 from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT, UNENCRYPTED_CONSENT, Backup
+from quorate.remote.command import build_node
+from quorate.remote.sudo_log import build_sudo_log_refusal
 from quorate.runbooks.rolling_plan import BACKUP_STEP
 from tests.fakes.machine import Machine
 from tests.fakes.store import MemoryStore
@@ -27,6 +31,9 @@ from tests.support.demo_cluster import inventory, node
 from tests.support.demo_plans import plan
 from tests.support.manifests import prod_manifest, store_with
 from tests.support.signing import FOREIGN_KEY, OWN_SIGNERS, SIGNING_KEY
+from worker.cli.common.context import CliContext
+from worker.cli.common.operation_options import SharedOptions
+from worker.cli.common.sudo_consent import plan_with_consent
 
 CA_KEY, CERTIFICATE = "/etc/kubernetes/pki/ca.key", "/etc/etcd/ca.crt"
 SETTINGS = inventory(Path("/unused")).cluster("demo")
@@ -170,6 +177,25 @@ def test_plan_of_a_restore_names_the_log_of_sudo_and_keeps_its_digest(is_logged:
     assert [each[:9] for each in named.losses[len(quiet.losses) :]] == ["sudo on b"] * is_logged
     assert named.chosen.digest() == quiet.chosen.digest()
     assert name_exposed_secrets(quiet, consent_to_sudo_log(request)).losses[-1] == SUDO_CONSENT_NOTE
+
+
+@pytest.mark.parametrize(("confirm", "typed", "reads"), [("demo", "", True), ("", "demo", True), ("", "no", False)])
+def test_plan_that_needs_secrets_reads_them_only_after_a_confirmation(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], confirm: str, typed: str, reads: bool
+) -> None:
+    consents = list[bool]()
+
+    def make_plan(asked: OperationRequest) -> None:
+        machine = build_node("demo", asked.settings, asked.settings.members[0])
+        consents.append(machine.ssh.allow_sudo_log)
+        if not machine.ssh.allow_sudo_log:
+            raise build_sudo_log_refusal(machine.name)
+
+    monkeypatch.setattr("sys.stdin", io.StringIO(f"{typed}\n"))
+    request = OperationRequest("restore-1", "demo", SETTINGS, plan().chosen.store, "ann", RestoreOptions())
+    with nullcontext() if reads else pytest.raises(NotApproved):
+        plan_with_consent(CliContext(), SharedOptions(confirm=confirm), request, {}, make_plan)
+    assert (consents, "sudo on a records" in capsys.readouterr().err) == ([False, *[True] * reads], True)
 
 
 @pytest.mark.parametrize("verb", ["members.take", BACKUP_STEP.verb])

@@ -48,7 +48,7 @@ WIRE_FIELDS = (
     "operation cluster settings store snapshot actor overrides reason approved from_member adopted powered_off "
     "without shown incident from_kept older_than_s member backup confirmed remove only_remove upgrade authority "
     "timeout_s undelete moment revert"
-    " endpoint with_old_token flags may_scan"
+    " endpoint with_old_token flags may_scan allows_sudo_log"
 )
 EXAMPLES = (
     NO_OPTIONS,
