@@ -67,7 +67,7 @@ from quorate.node.programs.temporary_etcd import find_etcd_program
 from quorate.node.tls.leaf_files import get_unit
 from quorate.ports import ObjectStore
 from quorate.remote.command import Command, Node, build_node
-from quorate.remote.sudo_log import require_sudo_consent
+from quorate.remote.sudo_log import build_sudo_log_refusal
 from quorate.restore.distribution_notes import require_no_other_servers
 from quorate.restore.estimates import RestoreVolume, estimate_restore, estimate_stored_bytes
 from quorate.restore.file_source import FileSource, build_file_manifest, omit_import, require_same_snapshot
@@ -543,6 +543,8 @@ class RestoreSurveyor(ClusterSurveyor):
             for name, node in seen.reachable.items()
             if (found := find_kept_data(request.settings, node, request.options.from_kept))
         }
+        if names := ", ".join(name for name in kept if seen.reachable[name].is_sudo_logged):
+            raise build_sudo_log_refusal(names)  # only the logs tell whose data this is
         databases = {
             name: build_file_reader(self.hosts, nodes[name], f"{kept[name].member}/snap/db") for name in kept
         }
@@ -553,7 +555,6 @@ class RestoreSurveyor(ClusterSurveyor):
                 self.hosts, nodes[name], log=kept[name].wal, database=databases[name], is_distant=is_distant
             ),
         )
-        require_sudo_consent(disks)
         return replace(seen, outage=replace(seen.outage, disks=disks, is_kept=True))
 
     def _add_url_mentions(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
