@@ -3,7 +3,7 @@
 import secrets
 import shlex
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain
 
@@ -14,7 +14,7 @@ SHELL_DID_NOT_RUN = "the login shell did not run the command"
 # Directories for crictl, nft and etcdctl that sudo's `secure_path` or a plain login may leave out.
 _PATH = "PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin:/snap/bin"
 _BEGUN = r"""printf '<%s>\n' "$0" """
-_ENCLOSED = rf"""{_BEGUN}; "$@"; c=$?; printf '</%s>' "$0"; exit "$c" """
+_ENCLOSED = rf"""{_BEGUN}; "$@"; c=$?; printf '</%s>' "$0";"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,14 +31,16 @@ class OutputMarkers:
     def end(self) -> str:
         return f"</{self.token}>"
 
-    def enclose(self, line: str, *, with_errors: bool = True) -> str:
+    def enclose(self, line: str, *, with_errors: bool = True, awaits_receipt: bool = False) -> str:
         """Build a command line that prints the markers around the output of `line`.
 
         `line` must be a single simple command; its exit code is kept. `with_errors` puts standard error between the
         markers too, because `sudo` prints lines of its own there. Otherwise standard error gets a begin marker of its
-        own.
+        own. With `awaits_receipt`, the command ends only when it has read a line: a sudo that records output can
+        drop the part that it has not passed on when the command ends.
         """
         script = f"{_PATH}; exec 2>&1; {_ENCLOSED}" if with_errors else f"{_PATH}; {_BEGUN} >&2; {_ENCLOSED}"
+        script += ' read -r _; exit "$c" ' if awaits_receipt else ' exit "$c" '
         return f"{shlex.join(('sh', '-c', script, self.token))} {line}"
 
     def find(self, output: str) -> str | None:
@@ -50,10 +52,10 @@ class OutputMarkers:
         answer, end, _ = rest.partition(self.end)
         return answer if begin or end else None
 
-    def filter(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
+    def filter(self, chunks: Iterable[bytes], at_end: Callable[[], None] = lambda: None) -> Iterator[bytes]:
         """Filter the output from a stream of any length and read the stream to its end.
 
-        Raise CommandFailed if the begin marker is missing.
+        Raise CommandFailed if a marker is missing. `at_end` is called when the end marker has arrived.
         """
         begin, end = self.begin.encode(), self.end.encode()
         held = b""
@@ -69,10 +71,11 @@ class OutputMarkers:
         for chunk in chain([b""], rest):
             held += chunk
             if (at := held.find(end)) >= 0:
+                at_end()
                 yield held[:at]
                 deque(rest, maxlen=0)
                 return
             if len(held) > len(end):
                 yield held[: -len(end)]
                 held = held[-len(end) :]
-        yield held
+        raise CommandFailed("the output of the command is cut short")

@@ -428,6 +428,16 @@ def test_secret_reaches_the_log_of_sudo_only_with_consent(hosts, tmp_path, user)
         assert (hosts.survey(allowed, Probe()).is_sudo_logged, count_logged()) == (False, 1)
 
 
+def test_sudo_that_records_output_passes_on_all_of_it(hosts, tmp_path):
+    size_bytes = 3 << 20  # more than the window of the channel, so that sudo has to wait for the reader
+    with openssh(tmp_path, sudoers=f"Defaults log_input, log_output, iolog_dir={tmp_path}/io") as there:
+        allowed = replace(there.node, ssh=there.node.ssh.model_copy(update={"allow_sudo_log": True}))
+        command = Command(("head", "-c", str(size_bytes), "/dev/zero"))
+        assert {sum(map(len, hosts.read(allowed, command))) for _ in range(10)} == {size_bytes}
+        with pytest.raises(CommandFailed, match="exited 1"):
+            list(hosts.read(allowed, Command(("false",))))
+
+
 def test_secret_is_read_without_consent_if_sudo_records_nothing(hosts, tmp_path):
     with openssh(tmp_path) as there:
         assert b"".join(hosts.read(there.node, Command(("id", "-u"), is_secret=True))) == b"0\n"

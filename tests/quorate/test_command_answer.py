@@ -55,6 +55,11 @@ def test_stream_without_answer_marks_is_an_error() -> None:
         list(MARKS.filter([b"This account is currently not available.\n"]))
 
 
+def test_stream_without_its_end_marker_is_an_error() -> None:
+    with pytest.raises(CommandFailed, match="cut short"):
+        list(MARKS.filter([MARKS.begin.encode(), b"the first half"]))
+
+
 def test_client_address_is_passed_through_sudo() -> None:
     look = build_probe_script(Probe(signs=diagnostics.DiagnosticsRequest("etcd.service", (2379,))))
     line = MARKS.enclose(shlex.join(("sh", "-c", look)))

@@ -84,7 +84,9 @@ class SshHosts(SshConnections):
             return
         marks, quote = OutputMarkers(), self._quoting(node)
         is_guarded = command.is_secret and sudo_log.must_avoid_sudo_log(node)
-        line = marks.enclose(sudo_log.guard_secret(str(command)) if is_guarded else str(command), with_errors=False)
+        awaits_receipt = node.ssh.sudo and node.ssh.allow_sudo_log
+        line = sudo_log.guard_secret(str(command)) if is_guarded else str(command)
+        line = marks.enclose(line, with_errors=False, awaits_receipt=awaits_receipt)
         with map_ssh_errors(node):
             channel = self.open_session(node, "bulk")
             try:
@@ -92,7 +94,8 @@ class SshHosts(SshConnections):
                 channel.settimeout(self.links.get_link(node.host).extend_wait(silence_s, SURVEY_ROUND_TRIPS))
                 start_command(channel, quote(add_sudo(node, line, watches_log=is_guarded)))
                 output = read_output(channel, marks, f"{node.name}: {describe_command(command)}")
-                yield from marks.filter(track_transfer(f"read from {node.name}", limit(output)))
+                chunks = track_transfer(f"read from {node.name}", limit(output))
+                yield from marks.filter(chunks, lambda: channel.sendall(b"\n") if awaits_receipt else None)
             except TimeoutError as error:
                 raise Unreachable(f"{describe_command(command)} did not answer in time", late=True) from error
             except CommandFailed as error:
