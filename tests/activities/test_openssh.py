@@ -434,6 +434,8 @@ def test_sudo_that_records_output_passes_on_all_of_it(hosts, tmp_path):
         allowed = replace(there.node, ssh=there.node.ssh.model_copy(update={"allow_sudo_log": True}))
         command = Command(("head", "-c", str(size_bytes), "/dev/zero"))
         assert {sum(map(len, hosts.read(allowed, command))) for _ in range(10)} == {size_bytes}
+        program = replace(command, prints_much=True)  # it is no secret, so it needs no consent
+        assert {sum(map(len, hosts.read(there.node, program))) for _ in range(10)} == {size_bytes}
         with pytest.raises(CommandFailed, match="exited 1"):
             list(hosts.read(allowed, Command(("false",))))
 

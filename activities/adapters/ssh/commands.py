@@ -26,7 +26,7 @@ from quorate.node.probe_script import build_probe_script
 from quorate.node.programs.restore_tool import NOEXEC_REASON
 from quorate.ports import RemoteNode
 from quorate.remote import batch, guard, sudo_log
-from quorate.remote.command import Command, Node, Ticket
+from quorate.remote.command import STREAM_BYTES_MAX, Command, Node, Ticket
 from quorate.remote.disk_sync import get_parent
 from quorate.remote.login_shell import SHELL_PROBE, LineEncoder, choose_line_encoder
 from quorate.remote.output_markers import SHELL_DID_NOT_RUN, OutputMarkers
@@ -84,7 +84,7 @@ class SshHosts(SshConnections):
             return
         marks, quote = OutputMarkers(), self._quoting(node)
         is_guarded = command.is_secret and sudo_log.must_avoid_sudo_log(node)
-        awaits_receipt = node.ssh.sudo and node.ssh.allow_sudo_log
+        awaits_receipt = node.ssh.sudo and (node.ssh.allow_sudo_log or command.output_bytes_max >= STREAM_BYTES_MAX)
         line = sudo_log.guard_secret(str(command)) if is_guarded else str(command)
         line = marks.enclose(line, with_errors=False, awaits_receipt=awaits_receipt)
         with map_ssh_errors(node):
