@@ -70,6 +70,7 @@ class SandboxActivities:
     ticket: Callable[[ProveStepInput], Ticket] = build_ticket
     etcd_version: str = ""  # if an upgrade rehearses another one than that of the backup
     etcd_flags: tuple[str, ...] = ()
+    sends_signs: bool = False  # if the caller sends signs of life to a sandbox on a machine of its own
 
     @activity.defn(name="sandbox.choose", no_thread_cancel_exception=True)
     def choose(self, task: ProveStepInput) -> ProofBackup:
@@ -87,7 +88,7 @@ class SandboxActivities:
             if other := self.services.hosts.survey(request.node, trial.claim.look()).holder:
                 raise Busy(f"{error}; {describe_sandbox_owner(request, other)}", next=error.advice) from error
             raise
-        self._run_step(task, self._prepare_member)
+        self._run_step(task, self._prepare)
 
     @activity.defn(name="sandbox.restore", no_thread_cancel_exception=True)
     def restore(self, task: ProveStepInput) -> RestoredBackup:
@@ -114,7 +115,7 @@ class SandboxActivities:
     def clear(self, task: ProveStepInput) -> None:
         """Remove everything, but keep the claim for another try."""
         self._run_step(task, self._clear)
-        self._run_step(task, self._prepare_member)
+        self._run_step(task, self._prepare)
 
     @activity.defn(name="sandbox.remove", no_thread_cancel_exception=True)
     def remove(self, task: ProveStepInput) -> None:
@@ -160,23 +161,24 @@ class SandboxActivities:
         except (BadInput, Corrupt) as error:
             return replace(chosen, note=f"the moment that was drawn from the change log cannot be read: {error}")
 
-    def _prepare_member(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> None:
-        """On a member's node, check the gates, start the watch that cleans up, and set the limits."""
-        request, watch = task.request, CleanupWatch(task.request.trial)
-        if not request.placement:
-            return
+    def _prepare(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> None:
+        """Start the watch that cleans up. On a member's node, check the gates before, and set the limits after."""
+        request, placement = task.request, task.request.placement
+        watch = CleanupWatch(request.trial, gets_signs=self.sends_signs or placement is not None)
         host = self._host(task, ticket, watch.look())
         if watch.over(host.look()):
-            SandboxMembers(self.services, request, ticket).check_gates(request.placement)
+            if placement:
+                SandboxMembers(self.services, request, ticket).check_gates(placement)
             require_success(host.do(watch.begin(), tick))
-        require_success(host.do((request.placement.limits.build_command(request.trial.home),), tick))
+        if placement:
+            require_success(host.do((placement.limits.build_command(request.trial.home),), tick))
 
     def _restore(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> RestoredBackup:
         request, manifest = task.request, self._manifest(task, ticket)
         trial, host = request.trial, self._host(task, ticket, self._look(task))
         seen = host.look()
-        if trial.home not in seen.paths:  # a boot of a member's node removes it, with the watch and the limits
-            self._prepare_member(task, ticket, tick)
+        if trial.home not in seen.paths:  # a boot removes it, with the watch and the limits
+            self._prepare(task, ticket, tick)
         with refuse_damaged_programs():
             etcd_version = self._provide_etcd(SandboxPrograms(self.services, request, manifest, ticket, tick), host)
             require_success(host.do(trial.prepare(), tick))
@@ -354,9 +356,8 @@ class SandboxActivities:
     def _clear(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> NodeState:
         trial = task.request.trial
         seen = self._converge(task, ticket, tick, trial.look(), trial.remove)
-        if trial.limits:  # the watch removes the limits when it ends, so it has to end before the next one begins
-            watch = CleanupWatch(trial)
-            self._converge(task, ticket, tick, watch.look(), watch.wait_for_end)
+        watch = CleanupWatch(trial)  # it removes the limits and the boot rules, so it has to end before the next one
+        self._converge(task, ticket, tick, watch.look(), watch.wait_for_end)
         return seen
 
     def _remove(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> None:

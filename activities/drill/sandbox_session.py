@@ -16,7 +16,7 @@ from activities.engine.services import Services
 from activities.engine.step_tracker import StepTracker, track_nothing
 from quorate.advice import advise
 from quorate.backup.image_programs import API_SERVER
-from quorate.converge import Clock, require_success
+from quorate.converge import Clock
 from quorate.errors import Busy, Corrupt, Failed, QuorateError
 from quorate.remote.command import Ticket
 from quorate.runbooks.prove import ProveRequest, ProveStepInput, describe_sandbox_leftover, describe_unserved
@@ -28,7 +28,6 @@ OK = 200
 BUSY_S, BUSY_POLL_S = 600.0, 5.0  # longest wait for another operation to leave the sandbox
 PATIENCE_S, PAUSE_S = 60.0, 2.0  # for a node or store that does not answer
 REMOVE_S = 180.0
-GONE_S, GONE_POLL_S = 30.0, 0.2
 SESSION_TITLES = {
     "claim": "Claim the sandbox",
     "restore": "Restore the backup in the sandbox",
@@ -137,6 +136,7 @@ class SandboxSession:
     @contextmanager
     def served(self, request: ProveRequest) -> Iterator[ServedBackup]:
         """Restore and serve a backup, and remove all of it from the sandbox in every ending."""
+        self.sandbox = replace(self.sandbox, sends_signs=True)
         task = ProveStepInput(request, "", 0)
         task = task.with_backup(self._run_step("choose", self.sandbox.choose, task))
         if task.request.placement and request.token_file:
@@ -202,7 +202,7 @@ class SandboxSession:
     @contextmanager
     def _keep_sandbox_alive(self, task: ProveStepInput) -> Iterator[None]:
         """Send signs of life to the sandbox, which removes everything by itself when they stop."""
-        if task.request.placement:  # the claim has started the watch, and the guard of the member sends the signs
+        if task.request.placement:  # the guard of the member sends the signs
             yield
             return
         node, watch, over = task.request.node, CleanupWatch(task.request.trial), threading.Event()
@@ -212,18 +212,11 @@ class SandboxSession:
                 with suppress(QuorateError):
                     list(self.services.hosts.read(node, watch.sign()))
 
-        self._run_step("watch", self._watch, task)
         threading.Thread(target=send_signs_of_life, name="signs of life", daemon=True).start()
         try:
             yield
         finally:
             over.set()
-
-    def _watch(self, task: ProveStepInput) -> None:
-        watch = CleanupWatch(task.request.trial)
-        host = self.services.hosts.at(task.request.node, watch.look(), build_session_ticket(task))
-        if watch.over(host.look()):
-            require_success(host.do(watch.begin(), ignore_progress))
 
     def _remove(self, task: ProveStepInput) -> None:
         """Remove everything, and wait for a command that was interrupted and still runs in the sandbox."""
@@ -232,17 +225,8 @@ class SandboxSession:
         try:
             with self.track_step("remove"):
                 self._run_step("remove", self.sandbox.remove, task, REMOVE_S)
-                self._await_end_of_watch(task.request)
         except Busy:
             return  # this session has not claimed it
         except QuorateError as error:
             by_itself = f"the sandbox removes them by itself after {SILENT_MINUTES} minutes without contact"
             self.left = f"{describe_sandbox_leftover(task.request, str(error))} ({by_itself})"
-
-    def _await_end_of_watch(self, request: ProveRequest) -> None:
-        """Wait until the watch has ended, which it does by itself when nothing is left to remove."""
-        watch, deadline = CleanupWatch(request.trial), self.services.clock.monotonic() + GONE_S
-        while not watch.over(self.services.hosts.survey(request.node, watch.look())):
-            if self.services.clock.monotonic() > deadline:
-                raise Failed(f"{watch.unit} still runs")
-            self.services.clock.sleep(GONE_POLL_S)

@@ -3,8 +3,10 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from quorate.advice import advise
 from quorate.errors import Refusal
-from quorate.etcd.members import EtcdStatus
+from quorate.etcd.members import EtcdStatus, get_minor_version, parse_vendor_version
+from quorate.etcd.readiness import LAG_MAX
 
 NOSPACE_ALARM = "NOSPACE"
 QUOTA_PART_TIGHT = 0.9  # of the quota: above it writes will soon be refused again
@@ -15,6 +17,10 @@ FREE_PART_WORTHWHILE = 0.45  # of the file; this and the next are OpenShift's li
 SIZE_BYTES_WORTHWHILE = 100 << 20
 DEFRAGMENTED_BYTES_S = 20 << 20  # on a slow disk
 UNDRAINED_S = 2.0  # two election timeouts: a shorter wait is no reason to close connections
+# A crash while these defragment leaves members at different revisions: etcd's CHANGELOG-3.5.md.
+UNSOUND_VERSIONS = ((3, 5, 0), (3, 5, 5))
+# Before these, a defragmentation while a member receives a snapshot may damage its data.
+SNAPSHOT_FIXED_VERSIONS = {"3.4": (3, 4, 38), "3.5": (3, 5, 23), "3.6": (3, 6, 5)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +50,38 @@ def check_defragmentation(seen: Mapping[str, EtcdStatus], silent: Mapping[str, s
     if len(seen) < needed:
         said = "; ".join(f"{name}: {why}" for name, why in sorted(silent.items()))
         raise Refusal(f"only {len(seen)} members answer, {needed} are needed; nothing was changed ({said})")
+
+
+def describe_unsound_versions(seen: Mapping[str, EtcdStatus]) -> str:
+    """Say why a defragmentation can damage data with these versions; "" if it cannot."""
+    first, last = UNSOUND_VERSIONS
+    versions = {name: parse_vendor_version(each.version) for name, each in seen.items()}
+    if bad := sorted(name for name, version in versions.items() if first <= version <= last):
+        return (
+            f"etcd 3.5.0 to 3.5.5 on {', '.join(bad)}: a crash during a defragmentation can leave members at "
+            "different revisions"
+        )
+    furthest = max((each.raft_applied for each in seen.values()), default=0)
+    behind = sorted(name for name, each in seen.items() if furthest - each.raft_applied > LAG_MAX)
+    old = sorted(
+        name
+        for name, each in seen.items()
+        if versions[name] < SNAPSHOT_FIXED_VERSIONS.get(get_minor_version(each.version), (0, 0, 0))
+    )
+    if behind and old:
+        return (
+            f"{', '.join(behind)} is far behind, and etcd on {', '.join(old)} can damage the data that it sends to it"
+        )
+    return ""
+
+
+def require_sound_versions(cluster: str, seen: Mapping[str, EtcdStatus]) -> None:
+    """Raise Refusal if a defragmentation without a backup can damage data. Under NOSPACE it cannot wait."""
+    if not list_nospace_members(seen) and (reason := describe_unsound_versions(seen)):
+        raise Refusal(
+            f"{reason}; nothing was changed",
+            next=advise("maintain", cluster, comment="takes a backup first, and lets you override this"),
+        )
 
 
 def list_tight_members(seen: Mapping[str, EtcdStatus]) -> tuple[str, ...]:

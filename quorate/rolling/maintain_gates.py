@@ -5,9 +5,12 @@ from dataclasses import replace
 
 from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids
 from quorate.engine.plan import Gate
-from quorate.etcd.defragmentation import estimate_defragmentation_s, is_defragmentation_worthwhile, list_members_above
-from quorate.etcd.members import get_minor_version, parse_vendor_version
-from quorate.etcd.readiness import LAG_MAX
+from quorate.etcd.defragmentation import (
+    describe_unsound_versions,
+    estimate_defragmentation_s,
+    is_defragmentation_worthwhile,
+    list_members_above,
+)
 from quorate.node.data.free_space import format_mib
 from quorate.restore.environment_gates import QUOTA_PART_MAX, get_quota_bytes
 from quorate.rolling.rolling_gates import ROLLING_GATES, RollingContext
@@ -15,10 +18,6 @@ from quorate.text.quantities import format_size
 
 COPY_FACTOR = 1.1  # of the data: etcd writes it into a second file, and goes on writing meanwhile
 COPY_FACTOR_NOSPACE = 0.1  # old revisions fill most of the file then, and are removed before the copy is made
-# A crash while these defragment leaves members at different revisions: etcd's CHANGELOG-3.5.md.
-UNSOUND_VERSIONS = ((3, 5, 0), (3, 5, 5))
-# Before these, a defragmentation while a member receives a snapshot may damage its data.
-SNAPSHOT_FIXED_VERSIONS = {"3.4": (3, 4, 38), "3.5": (3, 5, 23), "3.6": (3, 6, 5)}
 
 
 def check_room(case: RollingContext) -> str:
@@ -34,25 +33,7 @@ def check_room(case: RollingContext) -> str:
 
 def check_versions(case: RollingContext) -> str:
     """Refuse versions whose defragmentation can damage data."""
-    first, last = UNSOUND_VERSIONS
-    versions = {name: parse_vendor_version(each.version) for name, each in case.up.items()}
-    if bad := sorted(name for name, version in versions.items() if first <= version <= last):
-        return (
-            f"etcd 3.5.0 to 3.5.5 on {', '.join(bad)}: a crash during a defragmentation can leave members at "
-            "different revisions"
-        )
-    furthest = max((each.raft_applied for each in case.up.values()), default=0)
-    behind = sorted(name for name, each in case.up.items() if furthest - each.raft_applied > LAG_MAX)
-    old = sorted(
-        name
-        for name, each in case.up.items()
-        if versions[name] < SNAPSHOT_FIXED_VERSIONS.get(get_minor_version(each.version), (0, 0, 0))
-    )
-    if behind and old:
-        return (
-            f"{', '.join(behind)} is far behind, and etcd on {', '.join(old)} can damage the data that it sends to it"
-        )
-    return ""
+    return describe_unsound_versions(case.up)
 
 
 def check_liveness_probes(case: RollingContext) -> str:

@@ -3,11 +3,12 @@
 from dataclasses import replace
 
 from quorate.advice import advise
-from quorate.cluster.history import find_foreign_members
+from quorate.cluster.history import find_cluster_setback, find_foreign_members
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.gates import GateRule, Override
 from quorate.engine.operation import OperationRequest, OperationResult
-from quorate.engine.plan import Plan
+from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import Refusal
 from quorate.node.supervision.process_kind import FROZEN_STATE
@@ -83,14 +84,29 @@ def plan_thaw(request: OperationRequest, seen: ClusterState, notes: NodeNotes) -
     node_plans = tuple(
         each for each in build_fence_node_plans(request, seen, notes, prepare_thaw) if each.member not in stays
     )
-    foreign = {name: why for name, why in find_foreign_members(seen).items() if name not in out}
+    foreign = {name: why for name, why in find_foreign_members(seen).items() if name not in stays}
+    refusals, overridden = split_gates(IMPOSTOR_RULE.judge_case((seen, foreign)), request.overrides)
     losses = (
         *(f"{why}: everything written to it will be lost" for _, why in sorted(foreign.items())),
         *(f"{name} does not answer and is not changed" for name in sorted(seen.unreachable)),
         *(f"{name} stays stopped: {operation} has left it out" for name, operation in sorted(out.items())),
         *(f"{name} stays stopped: its etcd has no data" for name in sorted(stays - set(out))),
     )
-    return replace(build_fence_plan(request, seen, "thaw", THAW_STEPS, node_plans), losses=losses)
+    plan = build_fence_plan(request, seen, "thaw", THAW_STEPS, node_plans)
+    return replace(plan, refusals=refusals, overridden=overridden, losses=losses)
+
+
+def check_original_data(case: tuple[ClusterState, dict[str, str]]) -> str:
+    """Refuse to let clients into data that is not the cluster's. The case has the evidence by member."""
+    seen, foreign = case
+    if foreign:
+        return "; ".join(why for _, why in sorted(foreign.items()))
+    setback = find_cluster_setback(seen)  # also if no disk was read in time
+    return f"the data of the cluster has gone back behind {setback.describe()}" if setback else ""
+
+
+# A cluster that was rebuilt on purpose has to run before `quorate backup --accept` can take it.
+IMPOSTOR_RULE = GateRule("impostor", check_original_data, Override.ALLOWED)
 
 
 def plan_controller_release(
@@ -146,4 +162,5 @@ RUNBOOK = Runbook(
     ),
     fields=("duration_s", "steps"),
     result=OperationResult,
+    gates=(IMPOSTOR_RULE.id,),
 )

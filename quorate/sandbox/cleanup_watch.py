@@ -1,10 +1,10 @@
-"""A watch in the sandbox that removes the backup if the process that reads it has died.
+"""A watch in the sandbox that removes the backup if the operation that has sent it is cut off.
 
-A proof is removed by its workflow, which survives every process. A command that reads has no workflow. So the sandbox
-itself checks for a sign of life and removes everything if there is none. A killed command or a lost connection leaves
-no Secret behind.
+The sandbox itself checks for a sign of life, and removes everything if there is none. So a killed command, a lost
+daemon or a lost connection leaves no Secret behind.
 
-On a member's node a proof has this watch too, because nobody protects the member while the daemon is dead.
+A command that reads a backup sends such signs, and so does every operation on a member's node. A proof on a machine
+of its own sends none, because it has to survive a restart of the daemon. It has as long as its etcd may run.
 """
 
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from quorate.converge import RemainingActs, Wait
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.remote.command import Command
-from quorate.sandbox.etcd_server import POLL_S, UNIT_DESCRIPTION, SandboxTrial
+from quorate.sandbox.etcd_server import POLL_S, TRIAL_S_MAX, UNIT_DESCRIPTION, SandboxTrial
 from quorate.sandbox.member_limits import SLICE
 
 SILENT_MINUTES = 3
@@ -21,7 +21,7 @@ ALIVE_SIGN_S = 20.0  # between two signs of life
 # The watch ends within a second once the directory is gone: then everything was removed in order.
 # It removes the limits itself: `systemctl revert` would also reload the unit of the member.
 _WATCH = r"""
-home=$1 unit=$2 claim=$3 released=$4 operation=$5 minutes=$6 slice=$7 rules=$8
+home=$1 unit=$2 claim=$3 released=$4 operation=$5 minutes=$6 rules=$7 slice=$8
 while [ -e "$home/alive" ]; do
   sleep 1
   [ -z "$(find "$home/alive" -mmin "+$minutes" 2>/dev/null)" ] || break
@@ -44,6 +44,7 @@ class CleanupWatch:
     """The transient systemd unit that watches one trial."""
 
     trial: SandboxTrial
+    gets_signs: bool = True
 
     @property
     def unit(self) -> str:
@@ -59,7 +60,8 @@ class CleanupWatch:
     def begin(self) -> tuple[Command, ...]:
         """Return the commands that start the watch; they run before any byte of the backup arrives."""
         trial, claim = self.trial, self.trial.claim
-        words = (trial.home, trial.unit, claim.file, claim.released, trial.operation, str(SILENT_MINUTES))
+        minutes = SILENT_MINUTES if self.gets_signs else TRIAL_S_MAX // 60
+        words = (trial.home, trial.unit, claim.file, claim.released, trial.operation, str(minutes), BOOT_RULES)
         run = (
             "systemd-run",
             "--quiet",
@@ -72,12 +74,12 @@ class CleanupWatch:
             "watch",
             *words,
         )
-        on_member = (SLICE, BOOT_RULES) if trial.limits else ()
+        on_member = (SLICE,) if trial.limits else ()
         return (
             *trial.prepare(),
             Command(("install", "-m", "0600", "/dev/null", self.alive)),
             Command((*run, *on_member), given=(self.alive,)),
-            *((self._write_boot_rules(),) if trial.limits else ()),
+            self._write_boot_rules(),
         )
 
     def _write_boot_rules(self) -> Command:

@@ -16,7 +16,7 @@ from quorate.continuous.object_keys import (
 )
 from quorate.engine.undeletion import FormerState
 from quorate.errors import BadInput
-from quorate.kubernetes.claim_volumes import CLAIM, list_bound_claims
+from quorate.kubernetes.claim_volumes import CLAIM, STATEFUL_SET, is_claim_of, list_bound_claims
 from quorate.kubernetes.kinds import KubeObject, get_annotations, get_controller, get_group_kind, get_labels
 from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE, clean_object, describe_cleanup
 from quorate.kubernetes.namespace_contents import NamespaceContents, ObjectRemark
@@ -97,14 +97,26 @@ def select_objects(
         raise BadInput(f"the former state has no namespace {namespace!r}")
     deleted = add_cascade(objects, list_deleted_objects(state) & objects.keys()) if state.deleted else set(objects)
     if not state.selectors:
-        return Selection(state, frozenset(deleted if state.deleted else add_cascade(objects, {home})), frozenset())
+        keys = deleted if state.deleted else add_cascade(objects, {home})
+        return Selection(state, frozenset(keys | find_claims(objects, keys)), frozenset())
     named, of_kinds = set[ObjectKey](), set[ObjectKey]()
     for selector in state.selectors:
         (named if "/" in selector else of_kinds).update(find_selected(objects, namespace, selector))
     keys = add_cascade(objects, named | (of_kinds & deleted))
     if any(key.is_custom for key in keys):
         keys |= deleted.intersection(sealed) | add_cascade(objects, list_labelled_parts(objects, keys, deleted))
-    return Selection(state, frozenset(keys), frozenset(named))
+    return Selection(state, frozenset(keys | find_claims(objects, keys)), frozenset(named))
+
+
+def find_claims(objects: FormerObjects, selected: Iterable[ObjectKey]) -> set[ObjectKey]:
+    """Find the claims of the selected StatefulSets, which would replace a missing one with an empty one."""
+    workloads = [key for key in selected if get_group_kind(objects[key]) == STATEFUL_SET and "spec" in objects[key]]
+    return {
+        key
+        for key, each in objects.items()
+        if get_group_kind(each) == CLAIM
+        and any(owner.namespace == key.namespace and is_claim_of(key.name, objects[owner]) for owner in workloads)
+    }
 
 
 def list_labelled_parts(

@@ -12,13 +12,13 @@ from activities.drill.sandbox_api_server import ApiServerActivities
 from activities.drill.sandbox_restore import SandboxActivities
 from activities.drill.sandbox_session import SandboxSession, build_session_ticket, ignore_progress
 from quorate.errors import Busy, QuorateError, Refusal
-from quorate.node.facts.probe import NodeState, Probe
-from quorate.remote.command import Node
+from quorate.node.facts.probe import Probe
+from quorate.remote.command import Node, Ticket
 from quorate.runbooks.prove import ProveStepInput, build_prove_request
-from quorate.sandbox.cleanup_watch import CleanupWatch
+from quorate.sandbox.cleanup_watch import BOOT_RULES, CleanupWatch
 from quorate.sandbox.member_choice import MemberPlacement
 from quorate.sandbox.member_limits import MemberLimits
-from tests.fakes.machine import FakeHosts, Machine
+from tests.fakes.machine import FakeHost, FakeHosts, Machine
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.edited_inventory import build_inventory
 from tests.support.journal import MemoryJournal
@@ -33,11 +33,11 @@ WATCH = CleanupWatch(API_SERVER_REQUEST.trial)
 class SandboxHosts(FakeHosts):
     """Its watch ends by itself when the directory is gone, as the real one does."""
 
-    def survey(self, node: Node, look: Probe) -> NodeState:
+    def at(self, node: Node, look: Probe, ticket: Ticket) -> FakeHost:
         machine = self.machines[node.name]
         if not machine.exists(WATCH.trial.home):
             machine.units.pop(WATCH.unit, None)
-        return super().survey(node, look)
+        return super().at(node, look, ticket)
 
 
 def session(machine: Machine) -> SandboxSession:
@@ -55,9 +55,17 @@ def test_failed_sandbox_session_leaves_sandbox_empty() -> None:
     opened = session(machine)
     with pytest.raises(Refusal, match="has no etcd"), opened.served(API_SERVER_REQUEST):
         pass
-    assert any("systemd-run" in act for act in machine.ran)
+    assert any(act.endswith(f" 3 {BOOT_RULES}") for act in machine.ran if "systemd-run" in act)
     assert (machine.claim, machine.files, machine.directories & {WATCH.trial.home}) == (None, {}, set())
     assert (machine.units, opened.left) == ({}, "")
+
+
+def test_sandbox_machine_removes_a_proof_after_six_hours_or_a_boot() -> None:
+    machine = Machine("attic")
+    session(machine).sandbox.claim(ProveStepInput(API_SERVER_REQUEST, "claim", 2))
+    (watch,) = (act for act in machine.ran if f"--unit={WATCH.unit}" in act)
+    assert watch.endswith(f" 360 {BOOT_RULES}")
+    assert machine.ran[-1].endswith(BOOT_RULES) and "install" in machine.ran[-1]
 
 
 @pytest.mark.slow
@@ -111,10 +119,12 @@ class TestWatch:
         return home, claim
 
     def run(self, root: Path) -> None:
-        script, name = WATCH.begin()[-1].argv[-8:-6]
+        script, name = WATCH.begin()[-2].argv[-9:-7]
         words = (str(root / "home"), "etcd.service", str(root / "claim"), str(root / "released"), "extract-1", "3")
         path = f"{root / 'bin'}:{os.environ['PATH']}"
-        subprocess.run(["sh", "-c", script, name, *words], env={"PATH": path}, check=False, timeout=20)
+        subprocess.run(
+            ["sh", "-c", script, name, *words, str(root / "rules")], env={"PATH": path}, check=False, timeout=20
+        )
 
     @pytest.mark.slow
     def test_watchdog_removes_everything_of_silent_session(self, tmp_path: Path) -> None:

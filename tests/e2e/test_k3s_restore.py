@@ -105,11 +105,12 @@ def test_server_that_does_not_start_holds_with_closed_api_and_is_rolled_back(k3s
             held = k3s.restore(*HEALTHY, exit_code=10)
             dial = f"bash -c ': </dev/tcp/{lab.nodes[0].address}/6443' 2>&1 || true"
             from_agent = run_on_node(lab, dial, lab.machines.index(lab.agents[0]))
+            from_proxy = run_on_node(lab, f"runuser -u nobody -- {dial}")
         finally:
             run_on_node(lab, f"rm {FAILING_DROP_IN}; systemctl daemon-reload", 2)
         rolled_back = k3s.json("rollback", held["operation"], exit_code=9)
     assert "ends again and again" in str(held)
-    assert "refused" in from_agent
+    assert "refused" in from_agent and "refused" in from_proxy
     assert (rolled_back["outcome"], list_readable(lab, younger)) == ("undone", [younger])
 
 

@@ -81,7 +81,7 @@ def test_sandbox_etcd_is_unreachable_from_its_machine(apart: QuorateCli) -> None
         "for p in 2379 2380; do (exec 3<>/dev/tcp/127.0.0.1/$p) 2>&1 && echo open; done; true",
     )
     with start_proof(apart, apart.cluster) as waiting:
-        wait_until(lambda: has_begun_act(apart, known, "systemd-run"))
+        wait_until(lambda: has_begun_act(apart, known, "--no-block"))
         while waiting.poll() is None:
             seen.append(node_exec(apart.lab, name, ["bash", "-c", f"{ask}; pidof etcd"])[1])
         assert waiting.returncode == 0, waiting.communicate()
@@ -127,8 +127,8 @@ def spoil(quorate: QuorateCli, snapshot: str) -> None:
     [
         "arriving.part",
         "snapshot restore",
-        "systemd-run",
-        "systemctl stop",
+        "--no-block",
+        "systemctl stop quorate-sandbox",
     ],
 )
 def test_proof_completes_after_daemon_death(apart: QuorateCli, act: str) -> None:
@@ -162,6 +162,33 @@ def test_cancelled_proof_leaves_no_files_and_no_mark(apart: QuorateCli) -> None:
     assert (waiting.returncode, "cancelled" in json.loads(answer)["error"]["message"]) == (10, True), answer
     assert there(apart) == before
     assert get_listed_snapshot(apart, snapshot)["restored_at"] is None
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "event",
+    [
+        "touch -d '-7 hours' /var/lib/quorate/sandbox/data/*/alive",
+        "systemctl stop 'quorate-sandbox-*'; systemd-tmpfiles --remove --boot /etc/tmpfiles.d/quorate-sandbox.conf",
+    ],
+    ids=["silence", "boot"],
+)
+def test_sandbox_machine_removes_the_copy_of_a_proof_that_is_cut_off(apart: QuorateCli, event: str) -> None:
+    snapshot, before, known = apart.backup()["snapshot"], there(apart), list_proof_operations(apart)
+    assert apart.lab.sandbox
+    with start_proof(apart, snapshot) as waiting:
+        with slow_command(apart, apart.lab.sandbox, "mv", "-T *etcd.part *"):
+            wait_until(lambda: has_begun_act(apart, known, "etcd.part"))
+            apart.kill("daemon")
+        try:
+            assert any(each.endswith(("/snapshot", "/member/snap/db")) for each in there(apart))
+            on_sandbox(apart, event)
+            wait_until(lambda: there(apart) == before)
+        finally:  # the command waits for a daemon
+            wait_until(lambda: apart.run("up", "--detach").returncode == 0, poll_s=0.5)
+        waiting.communicate(timeout=200)
+    assert there(apart) == before
+    assert not get_listed_snapshot(apart, snapshot)["quarantined_at"]
 
 
 def on_sandbox(quorate: QuorateCli, script: str) -> str:

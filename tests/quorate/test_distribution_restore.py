@@ -176,6 +176,7 @@ def test_plan_closes_the_api_and_the_way_to_a_load_balancer() -> None:
     assert {2379, 6443} <= set(share.clients.ports)
     rules = format_acts(share.clients.close(read_sample("running"), 0.0))
     assert 'oifname != "lo" tcp dport { 6443, 443 } tcp flags & (syn|ack) == syn reject' in rules
+    assert 'oifname "lo" meta skuid != 0 tcp dport { 6443 } tcp flags & (syn|ack) == syn reject' in rules
     assert share.peers
     assert (share.peers.ports, share.peers.metrics_port) == ((2380,), 2381)
 

@@ -20,8 +20,10 @@ from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.restore.gates import list_restore_gates
+from quorate.runbooks.thaw import plan_thaw
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.operations_on_fakes import OperationsOnFakes
 from tests.support.state_changes import build_state, change_state
 
 FAR = 10**9
@@ -92,6 +94,13 @@ class TestEmptyClusterWithOldIds:
         assert {str(each.advice) for each in findings.values()} == {"quorate restore demo --from-member c"}
         assert "do not thaw it: a is at revision 25" in findings["frozen"].evidence
         assert offered(FROZEN, settings, "frozen") == [("from-member", "c"), ("backup", ""), ("suspect-state", "a")]
+
+    def test_thaw_of_an_empty_cluster_needs_an_override(self, settings: Cluster, tmp_path: Path) -> None:
+        offline = OperationsOnFakes(None, tmp_path)  # type: ignore[arg-type]
+        request = replace(offline.request("thaw"), settings=settings)
+        (gate,) = plan_thaw(request, FROZEN, {}).refusals
+        assert (gate.id, "a is at revision 25" in gate.evidence) == ("impostor", True)
+        assert plan_thaw(replace(request, overrides=("impostor",)), FROZEN, {}).refusals == ()
 
     def test_frozen_empty_cluster_does_not_lead_to_control_plane_start(self, settings: Cluster) -> None:
         component = Component(role="kube-apiserver", unit="kube-apiserver.service")

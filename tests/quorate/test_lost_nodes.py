@@ -175,6 +175,7 @@ def test_restore_names_risk_of_left_out_nodes_returning(
     gone = tuple(member for member in settings.members if member.name in without)
     losses = list(list_return_risks(settings, gone))
     assert losses[0].startswith(message)
+    assert "while no daemon runs, or after you remove a node from the inventory, nothing stops them" in losses[-1]
     assert ("`systemctl disable --now etcd.service`" in losses[0]) == (len(without) > 1)
     assert any(message in each for each in list_removed_node_followups(settings, "demo", gone, {"a": ()})) == (
         len(without) > 1

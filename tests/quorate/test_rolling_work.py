@@ -9,13 +9,14 @@ from quorate.engine.approved_plan import Step
 from quorate.engine.operation_records import encode_plan
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
-from quorate.errors import NoAnswer
+from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.compaction import choose_compaction
 from quorate.etcd.defragmentation import (
     has_free_pages,
     is_defragmentation_worthwhile,
     is_use_near_quota,
     list_members_above,
+    require_sound_versions,
 )
 from quorate.etcd.key_differences import KeyRecord
 from quorate.etcd.leadership import choose_successor
@@ -185,3 +186,10 @@ def test_largest_object_kinds_are_named_by_estimated_size() -> None:
         describe_largest_kinds(samples, sizes)
         == "events about 1000 MiB in 1000 keys, leases about 0 MiB in 5000 keys"
     )
+
+
+def test_defrag_refuses_a_version_that_can_damage_data_unless_etcd_is_full() -> None:
+    with pytest.raises(Refusal, match=r"etcd 3\.5\.0 to 3\.5\.5 on a: .*nothing was changed"):
+        require_sound_versions("demo", {"a": etcd_status(version="3.5.4")})
+    require_sound_versions("demo", {"a": etcd_status(version="3.5.4", alarms=(("1", "NOSPACE"),))})
+    require_sound_versions("demo", {"a": etcd_status(version="3.5.6")})

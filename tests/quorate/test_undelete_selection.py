@@ -258,3 +258,13 @@ def test_named_custom_resource_brings_the_secret_that_only_a_label_ties_to_it():
         for name, cluster in (("password", "db"), ("other", "cache"))
     )
     assert list_names(recreate(DATABASE, password, other, selectors=("databases/db",))) == {"db", "password"}
+
+
+@pytest.mark.parametrize("is_exact", [False, True])
+def test_named_stateful_set_comes_with_its_own_claims(is_exact):
+    template = {"metadata": {"name": "data"}, "spec": {}}
+    spec = {"template": {"metadata": {}, "spec": {}}, "volumeClaimTemplates": [template]}
+    claims = [make_object("PersistentVolumeClaim", name, spec={}) for name in ("data-db-0", "data-db-copy-0")]
+    workload = make_object("StatefulSet", "db", "apps/v1", spec=spec)
+    recreation = recreate(workload, *claims, selectors=("statefulset/db",), is_exact=is_exact)
+    assert (list_names(recreation), recreation.unselected_claims) == ({"db", "data-db-0"}, ())

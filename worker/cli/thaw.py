@@ -2,11 +2,11 @@
 
 import typer
 
-from worker.cli.common.operation_options import OVERRIDE_PARAMETERS, SharedOptions, add_shared_options
+from worker.cli.common.operation_options import BREAK_GLASS_PARAMETERS, SharedOptions, add_shared_options
 from worker.cli.common.options import ClusterName
 
 
-@add_shared_options(without=OVERRIDE_PARAMETERS)
+@add_shared_options(without=BREAK_GLASS_PARAMETERS)
 def thaw(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions) -> int:
     """Start a frozen cluster again.
 

@@ -204,7 +204,15 @@ def list_return_risks(settings: Cluster, gone: tuple[Member, ...], open_nodes: C
             if known
             else "cannot be blocked, since it has no numeric address"
         )
-        yield f"{member.name} {shut}; the daemon stops etcd and the control plane there as soon as SSH answers"
+        yield f"{member.name} {shut}"
+    yield describe_daemon_fence(names)
+
+
+def describe_daemon_fence(names: str) -> str:
+    return (
+        f"the restore cannot stop anything on {names}. The daemon stops etcd and the control plane there as soon as "
+        "SSH answers; while no daemon runs, or after you remove a node from the inventory, nothing stops them"
+    )
 
 
 def describe_open_nodes(names: Collection[str]) -> str:
@@ -230,6 +238,7 @@ def list_removed_node_followups(
     """
     if len(gone) >= compute_quorum(len(settings.members)):
         yield from list(list_return_risks(settings, gone))[:1]
+        yield describe_daemon_fence(", ".join(member.name for member in gone))
     blocking = ", ".join(name for name in staying if name not in open_nodes)
     block = f"is blocked by {BLOCK_RULES_FILE} on {blocking}" if blocking else "is not blocked"
     block += f", but can reach {', '.join(open_nodes)}" if blocking and open_nodes else ""

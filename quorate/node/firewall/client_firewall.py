@@ -6,7 +6,8 @@ Quorate reaches etcd through SSH. Where sshd forwards no port, Quorate's own add
 
 Where the API server starts together with etcd, its ports are among the client ports. It writes at once, so the log of
 etcd cannot show that clients stayed out. An empty table shows it: a flush or a reboot removes that witness together
-with the rule, and nothing loads it again.
+with the rule, and nothing loads it again. On the node itself, only root may connect to that API server: a load
+balancer there would hand it the writes of clients.
 """
 
 from dataclasses import dataclass
@@ -103,11 +104,15 @@ class ClientFirewall:
         """Reject only new connections: an open one, such as a tunnel that carries SSH, is not the server's."""
         if not self.outgoing:
             return ""
-        ports = ", ".join(map(str, self.outgoing))
-        return (
-            "  chain servers {\n    type filter hook output priority -10; policy accept;\n"
-            f'    oifname != "lo" tcp dport {{ {ports} }} tcp flags & (syn|ack) == syn reject with tcp reset\n  }}\n'
+        api_ports = tuple(each for each in self.outgoing if each in self.ports)
+        matches = {'oifname != "lo"': self.outgoing, 'oifname "lo" meta skuid != 0': api_ports}
+        rules = "".join(
+            f"    {match} tcp dport {{ {', '.join(map(str, ports))} }} "
+            "tcp flags & (syn|ack) == syn reject with tcp reset\n"
+            for match, ports in matches.items()
+            if ports
         )
+        return f"  chain servers {{\n    type filter hook output priority -10; policy accept;\n{rules}  }}\n"
 
     def format_rules(self) -> str:
         ports = ", ".join(map(str, self.ports))
