@@ -9,7 +9,7 @@ from typing import Any
 from activities.cluster.database_space import DatabaseSpace
 from activities.continuous.compaction_wait import wait_for_log
 from activities.engine.audited import AuditWriter
-from quorate.etcd.defragmentation import SpaceResult
+from quorate.etcd.defragmentation import SpaceResult, require_sound_versions
 from quorate.etcd.members import EtcdStatus, build_etcd_target
 from quorate.etcd.membership import order_leader_last
 from quorate.remote.command import Ticket
@@ -39,6 +39,7 @@ async def plan_defrag(wiring: Wiring, cluster: str, actor: str) -> DefragPlan:
     await has_free_daemon(wiring.settings, cluster, kinds=("backup",))
     ticket = Ticket(make_operation_id("defrag"), 1, 1, "defrag", actor)
     statuses = await asyncio.to_thread(build_database_space(wiring, cluster, ticket).look)
+    require_sound_versions(cluster, statuses)
     return DefragPlan(cluster, ticket, {name: statuses[name] for name in order_leader_last(statuses)})
 
 
