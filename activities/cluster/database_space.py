@@ -33,7 +33,8 @@ class DatabaseSpace:
     pen: Callable[[str], AuditWriter]
     monotonic: Callable[[], float]
     sleep: Callable[[float], None]
-    wait_for_log: Callable[[int], str]  # until the change log has this revision; returns a warning or ""
+    # It takes a revision and whether etcd is full, and returns the revision to compact to, and a warning or "".
+    wait_for_log: Callable[[int, bool], tuple[int, str]]
 
     def look(self) -> dict[str, EtcdStatus]:
         """Return the status of every member that answers. Refusal if a change would be dangerous."""
@@ -50,11 +51,12 @@ class DatabaseSpace:
         seen = self.look()
         first = next(iter(seen))
         with self.etcds.at(self.targets[first]) as etcd:
-            revision = etcd.linearizable_revision()
-            if warning := self.wait_for_log(revision):
+            revision, warning = self.wait_for_log(etcd.linearizable_revision(), bool(list_nospace_members(seen)))
+            if warning:
                 say(warning)
-            say(f"compact to revision {revision}")
-            self.pen(first).record_call(("etcd", "compact", str(revision)), lambda: etcd.compact(revision))
+            if revision:
+                say(f"compact to revision {revision}")
+                self.pen(first).record_call(("etcd", "compact", str(revision)), lambda: etcd.compact(revision))
         freed = tuple(self._defragment(name, say) for name in order_leader_last(seen))
         after = self.look()
         disarmed = self._disarm(after, say)

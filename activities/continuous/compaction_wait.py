@@ -15,17 +15,22 @@ def read_no_follower(_cluster: str) -> None:
     return None
 
 
-def wait_for_log(read_state: ReadFollowerState, cluster: str, revision: int, *, clock: Clock, tick: Heartbeat) -> str:
-    """Wait until the log has this revision. Return a warning if it does not get there in time, or ""."""
+def wait_for_log(
+    read_state: ReadFollowerState, cluster: str, revision: int, *, is_urgent: bool, clock: Clock, tick: Heartbeat
+) -> tuple[int, str]:
+    """Wait until the log has this revision. Return the revision to compact to, and a warning or "".
+
+    If the log does not get there in time, only an urgent compaction may remove what the log lacks.
+    """
     asked_at, deadline = clock.time(), clock.monotonic() + WAIT_S
     while (state := read_state(cluster)) and not state.is_stale(clock.time()):
         if state.has_revision(revision, asked_at):
             break
         if clock.monotonic() >= deadline:
-            return (
-                f"the change log is still at revision {state.received_revision} after {WAIT_S:.0f} s, "
-                f"so the compaction to revision {revision} may leave a gap in it"
-            )
+            delay = f"the change log is still at revision {state.stored_revision} after {WAIT_S:.0f} s"
+            if is_urgent:
+                return revision, f"{delay}, so the compaction to revision {revision} may leave a gap in it"
+            return state.stored_revision, f"{delay}, so etcd keeps the later revisions"
         tick(f"wait until the change log has revision {revision}")
         clock.sleep(POLL_S)
-    return ""
+    return revision, ""

@@ -85,9 +85,15 @@ class MaintenanceActivities:
             preload_databases(cluster)
         services, warning = self.rolling.services, ""
         if revision:
-            warning = wait_for_log(
-                self.read_follower_state, cluster.task.cluster, revision, clock=services.clock, tick=services.tick
+            revision, warning = wait_for_log(
+                self.read_follower_state,
+                cluster.task.cluster,
+                revision,
+                is_urgent=nospace or near_quota,
+                clock=services.clock,
+                tick=services.tick,
             )
+        if revision:
             with cluster.member(find_leader(seen)) as etcd:
                 # etcd counts the freed pages only with the next write, and perhaps no client writes.
                 for each in (revision - 1, revision) if nospace or near_quota else (revision,):

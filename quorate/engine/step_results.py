@@ -121,7 +121,7 @@ class MemberChange(StepResult):
 @dataclass(frozen=True)
 class Compaction(StepResult):
     compacted: int = 0  # the revision
-    change_log: str | None = None  # a warning, if the change log had not reached that revision
+    change_log: str | None = None  # a warning, if the change log was behind
 
 
 @dataclass(frozen=True)

@@ -120,7 +120,7 @@ def test_daemon_with_untrusted_key_names_line_that_ends_warning(quorate: Quorate
     line = yaml.safe_load(before_next.splitlines()[-1])
     assert line["trust"][0] == SIGNING_KEY.public_key
     edit_cluster(quorate, **line)
-    assert restart(quorate)["warnings"] == []
+    assert [each for each in restart(quorate)["warnings"] if "trust" in each] == []
 
 
 @pytest.mark.long

@@ -34,7 +34,11 @@ def test_init_on_terminal_copies_the_kubeconfig_of_this_cluster(lab: Lab, tmp_pa
         (machine.home / ".kube").mkdir()
         shutil.copy(lab.kubeconfig, machine.home / ".kube/config")
         words = ["init", machine.node, "--store", "./backups", "--cluster", "prod"]
-        answers = [("Copy its current context? [y/N]", "y"), ("into the encrypted backups? [Y/n]", "")]
+        answers = [
+            ("Copy its current context? [y/N]", "y"),
+            ("into the encrypted backups? [Y/n]", ""),
+            ("Webhook:", ""),
+        ]
         code, screen = run_on_terminal(words, answers, machine.home, machine.environment)
         assert (code, "DECIDE" in machine.cli.config.read_text()) == (0, False), screen
         assert "\n        ca_keys: true" in machine.cli.config.read_text()

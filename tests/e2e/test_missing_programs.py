@@ -43,7 +43,7 @@ def machine(bare_lab, tmp_path_factory):
 def test_init_downloads_only_after_a_yes(machine, tmp_path, answer, exit_code, message):
     with set_up_machine(machine.lab, tmp_path / "home") as other:
         words = ["init", other.node, "--store", "./backups", "--cluster", "prod", "--ca-keys"]
-        answers = [("Download etcd's release", answer)]
+        answers = [("Download etcd's release", answer), ("Webhook:", "")]
         code, screen = run_on_terminal(words, answers, other.home, other.environment | CLOSED_PROXY)
     assert (code, message in screen, "fetching" in screen) == (exit_code, True, bool(answer)), screen
     assert other.cli.config.exists()
@@ -58,7 +58,8 @@ def test_every_up_warns_until_the_advice_of_an_incident_fetches_the_tool(machine
     assert machine.type(f"{restore} --confirm prod", exit_code=4).next.startswith(fetch)
     assert machine.type(f"{fetch} {mirror.options}").next == restore
     machine.type(f"{restore} --confirm prod")
-    assert "warning" not in machine.type("quorate up --detach").said
+    warnings = [line for line in machine.type("quorate up --detach").said.splitlines() if "warning" in line]
+    assert [each for each in warnings if "reboots" not in each] == []
 
 
 def test_fetch_reports_a_place_that_has_not_got_the_programs(machine, mirror):

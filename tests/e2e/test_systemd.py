@@ -185,3 +185,29 @@ def test_systemd_does_not_retry_after_inventory_mistake(machine: Machine) -> Non
         assert "colour" in machine.journal()
     finally:
         machine.run("sh", "-c", "cp /tmp/quorate.yaml /etc/quorate/; systemctl reset-failed quorate")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("account", ["root", "kim"])
+def test_detached_daemon_starts_at_boot_until_it_is_stopped(machine: Machine, account: str) -> None:
+    home = "/root" if account == "root" else f"/home/{account}"
+    inventory = INVENTORY.replace("/var/lib/quorate", f"{home}/my site").replace("here}\n", "here, schedule: on}\n")
+    machine.run("sh", "-c", f"id {account} || useradd --create-home {account}")
+    machine.run("systemctl", "unmask", "systemd-logind")
+    machine.run("loginctl", "enable-linger", account)  # the machine has no polkit, which permits that to an account
+    machine.container.put_archive("/", pack_files((NodeFile(f"{home}/quorate.yaml", inventory.encode()),)))
+
+    def run_quorate(*words: str) -> str:
+        command = ("/opt/quorate/.venv/bin/quorate", "--config", f"{home}/quorate.yaml", *words)
+        return machine.run("runuser", "-u", account, "--", *command, exit_code=None)
+
+    def is_ready() -> bool:
+        return '"ready": true' in machine.run("cat", f"{home}/my site/state/daemon.json", exit_code=None)
+
+    started = run_quorate("up", "--detach")
+    assert ("is up" in started, "reboots" in started) == (True, False), started
+    machine.run("rm", f"{home}/my site/state/daemon.json")
+    machine.container.restart(timeout=0)
+    wait_until(is_ready, deadline_s=90, poll_s=0.5)
+    assert "is down" in run_quorate("down")
+    assert machine.run("find", "/etc", home, "-name", "quorate-boot-*") == ""

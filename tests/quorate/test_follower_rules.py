@@ -166,8 +166,12 @@ def test_outgrown_log_needs_a_backup_at_most_once_in_15_minutes() -> None:
     assert not needs_backup(LOG_BYTES_MIN + 1, 2 * LOG_BYTES_MIN, OUTGROWN_EVERY_S)
 
 
-@pytest.mark.parametrize(("stored_after_s", "warns"), [(3, False), (math.inf, True)])
-def test_compaction_waits_for_the_log_and_warns_at_its_limit(stored_after_s: float, *, warns: bool) -> None:
+@pytest.mark.parametrize(
+    ("stored_after_s", "is_urgent", "compacted"), [(3, False, 9), (math.inf, False, 5), (math.inf, True, 9)]
+)
+def test_compaction_waits_for_the_log_and_passes_it_only_if_urgent(
+    stored_after_s: float, compacted: int, *, is_urgent: bool
+) -> None:
     clock = ManualClock()
     start = clock.time()
 
@@ -175,5 +179,6 @@ def test_compaction_waits_for_the_log_and_warns_at_its_limit(stored_after_s: flo
         state = FollowerState(cluster, clock.time(), stored_revision=5)
         return replace(state, stored_revision=9) if clock.time() >= start + stored_after_s else state
 
-    assert bool(wait_for_log(read_state, "demo", 9, clock=clock, tick=lambda _: None)) is warns
+    revision, warning = wait_for_log(read_state, "demo", 9, is_urgent=is_urgent, clock=clock, tick=lambda _: None)
+    assert (revision, bool(warning)) == (compacted, stored_after_s > WAIT_S)
     assert clock.time() - start == pytest.approx(min(stored_after_s, WAIT_S), abs=0.5)

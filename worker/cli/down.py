@@ -10,6 +10,8 @@ from worker.cli.common.output import OutputForm, print_json, print_text, print_w
 def down(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
     """Stop the daemon.
 
+    A daemon of `quorate up --detach` then also stays down after a reboot.
+
     Running operations stay where they are, and continue when the daemon runs again.
 
     The clusters keep running. To stop a cluster, use `quorate freeze`.

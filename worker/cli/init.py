@@ -381,9 +381,12 @@ def run_setup(
 
     from worker.cli.views.init import render_init_result
     from worker.inventory_file import Settings
+    from worker.service.doctor.diagnosis import has_outage
     from worker.service.json.init import init_result_json
     from worker.service.setup.cluster_setup import diagnose_new_cluster
     from worker.service.setup.findings import advise_after_init, is_default_inventory, list_findings
+    from worker.service.setup.git_ignore import ignore_private_files
+    from worker.service.setup.webhook import ask_for_webhook
 
     operation = make_operation_id("init")
     # The questions go to stderr. If that is a file, nobody sees them.
@@ -393,7 +396,10 @@ def run_setup(
     except QuorateError as error:
         error.advice = complete_repeat(error.advice, cli)
         raise
+    ignore_private_files(options)
     overview = asyncio.run(diagnose_new_cluster(options, result, cli.timeout_s))
+    if overview and not has_outage(overview):
+        result = ask_for_webhook(options, result, dialog)
     cli.config = None if is_default_inventory(options.inventory_path) else options.inventory_path
     cli.settings = Settings(options.inventory_path, result.content.inventory)
     if output is OutputForm.JSON:

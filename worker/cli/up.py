@@ -21,7 +21,9 @@ if TYPE_CHECKING:
 DetachOption = Annotated[
     bool,
     typer.Option(
-        "--detach", "-d", help="Run the daemon in the background. Its log is daemon.log in the state directory."
+        "--detach",
+        "-d",
+        help="Run the daemon in the background, also after a reboot. Its log is daemon.log in the state directory.",
     ),
 ]
 StandbyOption = Annotated[
@@ -66,9 +68,10 @@ def print_running_daemon(cli: CliContext, settings: "Settings", output: OutputFo
     from worker.runtime.daemon_status import read_daemon_state
     from worker.service.daemon.missing_backups import find_missing_backups
     from worker.service.daemon.start import wait_for_first_backups
+    from worker.service.doctor.unattended import describe_reboot_gap
     from worker.service.json.daemon import running_daemon_json
 
-    warnings = list_trust_warnings(settings)
+    warnings = (*filter(None, (describe_reboot_gap(settings),)), *list_trust_warnings(settings))
     if output is OutputForm.JSON:
         first_backups = wait_for_first_backups(settings, print_warning)
         missing = find_missing_backups(settings, cli.build_wiring, first_backups)

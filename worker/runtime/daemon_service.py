@@ -9,6 +9,7 @@ from pathlib import Path
 from worker.inventory_file import CONFIG_PLACES, STATE_DIR_LINE, HasState, Settings
 
 UNIT_FOLDERS = (Path("/etc/systemd/system"), Path("/run/systemd/system"), Path("/usr/lib/systemd/system"))
+BOOT_UNIT_PREFIX = "quorate-boot-"  # such a unit only starts a detached daemon again, and owns nothing
 _DAEMON_COMMAND = re.compile(r"^ExecStart=.*(?:\bquorate|-m worker)\b.*\bup\b", re.MULTILINE)
 _CONFIG = re.compile(
     r"""^(?:ExecStart=.*\s(?:--config|-c)[ =]|Environment=.*QUORATE_CONFIG=)["']?([^\s"']+)""", re.MULTILINE
@@ -36,7 +37,7 @@ def read_daemon_units(folders: Sequence[Path]) -> Iterator[tuple[str, str]]:
     """Yield each unit that runs `quorate up`, with its text and that of its drop-ins. The first folder wins."""
     paths = {path.name: path for folder in reversed(folders) for path in folder.glob("*.service")}
     for name, path in sorted(paths.items()):
-        if _DAEMON_COMMAND.search(text := read_text(path)):
+        if not name.startswith(BOOT_UNIT_PREFIX) and _DAEMON_COMMAND.search(text := read_text(path)):
             drop_ins = (each for folder in reversed(folders) for each in sorted(folder.glob(f"{name}.d/*.conf")))
             yield name, "\n".join((text, *map(read_text, drop_ins)))
 

@@ -61,10 +61,11 @@ def build_database_space(wiring: Wiring, cluster: str, ticket: Ticket) -> Databa
         pen=lambda place: AuditWriter(wiring.journals.at(ticket.operation), ticket, place, time),
         monotonic=time.monotonic,
         sleep=time.sleep,
-        wait_for_log=lambda revision: wait_for_log(
+        wait_for_log=lambda revision, is_full: wait_for_log(
             lambda name: read_follower_states(wiring.settings.state).get(name),
             cluster,
             revision,
+            is_urgent=is_full,
             clock=time,
             tick=lambda _: None,
         ),

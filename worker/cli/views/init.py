@@ -74,6 +74,7 @@ def render_setup(options: InitOptions, result: InitResult, operation: str) -> st
         *(("CA keys", each) for each in describe_ca_keys(cluster) if plan and cluster.has_nodes),
         *describe_copies(options, result),
         *([("console", CONSOLE_TEXT)] if options.existing is None else []),
+        *([("notify", describe_webhooks(result))] if plan and options.existing is None else []),
         *(("finding", each) for each in list_findings(options, result)),
         *(("note", each) for each in list_notes(options, result)),
         ("record", operation),
@@ -85,6 +86,11 @@ def render_setup(options: InitOptions, result: InitResult, operation: str) -> st
     if plan:
         parts.append(join_lines(filter(None, (*describe_age_key(plan), result.key_advice))))
     return "\n\n".join(parts)
+
+
+def describe_webhooks(result: InitResult) -> str:
+    forms = ", ".join(each.form for each in result.content.inventory.notify.webhooks)
+    return f"a webhook of the form {forms}" if forms else "nobody; to learn of failures, see `quorate page notify`"
 
 
 def describe_store(plan: ProtectionPlan) -> str:

@@ -1,6 +1,7 @@
 """Start the daemon in the background, and wait until it is ready and has taken its first backups."""
 
 import json
+import os
 import subprocess
 import sys
 import time
@@ -11,6 +12,7 @@ from activities.private_directory import make_private_directory
 from quorate.advice import Advice, advise, decode_advice
 from quorate.errors import BadInput, NoDaemon, QuorateError, StillRunning, list_error_kinds
 from worker.inventory_file import Settings
+from worker.runtime.boot_unit import find_boot_unit, get_config_path
 from worker.runtime.daemon_status import get_log_path, is_daemon_ready, is_daemon_running, is_standby
 from worker.runtime.first_backup_status import RUNNING, FirstBackup, read_first_backups
 
@@ -32,8 +34,18 @@ def ensure_daemon(settings: Settings, *, standby: bool = False) -> str:
     wait_for_other_daemon(settings)
     if is_daemon_ready(settings):
         return "runs already"
-    start_daemon(settings, standby=standby)
+    try:
+        start_daemon(settings, standby=standby)
+    finally:  # a daemon that is not ready in time still runs
+        if is_daemon_running(settings):
+            start_at_boot(settings)
     return "stands by" if is_standby(settings) else "is up"
+
+
+def start_at_boot(settings: Settings) -> None:
+    """Let systemd start the daemon after a reboot. With a shared server, another daemon may be active by then."""
+    if (unit := find_boot_unit(settings)) and unit.account.pw_uid == os.geteuid():
+        unit.install(build_daemon_command(settings, standby=bool(settings.inventory.temporal.address)), os.environ)
 
 
 def wait_for_other_daemon(settings: Settings) -> None:
@@ -73,7 +85,7 @@ def start_daemon(settings: Settings, *, standby: bool) -> None:
 
 def build_daemon_command(settings: Settings, *, standby: bool) -> list[str]:
     program = [sys.executable, "-P", "-m", "worker"]  # -P: do not import modules from the current directory
-    config = str(settings.source or settings.path)
+    config = str(get_config_path(settings))
     return [*program, "--config", config, "up", *(["--standby"] if standby else []), "-o", "json"]
 
 

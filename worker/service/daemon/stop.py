@@ -11,6 +11,7 @@ from quorate.advice import Advice
 from quorate.errors import BadInput, QuorateError, StillRunning
 from worker.inventory_file import Settings, find_inventory_path, salvage_settings
 from worker.runtime import daemon_status, temporal_server
+from worker.runtime.boot_unit import find_boot_unit
 from worker.service.server_query import query_server
 from worker.service.settings import open_settings
 from worker.service.threads import start_thread
@@ -43,6 +44,8 @@ def find_settings_for_stop(config: Path | None, warn: Callable[[str], None]) -> 
 
 async def stop_daemon(settings: Settings, warn: Callable[[str], None]) -> daemon_status.DaemonState:
     """Stop the daemon and its embedded server. The summary is `is down` or `was not running`."""
+    if unit := find_boot_unit(settings):
+        unit.remove()
     was_running = daemon_status.is_daemon_running(settings)
     if was_running:
         await end_daemon_process(settings, warn)

@@ -38,6 +38,7 @@ from worker.service.doctor.restore import SILENCE_GATES, check_restore_gates
 from worker.service.doctor.sandbox import check_sandbox
 from worker.service.doctor.site_loss import check_server_bundle, check_site_endpoint, check_site_loss
 from worker.service.doctor.store import NO_LOCK, check_sas_end, check_store
+from worker.service.doctor.unattended import check_unattended
 from worker.service.exit_codes import FINDINGS, UNREACHABLE
 from worker.service.threads import start_thread
 
@@ -72,6 +73,7 @@ async def run_doctor(wiring: Wiring, cluster: str = "") -> tuple[list[DoctorChec
         DoctorCheck("config", str(settings.path), ok=True, evidence=f"clusters: {', '.join(names)}"),
         *check_usable(overview),
         *checks,
+        *check_unattended(settings),
         *check_deliveries(wiring, names),
         *check_inventory(settings, cluster_ids),
     ]
