@@ -39,6 +39,14 @@ clusters:
     members: [{name: a, host: h, peer_urls: ["http://h:2380"], client_urls: ["http://h:2379"]}]
     backup: {store: here}
 """
+# The machine has neither polkit, which permits lingering to an account, nor PAM's module, which sets this variable.
+LINGERING_ACCOUNT = """\
+useradd --create-home {account}
+systemctl unmask systemd-logind
+mkdir -p /var/lib/systemd/linger /etc/systemd/system/user@.service.d
+touch /var/lib/systemd/linger/{account}
+printf '[Service]\\nEnvironment=XDG_RUNTIME_DIR=/run/user/%%i\\n' > /etc/systemd/system/user@.service.d/lab.conf
+"""
 
 
 def borrowed(name: str) -> tuple[NodeFile, ...]:
@@ -192,14 +200,14 @@ def test_systemd_does_not_retry_after_inventory_mistake(machine: Machine) -> Non
 def test_detached_daemon_starts_at_boot_until_it_is_stopped(machine: Machine, account: str) -> None:
     home = "/root" if account == "root" else f"/home/{account}"
     inventory = INVENTORY.replace("/var/lib/quorate", f"{home}/my site").replace("here}\n", "here, schedule: on}\n")
-    machine.run("sh", "-c", f"id {account} || useradd --create-home {account}")
-    machine.run("systemctl", "unmask", "systemd-logind")
-    machine.run("loginctl", "enable-linger", account)  # the machine has no polkit, which permits that to an account
+    if account != "root":
+        machine.run("sh", "-ec", LINGERING_ACCOUNT.format(account=account))
     machine.container.put_archive("/", pack_files((NodeFile(f"{home}/quorate.yaml", inventory.encode()),)))
 
     def run_quorate(*words: str) -> str:
         command = ("/opt/quorate/.venv/bin/quorate", "--config", f"{home}/quorate.yaml", *words)
-        return machine.run("runuser", "-u", account, "--", *command, exit_code=None)
+        statement = ("env", "QUORATE_NO_OTHER_USERS=1")  # in this machine, root gets no network namespace
+        return machine.run("runuser", "-u", account, "--", *statement, *command, exit_code=None)
 
     def is_ready() -> bool:
         return '"ready": true' in machine.run("cat", f"{home}/my site/state/daemon.json", exit_code=None)
