@@ -146,7 +146,7 @@ class Restore(PlannedOperation):
             result,
             findings=(*result.findings, *plan.afterwards),
             next=advice,
-            loss=None if plan.snapshot.is_time_guessed else close_loss_account(plan.loss, by_step),
+            loss=None if plan.snapshot.is_time_guessed else close_loss_account(plan, by_step),
             client_outage_s=measure_client_outage(by_step) if plan.had_quorum else None,
         )
 

@@ -12,10 +12,23 @@ from quorate.cluster.state import Lineage, NotedSetback
 from quorate.continuous.follower_state import FollowerState
 from quorate.converge import Clock, Heartbeat
 from quorate.errors import QuorateError
+from quorate.etcd.revision_clock import RevisionSample, is_watched
 from quorate.runbooks.backup import BackupSource
 
 FOLLOWER_WAIT_S, FOLLOWER_POLL_S = 10.0, 0.1
 COMPARED_BACKUPS = 10
+UNSEEN_CAUSES = frozenset({"compacted", "missing-revision"})  # of a gap in which any history may have taken place
+
+
+@dataclass(frozen=True)
+class EarlierBackups:
+    """What the stores that answer have of a cluster, and the setback that its revision shows."""
+
+    indexes: Mapping[str, BackupIndex]  # by store
+    index: BackupIndex  # all of them in one
+    lineages: tuple[Lineage, ...]
+    records: ClusterRecords
+    setback: Setback | None
 
 
 @dataclass(frozen=True)
@@ -27,6 +40,7 @@ class SetbackCheck:
     is_own_restore: Callable[[Lineage], bool] = lambda _link: True
     read_note: Callable[[str], NotedSetback | None] = lambda _cluster: None
     keep_note: Callable[[str, NotedSetback], None] = lambda _cluster, _note: None
+    read_samples: Callable[[str, float], tuple[RevisionSample, ...]] | None = None  # of the revision clock
 
     def wait_for_follower(self, cluster: str, clock: Clock, tick: Heartbeat) -> None:
         """Wait until a follower that has just connected has compared the cluster with its log.
@@ -39,6 +53,22 @@ class SetbackCheck:
                 return
             tick("waiting for the change log")
             clock.sleep(FOLLOWER_POLL_S)
+
+    def find_unwatched_chain(self, cluster: str, reference: Manifest, now: float) -> str | None:
+        """Return None if Quorate has watched the cluster since the reference. Else return the chain that ends there.
+
+        The chain is "" for a cluster without a change log.
+        """
+        if follower := self.read_follower(cluster):
+            ends = (each for each in follower.gaps if each.cause in UNSEEN_CAUSES and not each.closed_at)
+            return next((each.chain for each in ends), None)
+        if self.read_samples is None:
+            return None
+        with suppress(QuorateError):
+            since = reference.created_at.timestamp()
+            if is_watched(self.read_samples(cluster, since), reference.cluster_id, since, now):
+                return None
+        return ""
 
     def read_records(
         self, cluster: str, index: BackupIndex, lineages: tuple[Lineage, ...], signers: TrustedSigners, now: float

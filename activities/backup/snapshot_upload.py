@@ -13,11 +13,12 @@ from functools import cache, partial
 from temporalio import activity
 
 from activities.attempt import AttemptThreads, show_transfer
+from activities.backup.continuity_check import CONTINUITY_CHECK, ContinuityCheck
 from activities.backup.image_program_upload import keep_sandbox_programs
 from activities.backup.member_comparison import MemberComparison
 from activities.backup.member_stream import open_member_stream
 from activities.backup.node_facts import NodeFactsReader
-from activities.backup.setback_check import SetbackCheck, prove_setback
+from activities.backup.setback_check import EarlierBackups, SetbackCheck, prove_setback
 from activities.backup.snapshot_examination import SnapshotExamination
 from activities.backup.snapshot_read_back import CHUNKS_AHEAD, read_back_snapshot
 from activities.backup.throttle import find_defragmenting, note_unwatched_disk, read_disks
@@ -54,6 +55,7 @@ from quorate.backup.encryption_consent import needs_earlier_backups, refuse_firs
 from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.member_choice import choose_backup_member, choose_least_damaged_member, list_member_problems
 from quorate.backup.merged_index import merge_indexes
+from quorate.backup.request import BackupRequest
 from quorate.backup.site_loss import lacked_ca_keys
 from quorate.converge import Heartbeat
 from quorate.engine.operation_records import load_lineages
@@ -61,6 +63,7 @@ from quorate.errors import AlreadyThere, Failed, NoAnswer, QuorateError, Refusal
 from quorate.etcd.hash_comparison import order_hash_requests
 from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.inventory.backup_policy import Lock
+from quorate.inventory.stores import Store
 from quorate.ports import DiskStatsReader, EtcdClients, KeySigner, ObjectStore, UploadRegistry
 from quorate.remote.command import Ticket
 from quorate.runbooks.backup import (
@@ -75,7 +78,7 @@ from quorate.runbooks.backup import (
     list_backup_notes,
 )
 from quorate.runbooks.backup_quorum_check import explain_failed_reads, require_timely_answer
-from quorate.runbooks.backup_shrink_check import BackupBaseline, find_backup_baseline
+from quorate.runbooks.backup_shrink_check import find_backup_baseline
 
 RATE_SAMPLE_S, RATE_SAMPLE_BYTES = 1.0, 4 << 20
 LISTING_S = 1.0
@@ -127,35 +130,53 @@ class SnapshotActivities:
         ticket, cluster, choice = build_ticket(task), task.request.cluster, get_choice(task)
         asked = NodeFactsReader(self.services).begun(task.request)
 
-        signers, unread_stores = self.services.find_signers(cluster), set[str]()
-
-        @cache
-        def read_earlier_backups() -> tuple[BackupIndex, BackupBaseline | None, Setback | None]:
-            """Read all stores, since any may lack the newest. Thousands of manifests stay out of the audit trail."""
-            stores = {task.request.store_name: task.request.store, **task.request.copies}
-            open_store = self.services.stores.stores.at
-            indexes, _ = ask_stores(
-                stores, lambda each: self.services.read_backup_index(open_store(each), each, cluster)
-            )
-            unread_stores.update(stores.keys() - indexes.keys())
-            index = merge_indexes(list(indexes.values()))
-            group = StoreGroup(lambda _key: {name: partial(open_store, stores[name]) for name in indexes})
-            lineages = load_lineages(group, cluster)
-            records = self.setbacks.read_records(cluster, index, lineages, signers, self.services.clock.time())
-            setback = prove_setback(records, choice, partial(self._linearizable_revision, task, ticket))
-            if setback:
-                self.setbacks.keep_note(cluster, records.build_note(setback, choice.cluster_id))
-            return index, find_backup_baseline(index, lineages, choice.cluster_id), setback
-
+        signers = self.services.find_signers(cluster)
+        read_earlier = cache(partial(self._read_earlier_backups, task, ticket))
         if needs_earlier_backups(task.request):
-            refuse_first_unencrypted(cluster, read_earlier_backups()[0].manifests, signers)
-        put, (index, before, setback) = run_both(
-            lambda: self._for_attempt(ticket).upload(task, ticket, self.services.tick), read_earlier_backups
+            refuse_first_unencrypted(cluster, read_earlier().index.manifests, signers)
+        put, earlier = run_both(
+            lambda: self._for_attempt(ticket).upload(task, ticket, self.services.tick), read_earlier
         )
+        index, setback = earlier.index, earlier.setback
+        try:
+            if not setback and (setback := self._find_unseen_setback(task, ticket, put.key, earlier)):
+                self.setbacks.keep_note(cluster, earlier.records.build_note(setback, choice.cluster_id))
+        except QuorateError:  # that prevents no backup
+            put = replace(put, unchecked=(*put.unchecked, CONTINUITY_CHECK))
         nodes = asked.collect_answers()
         dating = list_time_corrections(index.manifests, put.started, nodes.clock_error_s)
-        put = replace(put, allows_ca_keys=not lacked_ca_keys(index.manifests, is_partial=bool(unread_stores)))
+        is_partial = len(earlier.indexes) <= len(task.request.copies)
+        put = replace(put, allows_ca_keys=not lacked_ca_keys(index.manifests, is_partial=is_partial))
+        before = find_backup_baseline(index, earlier.lineages, choice.cluster_id)
         return replace(put, nodes=nodes, before=before, setback=setback, unchecked=(*put.unchecked, *dating))
+
+    def _read_earlier_backups(self, task: BackupStepInput, ticket: Ticket) -> EarlierBackups:
+        """Read all stores, since any may lack the newest. Thousands of manifests stay out of the audit trail."""
+        services, cluster = self.services, task.request.cluster
+        stores, open_store = list_request_stores(task.request), services.stores.stores.at
+        indexes, _ = ask_stores(stores, lambda each: services.read_backup_index(open_store(each), each, cluster))
+        index = merge_indexes(list(indexes.values()))
+        group = StoreGroup(lambda _key: {name: partial(open_store, stores[name]) for name in indexes})
+        lineages, signers = load_lineages(group, cluster), services.find_signers(cluster)
+        records = self.setbacks.read_records(cluster, index, lineages, signers, services.clock.time())
+        setback = prove_setback(records, get_choice(task), partial(self._linearizable_revision, task, ticket))
+        if setback:  # at once, because the upload may fail
+            self.setbacks.keep_note(cluster, records.build_note(setback, get_choice(task).cluster_id))
+        return EarlierBackups(indexes, index, lineages, records, setback)
+
+    def _find_unseen_setback(
+        self, task: BackupStepInput, ticket: Ticket, key: str, earlier: EarlierBackups
+    ) -> Setback | None:
+        """Compare the records of the stored snapshot, if the cluster may have gone back while nobody watched it."""
+        request, choice, reference = task.request, get_choice(task), earlier.records.reference
+        if not reference or reference.is_imported or reference.cluster_id != choice.cluster_id or choice.alone:
+            return None
+        chain = self.setbacks.find_unwatched_chain(request.cluster, reference, self.services.clock.time())
+        if chain is None:
+            return None
+        name = next(name for name, each in earlier.indexes.items() if reference.id in {m.id for m in each.manifests})
+        check = ContinuityCheck(self.services, request, ticket)
+        return check.find_setback(key, reference, list_request_stores(request)[name], chain)
 
     @activity.defn(name="snapshots.read_back", no_thread_cancel_exception=True)
     def read_back(self, task: BackupStepInput) -> ReadBackResult:
@@ -462,3 +483,7 @@ def get_choice(task: BackupStepInput) -> BackupSource:
 def get_streamed(task: BackupStepInput) -> StreamedSnapshot:
     assert task.streamed is not None, "read back before it was streamed"
     return task.streamed
+
+
+def list_request_stores(request: BackupRequest) -> dict[str, Store]:
+    return {request.store_name: request.store, **request.copies}

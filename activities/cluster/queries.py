@@ -14,12 +14,14 @@ from activities.attempt import AttemptThreads
 from activities.engine.audited import AuditedHosts
 from quorate.errors import NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdTarget
+from quorate.etcd.transactions import ABSENT, GuardedWrite, StoredRecord
 from quorate.ports import (
     EtcdClient,
     RemoteNodes,
 )
 from quorate.remote.command import Command, Node
 
+WRITE_ATTEMPTS = 5
 T = TypeVar("T")
 
 PARALLEL = 32
@@ -66,6 +68,18 @@ def ask_any_member(
         except QuorateError as error:
             said.append(str(error))
     raise Unreachable("; ".join(said))
+
+
+def write_absent_records(
+    etcd: EtcdClient, batch: Mapping[bytes, StoredRecord], read_guards: Callable[[], dict[bytes, int]] = dict
+) -> None:
+    """Write those records of a batch whose keys are absent, in one transaction."""
+    for _ in range(WRITE_ATTEMPTS):
+        if not batch or etcd.commit_write(GuardedWrite(read_guards() | dict.fromkeys(batch, ABSENT), batch)):
+            return
+        present = etcd.read_records(batch)
+        batch = {key: record for key, record in batch.items() if key not in present}
+    raise Unreachable("other clients keep writing the same keys")
 
 
 def read_secret(hosts: RemoteNodes | AuditedHosts, node: Node, command: Command) -> bytes:

@@ -24,8 +24,8 @@ def prove_log(
     A log that is damaged or does not fit the earlier backup is a difference. A damaged backup says nothing about the
     log, and raises Corrupt. The directory holds one backup at a time.
     """
-    actual = collect_live_records(_index_backup(later_backup, directory, tick))
-    index = _index_backup(earlier_backup, directory, tick)
+    actual = collect_live_records(index_backup(later_backup, directory, tick))
+    index = index_backup(earlier_backup, directory, tick)
     try:
         index.apply_log(read_transactions, actual.revision)
     except Corrupt as error:
@@ -33,6 +33,6 @@ def prove_log(
     return describe_differences(collect_live_records(index), actual)
 
 
-def _index_backup(backup: Iterable[bytes], directory: Path, tick: Heartbeat) -> KeyIndex:
+def index_backup(backup: Iterable[bytes], directory: Path, tick: Heartbeat) -> KeyIndex:
     with open_backup_copy(backup, directory, tick) as copy:
         return KeyIndex(copy.read, tick, hash_values=True)

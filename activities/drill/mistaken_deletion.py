@@ -8,10 +8,9 @@ from typing import TypeVar
 
 from temporalio import activity
 
-from activities.cluster.queries import ask_any_member
+from activities.cluster.queries import ask_any_member, write_absent_records
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
-from activities.undelete.record_write import write_absent_records
 from quorate.converge import Heartbeat
 from quorate.errors import Unreachable
 from quorate.etcd.transactions import GuardedWrite, StoredRecord, split_into_batches

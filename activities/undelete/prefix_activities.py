@@ -6,12 +6,13 @@ from functools import partial
 
 from temporalio import activity
 
+from activities.cluster.queries import write_absent_records
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.undelete.deleted_objects import KeptReadings
 from activities.undelete.former_records import FormerRecords, Records, RecordSources, RecordState, SelectedRecords
 from activities.undelete.handover import ObjectHandover
-from activities.undelete.record_write import remove_written_records, write_absent_records
+from activities.undelete.record_write import remove_written_records
 from activities.undelete.state_folds import StateFolds
 from activities.undelete.undelete_activities import run_step
 from quorate.advice import NO_ADVICE, Advice, advise

@@ -1,11 +1,12 @@
 """Write the approved records while no controller can act on them, and remove them again. Both can be repeated."""
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 from functools import partial
 
+from activities.cluster.queries import write_absent_records
 from activities.engine.audited import AuditWriter
 from activities.undelete.creation import ObjectCreation
 from activities.undelete.deleted_records import REGISTRY, DeletedRecords, is_retained
@@ -17,7 +18,7 @@ from quorate.engine.undeletion import ObjectName, UndeletedObjects, Undeletion
 from quorate.errors import Failed, Refusal, Unreachable
 from quorate.etcd.heartbeats import is_heartbeat_key
 from quorate.etcd.own_keys import UNDO_KEY
-from quorate.etcd.transactions import ABSENT, GuardedWrite, StoredRecord, split_into_batches
+from quorate.etcd.transactions import GuardedWrite, StoredRecord, split_into_batches
 from quorate.kubernetes.encryption import is_encrypted
 from quorate.kubernetes.kinds import KubeObject
 from quorate.kubernetes.written_fields import list_field_managers
@@ -36,7 +37,6 @@ from quorate.undelete.comparison import (
 from quorate.undelete.exact_way import list_owners_first
 from quorate.undelete.record_keys import SEALED_FIELD
 
-ATTEMPTS = 5
 READABLE_S, READ_POLL_S = 30.0, 0.1  # an API server needs a moment to serve a definition
 
 
@@ -254,18 +254,6 @@ class RecordWrite:
             )
         except Refusal as error:
             raise Failed(f"{name} could not be changed: {error}") from error
-
-
-def write_absent_records(
-    etcd: EtcdClient, batch: Records, read_guards: Callable[[], dict[bytes, int]] = dict
-) -> None:
-    """Write those records of a batch whose keys are absent, in one transaction."""
-    for _ in range(ATTEMPTS):
-        if not batch or etcd.commit_write(GuardedWrite(read_guards() | dict.fromkeys(batch, ABSENT), batch)):
-            return
-        present = etcd.read_records(batch)
-        batch = {key: record for key, record in batch.items() if key not in present}
-    raise Unreachable("other clients keep writing the same keys")
 
 
 def remove_written_records(etcd: EtcdClient, records: Records) -> None:

@@ -26,12 +26,12 @@ def account_source_loss(seen: ClusterState, cluster_id: str, revision: int, sinc
 
 
 def account_backup_loss(seen: ClusterState, backup: Manifest) -> LossAccount:
-    """Account for a backup. If its time is a guess, the beginning of the loss is unknown.
+    """Account for a backup. If its time is a guess, or it lacks earlier writes, the loss has no known beginning.
 
     With a change log, the result does not count heartbeats as writes. So no earlier figure may rest on one.
     """
     account = account_source_loss(seen, backup.cluster_id, backup.revision, backup.complete_at)
-    if backup.is_time_guessed:
+    if backup.is_time_guessed or (backup.setback and not backup.counts):
         return replace(account, began_after=0.0, began_before=0.0)
     return account.without_heartbeats() if seen.writes.follower or seen.writes.latest_moment else account
 

@@ -44,6 +44,20 @@ def describe_differences(folded: LiveRecords, actual: LiveRecords) -> tuple[str,
     return tuple(lines)
 
 
+def is_continuation(earlier: LiveRecords, later: LiveRecords) -> bool:
+    """Tell whether writes after the earlier revision can have led to the later records.
+
+    A key that was created up to that revision must have existed there, and has changed only if it is newer.
+    """
+    only_earlier, only_later = _find_unequal_records(earlier.rows, later.rows)
+    for key, (revision, create_revision, version, _, _) in only_later.items():
+        if create_revision <= earlier.revision:
+            before = only_earlier.get(key)
+            if not before or before[1] != create_revision or before[2] >= version or revision <= earlier.revision:
+                return False
+    return True
+
+
 def _find_unequal_records(first: KeyRows, second: KeyRows) -> tuple[dict[bytes, ComparedFields], ...]:
     """Return the records that only one side has. Both have the same order, so only differences take memory."""
     sides: tuple[dict[bytes, ComparedFields], ...] = {}, {}

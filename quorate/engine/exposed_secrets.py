@@ -11,7 +11,15 @@ from quorate.inventory.models import Cluster
 
 # The steps that send keys, tokens or the database to a node, or read them there.
 SECRET_VERBS = frozenset(
-    {"nodes.stage", "nodes.lay", "site.lay", "site.fetch_credentials", "nodes.prepare_rejoin", "kubeadm.join"}
+    {
+        "nodes.stage",
+        "nodes.lay",
+        "site.lay",
+        "site.fetch_credentials",
+        "nodes.prepare_rejoin",
+        "kubeadm.join",
+        "authority.make",
+    }
 )
 STORING_VERBS = frozenset({"backup", "members.take"})
 SUDO_CONSENT_NOTE = (

@@ -94,6 +94,7 @@ class Plan:
     former_hosts: tuple[str, ...] = ()  # names and addresses of the snapshot's members that are none any more
     untouched: Untouched | None = None  # the objects that an undelete does not create
     loss: LossAccount | None = None  # of a restore; the first of `losses` describes it as of `surveyed_at`
+    follows_setback: bool = False  # two histories have the same revisions, so a revision dates no lost write
     surveyed_at: float = 0.0
     listed_revision: int = 0  # at which the step `list` has saved the key names; 0 if unknown
     estimate: TimeEstimate | None = None  # without one, the times of the steps are guesses

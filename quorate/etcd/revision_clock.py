@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:  # it would delay the overview of a large fleet
@@ -12,6 +13,7 @@ NO_QUORUM = ""  # in place of a cluster id: no quorum existed from `asked` until
 SAMPLE_EVERY_S = 10.0
 DENSE_SPAN_S = 86400.0  # all samples are kept for this time
 SPARSE_EVERY_S = 300.0  # after that, one sample is kept per interval
+UNWATCHED_S = 6 * SAMPLE_EVERY_S  # a rollback of machines, and the writes that hide it, take longer
 FORGET_AFTER_S = 90 * 86400.0  # after that, only the highest sample of each cluster id
 
 
@@ -51,3 +53,13 @@ def select_expired_samples(known: Iterable[RevisionSample], now: float) -> tuple
     }
     keep = {*highest.values(), *(tick for tick in last.values() if now - tick.heard <= FORGET_AFTER_S)}
     return tuple(tick for tick in rest if now - tick.heard > DENSE_SPAN_S and tick not in keep)
+
+
+def is_watched(samples: Iterable[RevisionSample], cluster_id: str, since: float, now: float) -> bool:
+    """Tell whether the cluster was sampled without a long pause, and its leader's revision has never fallen."""
+    own = [each for each in samples if each.cluster_id == cluster_id]
+    pauses = pairwise((since, *(each.heard for each in own), now))
+    is_rising = all(before <= after for before, after in pairwise(each.revision for each in own if each.led))
+    return is_rising and all(
+        end - start <= UNWATCHED_S + 2 * SPARSE_EVERY_S * (now - start > DENSE_SPAN_S) for start, end in pauses
+    )

@@ -38,6 +38,7 @@ class Distribution:
     metrics_url: str = ""  # of its etcd, unless the configuration has another
     runbooks: frozenset[str] = frozenset()
     needs_root: bool = False  # it is stopped through files in its `data-dir`, which etcd's directory has to show
+    runs_as_root: bool = True  # its API server and its controllers do
     has_site_restore: bool = False  # Quorate restores its backups onto new machines
     own_commands: Mapping[str, str] = field(default_factory=dict, hash=False)  # by runbook, other than `restore`
 
@@ -117,6 +118,7 @@ DISTRIBUTIONS = (
         ),
         restore="k0s restore FILE",
         unit="k0scontroller.service",
+        runs_as_root=False,
         agent_unit="k0sworker.service",
         api_ports=(API_PORT, 6444, 9443),  # k0s redirects its virtual IP to 6444
         runbooks=SERVER_RUNBOOKS,

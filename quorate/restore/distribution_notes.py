@@ -46,6 +46,9 @@ def describe_unit_risks(settings: Cluster, source: MemberSource | None, seen: Cl
     yield (
         "until etcd is verified, only programs that run as root on a server reach its API; a rollback discards "
         "their writes with those of the controllers"
+        if distribution.runs_as_root
+        else "if a load balancer such as HAProxy runs on a server, its clients reach the API before etcd is "
+        "verified, and a rollback discards their writes"
     )
     join_ports = seen.restore.bootstrap.join_ports if seen.restore.bootstrap else ()
     if ports := [str(each) for each in join_ports if each not in distribution.api_ports]:

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from quorate.converge import ActRun, Receipt
+from quorate.engine.plan import Plan
 from quorate.engine.step_results import ApiVerification, Delivery, EtcdVerification, KeyListing, Leftover, NodeRelease
 from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.key_differences import KeyDifference
@@ -128,11 +129,11 @@ def measure_client_outage(receipts: Mapping[str, Sequence[Receipt]]) -> float | 
     return round(admitted_at - stopped_at, 3) if stopped_at and admitted_at else None
 
 
-def close_loss_account(planned: LossAccount | None, receipts: Mapping[str, Sequence[Receipt]]) -> LossAccount | None:
+def close_loss_account(plan: Plan, receipts: Mapping[str, Sequence[Receipt]]) -> LossAccount | None:
     """Add to the plan's account what was written until etcd had stopped; None if an end of it is unknown."""
     stopped_at = max((each.started + each.duration_s for each in receipts.get("fence", ())), default=0.0)
-    account = planned or LossAccount(0.0)
-    if measured := KeyListing.read(receipts.get("differ", ())).loss:
+    account = plan.loss or LossAccount(0.0)
+    if not plan.follows_setback and (measured := KeyListing.read(receipts.get("differ", ())).loss):
         account = account.narrow(measured)
     account = account.narrow(LossAccount(0.0, ended_before=stopped_at))
     return account if account.began_after and account.ended_before else None

@@ -16,7 +16,7 @@ from quorate.cluster.data_source import (
     find_member_source,
     format_log_position,
 )
-from quorate.cluster.history import find_cluster_id
+from quorate.cluster.history import find_cluster_id, find_cluster_setback, find_suspect_members
 from quorate.cluster.power import parse_power_claims
 from quorate.cluster.revision_loss import (
     account_backup_loss,
@@ -367,6 +367,7 @@ def plan_restore(
             *environment_gates.list_certificate_renewals(aim.settings, aim.seen),
         ),
         loss=account_restore_loss(aim.origin, aim.seen),
+        follows_setback=bool(find_cluster_setback(aim.seen)),
         surveyed_at=now or seen.asked_at,
         incident=request.incident,
         reason=request.reason,
@@ -597,7 +598,9 @@ def build_member_snapshot_ref(request: OperationRequest[RestoreOptions], holding
 def account_restore_loss(origin: RestoreOrigin, seen: ClusterState) -> LossAccount:
     """Account for the source of a plan."""
     if not isinstance(origin, Manifest):
-        return account_member_loss(seen, origin.cluster_id, origin.revision)
+        account = account_member_loss(seen, origin.cluster_id, origin.revision)
+        is_suspect = isinstance(origin, MemberHoldings) and origin.member in find_suspect_members(seen)
+        return replace(account, began_after=0.0) if is_suspect else account
     survey = seen.restore.moment_survey
     return (
         account_moment_loss(seen, survey.moment)

@@ -288,9 +288,9 @@ def test_restore_that_admitted_no_client_leaves_no_moment(history):
 
 def test_retention_keeps_what_the_base_of_a_chain_is_folded_from(history):
     write_after_restore(history, history.end.chain, 130, 5000)
-    index, later = history.log.read_index(), prod_manifest(minutes=80, revision=221)
+    index, later = history.log.read_index(), [prod_manifest(minutes=each, revision=221) for each in (20, 40, 60, 80)]
     assert list(list_expired_segments(index, history.backups, START + 4000)) == []
-    assert set(find_backups_for_moments(index, [*history.backups, later], 60, START + 6000)) == {FIRST.id}
+    assert set(find_backups_for_moments(index, [*history.backups, *later], 60, START + 6000)) == {FIRST.id}
 
 
 def test_segment_of_a_chain_that_does_not_count_is_not_taken_for_a_late_listing(history):

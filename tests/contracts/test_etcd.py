@@ -20,10 +20,10 @@ from activities.adapters.etcd import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd.client import GrpcEtcd, GrpcEtcds
 from activities.adapters.etcd.connection import ERROR_KINDS, map_grpc_error, map_grpc_errors
 from activities.adapters.local.local_secrets import LocalSecrets
+from activities.cluster.queries import write_absent_records
 from activities.drill.mistaken_deletion import remove_written_keys, write_own_keys
 from activities.streams.compression import decompress_any
 from activities.streams.snapshot_reader import check_pages
-from activities.undelete.record_write import write_absent_records
 from deploy.lab.pki import create_authority
 from deploy.lab.process import poll_until
 from quorate.database.last_revision import find_last_revision

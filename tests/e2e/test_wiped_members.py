@@ -13,7 +13,7 @@ import yaml
 from deploy.lab.lab import digest, load, node_exec
 from deploy.lab.pki import create_authority
 from tests.support.e2e.backup_policy import temporary_backup_policy
-from tests.support.e2e.etcd_keys import find_highest_revision, get_key, put_key
+from tests.support.e2e.etcd_keys import etcdctl_argv, find_highest_revision, get_key, put_key
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.fast_command import QUORATE
 from tests.support.waiting import wait_until
@@ -186,6 +186,30 @@ def test_advice_after_a_rollback_of_all_machines_restores_the_last_state_before_
         wait_until(lambda: "accepts that" in bare.run(*accept).stdout, 60, poll_s=1)
         wait_until(lambda: bare.run("backup", bare.cluster).returncode == 0, 60, poll_s=1)
         assert json.loads(bare.run("inspect", bare.cluster, "-o", "json").stdout)["quorum"]["state"] == "holds"
+
+
+@pytest.mark.parametrize("is_rolled_back", [False, True])
+def test_compacted_history_hides_no_rollback_while_the_daemon_was_down(bare: QuorateCli, is_rolled_back) -> None:
+    with temporary_backup_policy(bare.lab, continuous={"every": "1s"}):
+        wait_until(lambda: bare.run("backup", bare.cluster).returncode == 0, 60, poll_s=1)
+        restart_members(bare, COPY_DATA)
+        put_key(bare, "only-in-the-log")
+        verify = ("snapshots", "verify", bare.cluster, "--revision", str(find_highest_revision(bare)))
+        wait_until(lambda: bare.run(*verify).returncode == 0, 60, poll_s=1)
+        count = len(list_outcomes(bare))
+        bare.down()
+        restart_members(bare, PUT_DATA_BACK if is_rolled_back else "true")
+        for number in range(12):
+            put_key(bare, f"unwatched-{number}")
+        run_on_node(bare.lab, shlex.join(etcdctl_argv("compact", str(find_highest_revision(bare)))))
+        suspects = list_outcomes(bare).count("suspect")
+        bare.up()
+        wait_until(lambda: len(list_outcomes(bare)) > count, 120, poll_s=2)
+        assert (list_outcomes(bare).count("suspect") > suspects) == is_rolled_back
+        if is_rolled_back:
+            assert f"revision {verify[-1]} " in told(bare)["impostor"]["evidence"]
+            accept = ("backup", bare.cluster, "--accept", "it is a test")
+            wait_until(lambda: "accepts that" in bare.run(*accept).stdout, 60, poll_s=1)
 
 
 def test_daemon_records_a_rollback_without_a_change_log_before_the_next_scheduled_backup(bare: QuorateCli) -> None:

@@ -19,9 +19,11 @@ def key(revision: int, sub: int = 0, tombstone: bool = False) -> bytes:
     return revision.to_bytes(8, "big") + b"_" + sub.to_bytes(8, "big") + (b"t" if tombstone else b"")
 
 
-def key_value(key: bytes, value: bytes | None, revision: int = 1, version: int = 1, lease: int = 0) -> bytes:
+def key_value(
+    key: bytes, value: bytes | None, revision: int = 1, version: int = 1, lease: int = 0, created: int = 0
+) -> bytes:
     """A `mvccpb.KeyValue`; on a tombstone there is the key alone."""
-    return encode_key_value(key, revision, revision, 0 if value is None else version, lease, value or b"")
+    return encode_key_value(key, created or revision, revision, 0 if value is None else version, lease, value or b"")
 
 
 def page(number: int, flags: int, count: int, body: bytes, page_bytes: int = PAGE) -> bytes:

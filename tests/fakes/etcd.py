@@ -71,11 +71,13 @@ class FakeCluster:
 
     def list_records(self, revision: int) -> list[database.Element]:
         """List what the bucket `key` has at this revision."""
-        kept, versions, rows = self.find_last_writes(self.compacted), {}, []
+        kept, versions, created, rows = self.find_last_writes(self.compacted), {}, {}, []
         for at, key, value in self.history:
             versions[key] = 0 if value is None else versions.get(key, 0) + 1
+            created[key] = created[key] if versions[key] > 1 else at
             if at <= revision and (at > self.compacted or at in kept):
-                record = database.key_value(key.encode(), value, at, versions[key], int(key in self.leased))
+                lease = int(key in self.leased)
+                record = database.key_value(key.encode(), value, at, versions[key], lease, created[key])
                 rows.append((database.key(at, 0, value is None), record))
         return rows
 

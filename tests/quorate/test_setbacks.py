@@ -19,6 +19,7 @@ from quorate.backup.retention import RetentionContext, decide_retention
 from quorate.cluster.records import ClusterRecords
 from quorate.cluster.state import Lineage
 from quorate.continuous.follower_state import ChainEnd, FollowerState
+from quorate.converge import Receipt
 from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import advise_restore_despite_claim
@@ -26,16 +27,20 @@ from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation import OperationResult, StepRecord
 from quorate.engine.operation_records import encode_result
 from quorate.engine.runbook import Outcome
+from quorate.engine.step_results import KeyListing
 from quorate.errors import NoAnswer, Unreachable
+from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.backup_policy import Retention
 from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.supervision.systemd import SystemdUnit
+from quorate.restore.outage import close_loss_account
 from tests.fakes.etcd import CLUSTER, FakeCluster
 from tests.support.backup_steps import BackupRun
 from tests.support.cluster_states import HEALTHY, node_with_etcd
 from tests.support.daemon_metrics import MonitoredCluster
 from tests.support.demo_cluster import LIVE, inventory
+from tests.support.demo_plans import plan
 from tests.support.manifests import BACKUP_TIME, manifest, prod_manifest, store_with
 from tests.support.state_changes import build_state, change_state
 from worker.daemon.monitoring.setback_watch import SetbackWatch
@@ -217,9 +222,7 @@ def test_restored_cluster_is_not_suspect_although_the_last_backup_is_dated_after
     assert ClusterRecords((ahead,), (ahead,), (link,)).find_setback("b", BUMPED) is None
 
 
-def diagnose_stopped(tmp_path, disks, **changes):
-    """Diagnose frozen members whose cluster has gone back behind revision 500, and has served 5."""
-    good = manifest(300)
+def build_backups_of_setback():
     suspect = manifest(5).model_copy(
         update={
             "created_at": BACKUP_TIME + timedelta(hours=1),
@@ -227,13 +230,18 @@ def diagnose_stopped(tmp_path, disks, **changes):
             "verification": Verification(unchecked=(Setback("c1", 500).encode(),)),
         }
     )
+    return manifest(300), suspect
+
+
+def diagnose_stopped(tmp_path, disks, **changes):
+    """Diagnose frozen members whose cluster has gone back behind revision 500, and has served 5."""
     bar = SystemdUnit("etcd", "etcd.service")
     unit = UnitState("etcd.service", "loaded", "inactive", argv=("/usr/bin/etcd",), drop_ins=(bar.drop_in,))
     paths = dict.fromkeys(
         (f"{LIVE}/member/snap/db", bar.flag), PathState("regular file", "etcd:etcd", "600", "1", 99)
     )
     nodes = dict.fromkeys("abc", NodeState(now=1.0, units={"etcd.service": unit}, paths=paths))
-    facts = {"manifests": (good, suspect), "disks": disks, **changes}
+    facts = {"manifests": build_backups_of_setback(), "disks": disks, **changes}
     seen = build_state(nodes, dict.fromkeys("abc", NoAnswer("connection refused")), **facts)
     findings = collect_findings(DiagnosisContext("demo", inventory(tmp_path).clusters["demo"], seen, BACKUP_TIME))
     return [(way.id, way.member) for way in findings[0].ways]
@@ -268,6 +276,22 @@ def test_restore_is_advised_despite_a_claim_only_if_the_data_has_gone_back(tmp_p
     advice = advise_restore_despite_claim(case)
     assert bool(advice) == is_advised
     assert not advice or all(f"--override-gate {gate}" in str(advice) for gate in ("claimed", "quorum-healthy"))
+
+
+def test_no_start_is_advised_after_a_setback_of_a_cluster_without_ssh(tmp_path):
+    settings = inventory(tmp_path).clusters["demo"].model_copy(update={"ssh": None})
+    seen = build_state({}, dict.fromkeys("abc", NoAnswer("connection refused")), manifests=build_backups_of_setback())
+    first = collect_findings(DiagnosisContext("demo", settings, seen, BACKUP_TIME))[0]
+    assert (first.id, [way.id for way in first.ways]) == ("impostor", ["backup", "suspect-state"])
+    assert all(way.command.startswith("quorate snapshots pull") for way in first.ways)
+
+
+def test_result_dates_no_lost_write_by_its_revision_after_a_setback():
+    measured = Receipt(facts=KeyListing(loss=LossAccount(50.0, 60.0)).encode())
+    receipts = {"differ": [measured], "fence": [Receipt(started=99.0, duration_s=1.0)]}
+    planned = replace(plan(), loss=LossAccount(10.0))
+    assert close_loss_account(planned, receipts).estimate(100.0).most_s == 50
+    assert close_loss_account(replace(planned, follows_setback=True), receipts).estimate(100.0).most_s == 90
 
 
 def list_kept_revisions(index, **rules):

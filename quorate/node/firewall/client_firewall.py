@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from quorate.converge import RemainingActs
 from quorate.digest_fields import Added, NotApproved
+from quorate.inventory.distributions import find_unit_distribution
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.supervision.systemd import FENCE_DIRECTORY
 from quorate.remote.command import Command
@@ -104,7 +105,9 @@ class ClientFirewall:
         """Reject only new connections: an open one, such as a tunnel that carries SSH, is not the server's."""
         if not self.outgoing:
             return ""
-        api_ports = tuple(each for each in self.outgoing if each in self.ports)
+        distribution = find_unit_distribution(self.unit)  # an API server connects to itself while it starts
+        runs_as_root = distribution is None or distribution.runs_as_root
+        api_ports = tuple(each for each in self.outgoing if each in self.ports and runs_as_root)
         matches = {'oifname != "lo"': self.outgoing, 'oifname "lo" meta skuid != 0': api_ports}
         rules = "".join(
             f"    {match} tcp dport {{ {', '.join(map(str, ports))} }} "

@@ -8,7 +8,7 @@ from tests.support.suite.plugin import ListedTest
 # A file is in an area if a word of its path, or several in a row, begin with one of these.
 AREAS = {
     "approval": "admi approv digest_fields passkey power_confirmation removed_people signature unproved_names",
-    "backup": """age backup bundle catalogue damaged_pages database_walk encryption importing key_counts keyring
+    "backup": """age backup bundle catalogue continuity damage database_walk encryption importing key_counts keyring
         manifest private_key prune recovery_point retention revision_clock setbacks
         shrink sick_clusters snapshot verify""",
     "certificates": "authority certificate rotation tls",

@@ -162,6 +162,7 @@ def list_stream_activities(wiring: Wiring) -> Activities:
                 is_own_restore=wiring.is_own_restore,
                 read_note=wiring.noted_setbacks.read,
                 keep_note=wiring.noted_setbacks.write,
+                read_samples=wiring.revision_samples.since,
             ),
         ),
         BundleActivities(services),
