@@ -24,6 +24,7 @@ PRUNE_WORKFLOW = "prune"
 ATTEMPT_TIME = timedelta(days=1)  # an older unfinished attempt is dead: a backup's steps time out earlier
 HIDDEN_NOTE = "a delete marker hides some of its objects"
 UNSIGNED_REMOVAL_NOTE = "the mark of its removal is not signed: only `quorate snapshots prune` removes it"
+UNKNOWN_ORIGIN_NOTE = "nothing shows who has written it: only `quorate snapshots prune` removes it"
 REMOVALS_MAX = 500  # in one run, so that an operation's record and its payloads stay small
 
 PRUNE_STEPS = (
@@ -180,8 +181,8 @@ def find_stray_directories(
     """Find leftovers of interrupted removals and dead attempts. `published` are ids that operations have on record.
 
     If a published manifest is gone without a mark that says so, another party removed it. The same holds for hidden
-    objects, which the findings name anyway. A removal that has only an unsigned mark is finished only in an
-    `attended` run, which a person has confirmed.
+    objects, which the findings name anyway. Without a signed mark of its removal, a directory is removed only
+    in an `attended` run, which a person has confirmed.
     """
     covered = {find_snapshot_directory(key) for key in hidden}
     sizes: dict[str, int] = {}
@@ -192,7 +193,7 @@ def find_stray_directories(
     return tuple(
         judge_unsigned_removal(each, index, attended=attended)
         if each.directory in unsigned
-        else judge_stray_directory(each, index, published, now)
+        else judge_stray_directory(each, index, published, now, attended=attended)
         for each in found
     )
 
@@ -207,7 +208,7 @@ def judge_unsigned_removal(each: StrayDirectory, index: BackupIndex, *, attended
 
 
 def judge_stray_directory(
-    each: StrayDirectory, index: BackupIndex, published: Mapping[str, str], now: datetime
+    each: StrayDirectory, index: BackupIndex, published: Mapping[str, str], now: datetime, *, attended: bool
 ) -> StrayDirectory:
     if each.stays or index.marks.get(each.directory, UNMARKED).pruned:
         return each
@@ -224,7 +225,7 @@ def judge_stray_directory(
         )
     if now - began < ATTEMPT_TIME:
         return replace(each, stays="a backup may be writing it")
-    return each
+    return each if attended else replace(each, stays=UNKNOWN_ORIGIN_NOTE)
 
 
 def parse_directory_time(directory: str) -> datetime | None:

@@ -61,9 +61,9 @@ class PruneRun:
             "prune-1", "prod", Store(directory="/backups"), "ada", Retention(last=1, min_verified=1)
         )
 
-    def run(self) -> PruneResult:
+    def run(self, **changes) -> PruneResult:
         environment = ActivityEnvironment()
-        task = PruneStepInput(self.request, "judge", 1)
+        task = PruneStepInput(replace(self.request, **changes), "judge", 1)
         task = replace(task, judgement=environment.run(self.pruning.judge, task), step="prune", turn=2)
         return environment.run(self.pruning.prune, task)
 
@@ -200,9 +200,10 @@ class TestStrayObjects:
         prune_run.store.objects[left.key] = b"half a backup"
         return left
 
-    def test_prune_removes_files_of_dead_backup_attempt(self, prune_run: PruneRun) -> None:
+    def test_only_a_confirmed_prune_removes_a_snapshot_without_a_manifest(self, prune_run: PruneRun) -> None:
         left = self.stray(prune_run, 2)
-        result = prune_run.run()
+        assert (prune_run.run().outcome, left.key in prune_run.store.objects) == ("pruned", True)
+        result = prune_run.run(shown=())
         assert result.strays == (left.directory,)
         assert left.key not in prune_run.store.objects
 
@@ -351,5 +352,5 @@ def test_damaged_and_foreign_records_of_backups_do_not_stop_a_prune(prune_run: P
     put_record(prune_run, operation, "outcome.json", b'{"oper')
     put_record(prune_run, "backup-old_copy", "outcome.json", b"{}")
     put_record(prune_run, "restore-old_copy", "plan.json", b"")
-    result = prune_run.run()
-    assert (len(result.removed), result.strays) == (3, (stray.directory,))
+    assert len(prune_run.run().removed) == 3
+    assert prune_run.run(shown=()).strays == (stray.directory,)
