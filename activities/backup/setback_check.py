@@ -22,7 +22,7 @@ UNSEEN_CAUSES = frozenset({"compacted", "missing-revision"})  # of a gap in whic
 
 @dataclass(frozen=True)
 class EarlierBackups:
-    """What the stores that answer have of a cluster, and the setback that its revision shows."""
+    """The backups and restores of a cluster in the stores that answer, and the setback that its revision shows."""
 
     indexes: Mapping[str, BackupIndex]  # by store
     index: BackupIndex  # all of them in one
