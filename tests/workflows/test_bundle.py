@@ -56,6 +56,7 @@ from tests.support.backup_with_bundle import (
 )
 from tests.support.demo_cluster import INVENTORY
 from tests.support.in_process_cli import InProcessCli
+from tests.support.signing import install_signing_key
 from workflows.backup import Backup
 
 pytestmark = pytest.mark.slow
@@ -316,6 +317,7 @@ class TestCommandLine:
         self, tmp_path: Path, capsys: pytest.CaptureFixture[str], key
     ) -> None:
         cli = InProcessCli(tmp_path, capsys)
+        install_signing_key(tmp_path / "state")
         (tmp_path / "key").write_text(str(key))
         policy = f"{{store: here, recipients: [{key.to_public()}], identities: ['file:{tmp_path}/key']}}"
         cli.config.write_text(cli.config.read_text().replace("{store: here}", policy))
