@@ -80,6 +80,8 @@ class PlanExecution:
         self.steps: list[StepRecord] = []
         self.unplanned_titles: dict[str, str] = {}  # of steps after those of the plan, by key
         self.answers: dict[str, list[StepAnswer]] = {}
+        self.early_errors: dict[str, list[OperationError]] = {}  # of steps that have run beside an earlier one
+        self.notes: list[str] = []  # for those who follow the progress
         self.digested: tuple[ApprovedPlan | None, str] = None, ""
 
     def compute_digest(self, plan: Plan) -> str:
@@ -155,6 +157,7 @@ class PlanExecution:
         choices = (
             UNDO_CHOICES if adopted.undoing else plan.list_hold_choices(step) or (*UNDO_CHOICES, HoldChoice.ROLLBACK)
         )
+        choices = tuple(each for each in choices if each is not HoldChoice.SKIP)  # a failed retry offers it
         note = "" if adopted.undoing else plan.explain_no_rollback(step)
         self.phase = "undoing" if adopted.undoing else self.phase
         choice = await self.wait_for_choice(step, errors, choices, note)
@@ -239,6 +242,19 @@ class PlanExecution:
         return None
 
     async def run_everywhere(self, plan: Plan, step: Step, verb: str) -> list[OperationError]:
+        """Run a step, and those beside it. Their errors count when their own turn has come."""
+        if verb == step.verb and step.key in self.early_errors:
+            return self.early_errors.pop(step.key)
+        beside = [each for each in plan.list_steps_beside(step) if verb == step.verb and not self.is_needless(each)]
+        if not beside:
+            return await self.run_at_all_places(plan, step, verb)
+        *early, errors = await asyncio.gather(
+            *(self.run_at_all_places(plan, each, each.verb) for each in (*beside, step))
+        )
+        self.early_errors = {each.key: found for each, found in zip(beside, early, strict=True)}
+        return errors
+
+    async def run_at_all_places(self, plan: Plan, step: Step, verb: str) -> list[OperationError]:
         """Wait for all nodes and stores before judging any, so that an undo never races a swap."""
         await self.decision_log.write_decisions()
         self.turn += 1
@@ -441,6 +457,7 @@ class PlanExecution:
             cancel_refusal=self.find_cancel_refusal(),
             cancelled_by=self.cancelled_by,
             decisions=tuple(self.decisions),
+            notes=tuple(self.notes),
         )
 
 

@@ -16,18 +16,20 @@ with workflow.unsafe.imports_passed_through():
     from quorate.errors import Corrupt, NotApproved, Refusal
     from quorate.restore.data_locations import describe_data_locations
     from quorate.restore.estimates import SENDING_STEPS
+    from quorate.restore.exited_member import describe_silenced_members
+    from quorate.restore.join_recovery import describe_left_out, describe_uncompared_keys
     from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
     from quorate.restore.outage import close_loss_account, measure_client_outage
     from quorate.runbooks.restore import RUNBOOK, UPLOAD_STEP
+    from workflows.first_member import FirstMemberOperation
     from workflows.plan_execution import UNDO_CHOICES
-    from workflows.planned_operation import PlannedOperation
 
 COUNT_WRITES = "nodes.count_writes"
 WRITE_CHECK_REASON = "a rollback first looks for the writes of clients"
 
 
 @workflow.defn(name=RUNBOOK.name)
-class Restore(PlannedOperation):
+class Restore(FirstMemberOperation):
     runbook = RUNBOOK
     has_client_writes = False  # a rollback has found some in the restored data
 
@@ -118,11 +120,14 @@ class Restore(PlannedOperation):
             plan = self.plan = replace(
                 plan, listed_revision=KeyListing.read(self.list_receipts(step.key)).listed_at or 0
             )
-        return plan
+        return super().update_plan(plan, step)
 
     def build_result(self, plan: Plan, outcome: str, started_at: float) -> OperationResult:
         """Add what is left to do. After a restore from a member's data, that includes a new backup."""
+        plan = self.plan or plan
         result = super().build_result(plan, outcome, started_at)
+        if outcome == Outcome.UNDONE:
+            result = replace(result, findings=(*result.findings, *describe_silenced_members(plan, self.steps)))
         objectives = self.request.settings.objectives
         result = replace(result, objectives=(objectives.rto, objectives.rpo) if objectives else (None, None))
         if plan.chosen.moment:
@@ -137,14 +142,19 @@ class Restore(PlannedOperation):
             return replace(result, error=replace(result.error, next=advise_planning_again(plan)))
         if outcome != self.runbook.success:
             return result
-        needs_backup = plan.taken and (plan.chosen.source or plan.chosen.file)
+        needs_backup = plan.taken and (plan.chosen.source or plan.chosen.file) and not self.has_backup()
         advice = str(advise("backup", plan.chosen.cluster)) if needs_backup else ""
         if site := plan.chosen.shares[0].site:
             advice = str(advise("thaw" if site.stopped_controllers else "backup", plan.chosen.cluster))
+        if plan.left_out:
+            advice = str(advise("replace-member", plan.chosen.cluster, plan.left_out[0]))
         by_step = {key: self.list_receipts(key) for key in self.answers}
+        hints = tuple(describe_uncompared_keys(plan))
         return replace(
             result,
-            findings=(*result.findings, *plan.afterwards),
+            findings=(*result.findings, *hints, *self.remarks, *describe_left_out(plan, by_step), *plan.afterwards),
+            hints=(*result.hints, *hints),
+            left_out=plan.left_out,
             next=advice,
             loss=None if plan.snapshot.is_time_guessed else close_loss_account(plan, by_step),
             client_outage_s=measure_client_outage(by_step) if plan.had_quorum else None,
@@ -158,7 +168,8 @@ class Restore(PlannedOperation):
     def list_hold_notes(self, note: str) -> tuple[str, ...]:
         """Add that started members look dead from outside, which would make a rollback seem right."""
         started = [each.host for each in self.steps if (each.id, each.state) == ("start", "done")]
-        has_firewall = self.plan and all(node_plan.clients.firewall for node_plan in self.plan.chosen.shares)
+        node_plans = self.plan.list_step_nodes(self.plan.get_step("start")) if self.plan and started else ()
+        has_firewall = all(node_plan.clients.firewall for node_plan in node_plans)
         is_over = self.has_client_writes or any(each.id in {"admit", "undo-start"} for each in self.steps)
         if not started or not has_firewall or is_over:
             return super().list_hold_notes(note)

@@ -14,7 +14,7 @@ from temporalio.service import RPCError, RPCStatusCode
 
 from quorate.errors import Unreachable
 from quorate.runbooks import find_runbook
-from quorate.schedule.due_runs import BEGIN_SIGNAL, PLACE_ACTIVITY, ScheduleSituation
+from quorate.schedule.due_runs import BEGIN_SIGNAL, PLACE_ACTIVITY, SERVING_MEMO, ScheduleSituation
 from quorate.schedule.temporal_names import ServerNames
 
 HARMLESS_KINDS = {"tidy"}  # it claims the nodes but changes nothing that a backup reads
@@ -95,6 +95,7 @@ class RunningOperation:
 
     name: str
     held: bool = False
+    serves: bool = False  # it has restored the cluster, and only lets members join
 
 
 def find_start_refusal(holder: RunningOperation | None, backup: RunningOperation | None, *, beside_held: bool) -> str:
@@ -105,7 +106,7 @@ def find_start_refusal(holder: RunningOperation | None, backup: RunningOperation
     """
     if holder and holder.name.partition("-")[0] not in HARMLESS_KINDS:
         runbook = find_runbook(holder.name.rpartition("-")[0])
-        if not (beside_held and holder.held and runbook and runbook.serves):
+        if not (beside_held and (holder.serves or (holder.held and runbook and runbook.serves))):
             return f"{holder.name} has claimed the cluster"
     return f"{backup.name} is already running" if backup else ""
 
@@ -122,7 +123,7 @@ async def find_running_operation(client: Client, workflow: str) -> RunningOperat
         return None
     name = str(await seen.memo_value("operation", default="an operation"))
     idle = [await seen.memo_value(key, default=None) for key in ("hold", "waits", "awaiting")]
-    return RunningOperation(name, held=any(idle))
+    return RunningOperation(name, held=any(idle), serves=bool(await seen.memo_value(SERVING_MEMO, default=False)))
 
 
 async def wait_for_stall(client: Client, workflow: str, stalled_s: float) -> None:

@@ -69,7 +69,7 @@ from quorate.ports import ObjectStore
 from quorate.remote.command import Command, Node, build_node
 from quorate.remote.sudo_log import build_sudo_log_refusal
 from quorate.restore.distribution_notes import require_no_other_servers
-from quorate.restore.estimates import RestoreVolume, estimate_restore, estimate_stored_bytes
+from quorate.restore.estimates import RestoreVolume, estimate_restore, estimate_stored_bytes, is_link_the_limit
 from quorate.restore.file_source import FileSource, build_file_manifest, omit_import, require_same_snapshot
 from quorate.restore.gates import list_doubtful_versions, list_restore_gates
 from quorate.restore.kept_data import find_kept_data
@@ -84,6 +84,7 @@ from quorate.restore.removed_members import (
 from quorate.restore.untrusted_sources import explain_newer_segment, require_no_newer_backup, wants_trusted_newest
 from quorate.runbooks import lay
 from quorate.runbooks.restore import RestoreContext, approve_restore_plan, build_restore_context, plan_restore
+from quorate.runbooks.restore_first_member import describe_join_risks, plan_first_member
 
 OPENED_BYTES = 1 << 17
 REACH_S = 2.0
@@ -203,10 +204,11 @@ class RestoreSurveyor(ClusterSurveyor):
         node_plans = plan.chosen.shares
         if not (size_bytes and self.link_surveyor):
             return plan
-        self.link_surveyor.renew_rate([] if plan.refusals else [each.node for each in node_plans])
+        self.link_surveyor.renew_rate([] if plan.refusals or not stored_bytes else [each.node for each in node_plans])
         program_bytes = sum(each.pushed.size_bytes for each in node_plans if each.pushed)
         canary_writes = max(0, plan.mark - (plan.snapshot.revision or plan.high_water))
-        volume = RestoreVolume(size_bytes, stored_bytes, len(node_plans), program_bytes, canary_writes)
+        staging_nodes = 1 if plan.chosen.first_member else len(node_plans)
+        volume = RestoreVolume(size_bytes, stored_bytes, staging_nodes, program_bytes, canary_writes)
         link = self.links.find_farthest(each.node.host for each in node_plans)
         store = self.links.get_link(plan.chosen.store.place)
         return replace(plan, estimate=estimate_restore(plan.chosen.steps, volume, link, store))
@@ -275,7 +277,22 @@ class RestoreSurveyor(ClusterSurveyor):
         plan = add_outside_members(plan, context, outside)
         plan, size_bytes = add_leave_gate(plan, self, context, self.fold_directory), context.origin.size_bytes
         stored_bytes = plan.snapshot.stored_bytes or estimate_stored_bytes(size_bytes, seen.counting)
-        return self._add_estimate(plan, size_bytes, stored_bytes)
+        return self._choose_way(plan, context, stored_bytes)
+
+    def _choose_way(self, plan: Plan, context: RestoreContext, stored_bytes: int) -> Plan:
+        """Start one member first if its node has the data, or if the link is the limit.
+
+        A plan that was shown keeps its way, because the rate of a link is only measured, and a release may lack a way.
+        """
+        shown, size_bytes = context.request.shown, context.origin.size_bytes
+        one_first = None if shown and not shown.first_member else plan_first_member(plan, context)
+        if one_first is None or not (context.source or shown):
+            plan = self._add_estimate(plan, size_bytes, stored_bytes)
+            volume = RestoreVolume(size_bytes, stored_bytes, len(plan.chosen.shares))
+            if not (one_first and plan.estimate and is_link_the_limit(volume, plan.estimate.link)):
+                return plan
+        plan = self._add_estimate(one_first, size_bytes, 0 if context.source else stored_bytes)
+        return replace(plan, losses=(*plan.losses, *describe_join_risks(plan)))
 
     def _name_unread_stores(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> Iterator[str]:
         yield from (describe_unread_store(*each) for each in seen.backups.unread_stores.items())

@@ -341,7 +341,10 @@ class Follower:
             log.begin_chain, cluster_id=head.cluster_id, revision=revision, now=now, reason=reason
         )
         if restored:
-            self.followed_restore, self.chain_without_base = restored.operation, position.chain
+            self.followed_restore, self.chain_without_base = (
+                restored.operation,
+                position.chain if restored.backup else "",
+            )
         self.outbox.stored = position
         self._enter_chain(position, known_at=now).recorder.readings.add_reading(reading)
 

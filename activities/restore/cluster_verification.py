@@ -141,10 +141,9 @@ class ClusterVerification:
         (first, written), last_writer = min(writes.values()), max(writes, key=writes.__getitem__)
         require_condition("the revision is too low", find_wrong_revision(self.task.lowest_revision, first))
         # Every member has applied its own write, and so the first one.
-        _, hashes = run_both(
-            lambda: self._read_back(last_writer), lambda: self._hashes(order_leader_last(seen), first)
-        )
-        require_condition("the members differ", find_hash_mismatch(hashes))
+        compared = order_leader_last(seen) if len(seen) > 1 else ()
+        _, hashes = run_both(lambda: self._read_back(last_writer), lambda: self._hashes(compared, first))
+        require_condition("the members differ", find_hash_mismatch(hashes) if hashes else "")
         run_for_each(self.etcds, lambda name: self.etcds[name].delete(self.canary))
         if self.task.api_urls and self._any().get(BINDING_KEY.decode()):  # the backup is from during an undelete
             self._any().delete(BINDING_KEY.decode())
@@ -153,7 +152,7 @@ class ClusterVerification:
             served_revision=first,
             first_write=written,
             disarmed=", ".join(disarmed),
-            hash_kv=next(iter(hashes.values())).hash,
+            hash_kv=next((each.hash for each in hashes.values()), None),
             uncounted=uncounted or None,
         )
 
@@ -230,7 +229,7 @@ class ClusterVerification:
         """Request the hashes at once if clients are blocked, else in turn: each blocks its member's writes."""
         self.members.services.tick("comparing hashes")
         shut = all(node_plan.clients.firewall for node_plan in self.task.shares)
-        with AttemptThreads(len(order) if shut else 1, "hash") as pool:
+        with AttemptThreads(len(self.etcds) if shut else 1, "hash") as pool:
             asked = {name: pool.submit(self.etcds[name].hash_kv, revision) for name in order}
         return {name: replace(each.result(), revision=revision) for name, each in asked.items()}
 

@@ -55,9 +55,10 @@ class ControlPlaneActivities:
         """Check that every API server of the plan is ready and writes a Lease."""
         started, began = self.services.clock.time(), self.services.clock.monotonic()
         with ExitStack() as stack:
-            for _ in self._serving(task, self._at(task, stack), began + task.patience_s):
-                pass
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
+            serving = self._serving(task, self._at(task, stack), began + task.patience_s)
+            written = [self.services.clock.time() for _ in serving]
+        facts = ApiVerification(first_write=min(written, default=None)).encode()
+        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
     def _at(self, task: ClusterStepInput, stack: ExitStack) -> dict[str, ApiServerClient]:
         nodes = [node_plan.node for node_plan in task.shares]

@@ -137,8 +137,8 @@ def list_processes(out: LeftOutNode, seen: NodeState) -> tuple[SupervisedProcess
 
 
 def is_fenced(out: LeftOutNode, seen: NodeState) -> bool:
-    """Whether all processes are stopped and cannot start."""
-    return all(each.frozen(seen) for each in list_processes(out, seen))
+    """Whether all processes are stopped and cannot start. A skipped node may still have the restore's claim."""
+    return seen.holder != out.left.operation and all(each.frozen(seen) for each in list_processes(out, seen))
 
 
 def is_later(operation: str, than: str) -> bool:

@@ -9,6 +9,7 @@ from temporalio import activity
 from activities.engine.services import Services
 from activities.restore.cluster_verification import read_member_states
 from activities.restore.node_activities import build_node_ticket
+from activities.restore.quorum_watch import QuorumWatch
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import MemberReplacement, NodePlan
 from quorate.engine.member_scans import UNCOMPARED, is_scan_unnoticed
@@ -58,6 +59,11 @@ class MemberReplacementActivities:
         """Promote the learner. Retry, because it has to catch up first."""
         return self._insisting(task, lambda: self._promote_learner(task))
 
+    @activity.defn(name="members.drop_learner", no_thread_cancel_exception=True)
+    def drop_learner(self, task: ClusterStepInput) -> Receipt:
+        """Remove the new member unless it votes. The result has the id of one that votes."""
+        return self._insisting(task, lambda: self._remove_learner(task))
+
     @activity.defn(name="members.await_vote", no_thread_cancel_exception=True)
     def await_vote(self, task: ClusterStepInput) -> Receipt:
         """Wait until a server has added its member, and the distribution has promoted it."""
@@ -106,6 +112,16 @@ class MemberReplacementActivities:
                 etcd.promote(there.id)
         return MemberChange(member_id=there.id)
 
+    def _remove_learner(self, task: ClusterStepInput) -> MemberChange:
+        with self._other(task) as etcd:
+            etcd.linearizable_revision()  # the list then has every change, also one whose answer was lost
+            there = self._newcomer(task, etcd)
+            if there and not there.learner:
+                return MemberChange(member_id=there.id)
+            if there:
+                etcd.remove(there.id)
+        return MemberChange(removed=there.id if there else None)
+
     def _find_voter(self, task: ClusterStepInput) -> MemberChange:
         name, process = get_replaced(task).member, find_replaced_node(task).etcd
         with self._other(task) as etcd:
@@ -119,19 +135,19 @@ class MemberReplacementActivities:
         seen, silent = self._look(task, task.shares)
         if silent:
             raise Unreachable(silent)
-        if wrong := find_membership_problem(seen, get_replaced(task).former):
+        if wrong := find_membership_problem(seen, task.replaced.former if task.replaced else ""):
             raise Failed(f"this is not the expected cluster: {wrong}")
-        is_spared = is_automatic(task.actor) and not is_scan_unnoticed(seen.values())
+        is_spared = task.replaced and is_automatic(task.actor) and not is_scan_unnoticed(seen.values())
         hashes = {} if is_spared else self._hashes(task, seen)
         if hashes and (wrong := find_hash_mismatch(hashes)):
             raise Failed(f"the members differ: {wrong}")
-        cleared = self._disarm_former_alarms(task, seen)
+        cleared = self._disarm_former_alarms(task, seen) if task.replaced else ""
         for node_plan in task.shares:
             self._write_canary(task, node_plan)
-        mine = seen[get_replaced(task).member]
+        member_id = seen[task.replaced.member].member_id if task.replaced else None
         if is_spared:
-            return MemberChange(member_id=mine.member_id, uncompared=UNCOMPARED, cleared=cleared)
-        return MemberChange(member_id=mine.member_id, hash_kv=next(iter(hashes.values())).hash, cleared=cleared)
+            return MemberChange(member_id=member_id, uncompared=UNCOMPARED, cleared=cleared)
+        return MemberChange(member_id=member_id, hash_kv=next(iter(hashes.values())).hash, cleared=cleared)
 
     def _hashes(self, task: ClusterStepInput, seen: dict[str, EtcdStatus]) -> dict[str, HashKV]:
         """Request hashes at a common revision, one after another, because each blocks its member's writes."""
@@ -187,6 +203,7 @@ class MemberReplacementActivities:
     def _insisting(self, task: ClusterStepInput, ask: Callable[[], MemberChange]) -> Receipt:
         """Repeat the request until it succeeds: an election or a learner that catches up is no failure yet."""
         started, began = self.services.clock.time(), self.services.clock.monotonic()
+        watch = QuorumWatch(self.services, task.voters, build_node_ticket(task))
         while True:
             try:
                 facts = ask().encode()
@@ -195,7 +212,7 @@ class MemberReplacementActivities:
             except (Failed, Unreachable) as error:
                 if self.services.clock.monotonic() - began >= task.patience_s:
                     raise
-                self.services.tick(str(error))
+                watch.tick(str(error))
                 self.services.clock.sleep(POLL_S)
             else:
                 return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)

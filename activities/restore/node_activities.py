@@ -8,6 +8,7 @@ from temporalio import activity
 
 from activities.attempt import track_transfer
 from activities.engine.services import Services
+from activities.restore.quorum_watch import QuorumWatch
 from activities.streams.checksums import verify_sha256
 from activities.streams.compression import decompress_any
 from activities.streams.damage_check import DamageCheck
@@ -26,6 +27,7 @@ from quorate.errors import CommandFailed, DidNotConverge, Refusal
 from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.node.data.data_directory import RestoreCommand, build_trailer_check
 from quorate.node.data.directory_swap import DirectoryOwnership
+from quorate.node.data.own_database import prove_open_database
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.firewall.client_firewall import PEER_TABLE
 from quorate.node.join.member_join_trial import MemberJoinTrial
@@ -171,7 +173,9 @@ class NodeActivities:
 
         def bar(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             witness = clients.add_witness(seen) if task.swaps_data and task.share.etcd.runs_control_plane else ()
-            return merge_acts([units.bar(seen, waited_s), clients.close(seen, waited_s), witness])
+            return protect_source(
+                task, seen, merge_acts([units.bar(seen, waited_s), clients.close(seen, waited_s), witness])
+            )
 
         done = self._loop(task, host, bar)
         if not task.snapshot.key:  # nothing is staged, or the member's snapshot is not taken yet
@@ -203,7 +207,10 @@ class NodeActivities:
 
     @define_activity("nodes.fence")
     def fence(self, task: NodeStepInput) -> Receipt:
-        return self._durably(task, task.step_services.look(), task.step_services.fence, task.step_services.folders)
+        def fence(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+            return protect_source(task, seen, task.step_services.fence(seen, waited_s))
+
+        return self._durably(task, task.step_services.look(), fence, task.step_services.folders)
 
     @define_activity("nodes.resume")
     def resume(self, task: NodeStepInput) -> Receipt:
@@ -256,13 +263,21 @@ class NodeActivities:
 
     @define_activity("nodes.swap")
     def swap(self, task: NodeStepInput) -> Receipt:
+        """Put the staged data in place. A node that waits for its join has none yet, and only sets its own aside."""
+        data = task.data_dir
+
         def swap(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
-            if task.snapshot.key:  # a member that joins gets its data from the others, whatever it had
-                task.data_dir.require_surveyed_data(seen, task.share.data_inode)
-            return task.data_dir.swap(seen, waited_s)
+            if (
+                task.snapshot and not task.replaced
+            ):  # a member that joins gets its data from the others, whatever it had
+                data.require_surveyed_data(seen, task.share.data_inode)
+            if task.is_waiting and not task.replaced:
+                return *task.operation_files.write(seen), *data.set_aside(seen)
+            cleared = tuple(act for each in data.swapped for act in each.clear_place(seen)) if task.is_waiting else ()
+            return cleared or merge_acts([task.operation_files.write(seen), data.swap(seen, waited_s)])
 
         self._require_silent_ports(task)
-        return self._durably(task, task.data_dir.look(), swap, task.data_dir.folders)
+        return self._durably(task, data.look() | task.operation_files.look(), swap, data.folders)
 
     @define_activity("nodes.put_back")
     def put_back(self, task: NodeStepInput) -> Receipt:
@@ -301,7 +316,7 @@ class NodeActivities:
             if not task.control:
                 task.data_dir.check_pair(seen, restored=True)
                 if task.swaps_data:
-                    task.data_dir.require_swapped(seen)
+                    task.data_dir.require_swapped(seen, has_database=task.is_waiting)
                 else:
                     task.data_dir.require_surveyed_data(seen, task.share.data_inode)
             starts = close_peers_first(task, seen, task.step_services.start(seen, waited_s))
@@ -439,7 +454,8 @@ class NodeActivities:
         self, task: NodeStepInput, host: RemoteNode, decide: Decide[NodeState, Command]
     ) -> ConvergeResult[NodeState]:
         patience_s = host.link.extend_wait(task.patience_s, SURVEY_ROUND_TRIPS)
-        return converge(host, decide, patience_s, self.services.clock, self.services.tick)
+        tick = QuorumWatch(self.services, task.voters, build_node_ticket(task)).tick
+        return converge(host, decide, patience_s, self.services.clock, tick)
 
     def _host(self, task: NodeStepInput, look: Probe) -> RemoteNode:
         return self.services.hosts.at(task.share.node, look, build_node_ticket(task))
@@ -467,7 +483,7 @@ class NodeActivities:
             started_at = parse_operation_time(task.operation) if is_admitted else now
         self.restored_states[cluster] = RestoredState(
             operation=task.operation,
-            backup=snapshot.id,
+            backup=snapshot.id if snapshot.key else "",
             chain=task.folded_chain,
             revision=snapshot.revision,
             base_revision=snapshot.revision + task.bump,
@@ -502,6 +518,12 @@ class NodeActivities:
         """Verify the stored bytes, and decrypt them if necessary."""
         chunks = verify_sha256(stored, snapshot.stored_sha256, snapshot.key)
         return decrypt_stream(self.services.cipher, chunks, snapshot.recipients, snapshot.identities, snapshot.key)
+
+
+def protect_source(task: NodeStepInput, seen: NodeState, acts: RemainingActs[Command]) -> RemainingActs[Command]:
+    """Stop nothing on the node with the only copy of the data, unless that copy outlives its etcd."""
+    is_at_risk = task.keeps_source and not task.undoes_restore
+    return prove_open_database(task.share.etcd, task.share.database, seen, acts) if is_at_risk else acts
 
 
 def load_client_block(task: NodeStepInput, seen: NodeState) -> tuple[Command, ...]:

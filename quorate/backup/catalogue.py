@@ -31,8 +31,8 @@ FOLLOWS = re.compile(r"follows:([0-9]{1,12})\+([0-9]{1,12})")
 BEHIND = re.compile(r"behind:([0-9a-f]{1,16})@([0-9]{1,19})")
 SNAPSHOT_DIRECTORY = re.compile(r"^([^/]+/[0-9a-f]{1,16}/\d{8}T\d{6}Z-\d+)/")
 RESTORE_OUTCOME_KEY = re.compile(
-    r"^[^/]+/operations/restore-[^/]+/outcome(-\d+)?\.json$"
-)  # an adopted operation has several outcomes
+    r"^[^/]+/operations/restore-[^/]+/(admission|outcome(-\d+)?)\.json$"
+)  # an adopted operation has several outcomes, and one that serves before its end an admission
 
 HexId = Annotated[str, Field(pattern=r"^[0-9a-f]{1,16}$")]
 Sha256Hex = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]

@@ -22,7 +22,7 @@ from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.programs.restore_tool import find_restore_tool
 from quorate.node.programs.temporary_etcd import TemporaryEtcd, build_temporary_etcd
 
-STREAM, REPLAY, BARE, STAGED = "stream", "replay", "bare", "staged"
+STREAM, REPLAY, BARE, STAGED, IN_PLACE = "stream", "replay", "bare", "staged", "in-place"
 
 
 class RestoreOrigin(Protocol):
@@ -53,11 +53,13 @@ class MemberSource:
 
     A member that answers streams its data. Of a stopped one, etcd replays a copy, or only the database if the log is
     lost. A server that may end by itself is stopped and replayed too, and so is a member that cannot check a
-    password. With STAGED no data is taken: etcd runs on a copy of the data staged there.
+    password, or that waits for a quorum before it answers. With STAGED no data is taken: etcd runs on a copy of the
+    data staged there. With IN_PLACE the data stays on its node, and `scratch` is used only if the log has more than
+    the database.
     """
 
     member: str
-    how: str  # STREAM | REPLAY | BARE | STAGED
+    how: str  # STREAM | REPLAY | BARE | STAGED | IN_PLACE
     scratch: TemporaryEtcd | None = None
     operation: Added[str] = ""  # replay the data that this operation has kept, not the member's current data
     is_running: Added[bool] = False  # stop it before the replay; a distribution's server is stopped in any case
@@ -154,7 +156,7 @@ def find_stopped_source(
     reach = seen.log_positions.get(name)
     inspect = advise("inspect", cluster)
     is_running = not unit.gone and not settings.distribution  # a restore stops such a server in any case
-    if is_running and (seen.has_quorum or not settings.etcd.auth):  # no password can be checked without a quorum
+    if is_running and seen.has_quorum:  # without a quorum, a member that has started again answers no client
         raise BadInput(f"{name} does not answer, but {unit.unit} is {unit.state}: stop it first", next=inspect)
     if db is None:
         raise BadInput(

@@ -10,7 +10,7 @@ class RestoredState:
     """The data of `revision`, which the cluster serves as `base_revision`."""
 
     operation: str
-    backup: str
+    backup: str  # "" if the data was in no backup; the chain then has no base until its first one
     chain: str  # whose changes were folded into the backup; "" if none were
     revision: int
     base_revision: int

@@ -41,12 +41,21 @@ def build_file_part_command(path: str, offset: int, size_bytes: int) -> Command:
 def find_last_revision(read: ReadAt) -> LastRevision:
     """Find the last revision; raise Corrupt if a page on the way is damaged. Other pages are not checked."""
     buckets, page = read_buckets(read)
-    if b"key" not in buckets or b"meta" not in buckets:
-        raise Corrupt("the database has no bucket of keys: it is not an etcd database")
-    numbers = dict(read_leaf_elements(read_bucket_page(buckets[b"meta"], page)))
+    numbers = read_meta_bucket(buckets, page)
     compacted = (int.from_bytes(numbers.get(name, b"")[:NUMBER_BYTES], "big") for name in COMPACTION_KEYS)
     last = int.from_bytes(find_last_key(buckets[b"key"], page)[:NUMBER_BYTES], "big")
     return LastRevision(max(1, last, *compacted), int.from_bytes(numbers.get(b"consistent_index", b""), "big"))
+
+
+def read_consistent_index(read: ReadAt) -> int:
+    """Read the index of the last entry of the log that the database contains."""
+    return int.from_bytes(read_meta_bucket(*read_buckets(read)).get(b"consistent_index", b""), "big")
+
+
+def read_meta_bucket(buckets: dict[bytes, bytes], page: Callable[[int], bytes]) -> dict[bytes, bytes]:
+    if b"key" not in buckets or b"meta" not in buckets:
+        raise Corrupt("the database has no bucket of keys: it is not an etcd database")
+    return dict(read_leaf_elements(read_bucket_page(buckets[b"meta"], page)))
 
 
 def is_database_empty(read: ReadAt) -> bool:

@@ -25,7 +25,7 @@ from quorate.etcd.membership import find_member_row, get_member_list
 from quorate.node.controllers.controller_hold import HOLD_FILE_NAME
 from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.remote.mounts import NOT_MOUNTED
-from quorate.runbooks.freeze import are_controllers_held, list_held_servers
+from quorate.runbooks.freeze import are_controllers_held, is_awaiting_data, list_held_servers
 
 
 def get_quorum_state(case: DiagnosisContext) -> str:
@@ -135,7 +135,8 @@ def diagnose_frozen(case: DiagnosisContext) -> Iterator[Finding]:
             yield report_held_controllers(case, evidence)
             return
         message = "the cluster is frozen: stopped processes do not start, even after a reboot"
-        if whole := set(case.seen.etcd) - set(units):
+        barred = {name for name in case.seen.etcd if is_awaiting_data(case.settings, case.seen, name)}
+        if whole := set(case.seen.etcd) - set(units) - barred:
             message = f"only part of the cluster is frozen; not frozen: {', '.join(sorted(whole))}"
         if whole and history.find_impostor_evidence(case.seen):
             harm = (

@@ -12,6 +12,7 @@ from quorate.backup.snapshot_file import SnapshotFile
 from quorate.cluster.data_source import MemberSource
 from quorate.continuous.changes import Moment
 from quorate.digest_fields import Added, Coverage, InnerFields, NotApproved, dump_covered_fields
+from quorate.engine.first_member import FirstMember
 from quorate.engine.reversion import Reversion
 from quorate.engine.site_move import SiteMove
 from quorate.engine.step_detail import StepDetail
@@ -34,8 +35,8 @@ from quorate.ssh_signatures import Signer
 from quorate.text.released_strings import encode_step_title
 
 # `source`: the member whose data is restored; `rehearsal`: the member on whose node staged data is tried; `member`:
-# the member that is replaced.
-StepPlace = Literal["node", "cluster", "source", "rehearsal", "member"]
+# the member that is replaced; `first`: the member that serves first, or the control planes that reach it.
+StepPlace = Literal["node", "cluster", "source", "rehearsal", "member", "first"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +58,8 @@ class Step:
     may_skip: Added[bool] = False  # a person may choose `skip` if it is held
     member: Added[str] = ""  # the only member that the step is about; "" leaves that to `place`
     detail: Added[StepDetail | None] = None  # further input of a step of rolling work
+    # It runs at the same time as the step before it. It has no undo, and claims none of that step's nodes.
+    is_beside: Added[bool] = False
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "title", encode_step_title(self.title, verb=self.verb, place=self.place))
@@ -153,6 +156,14 @@ class NodePlan:
     site: Added[SiteMove | None] = None  # only in a restore onto new machines
     is_sudo_logged: NotApproved[bool] = False  # as in the node's state; measured
 
+    @property
+    def database(self) -> str:
+        return f"{self.data_dir}/member/snap/db"
+
+    @property
+    def log_directory(self) -> str:
+        return self.wal_dir or f"{self.data_dir}/member/wal"
+
     def get_data_dir(self, operation: str) -> DataDir:
         """Return the paths of the data that an operation stages and keeps on this node."""
         home = NodeClaim(self.node.lock_dir, self.node.cluster, operation).home
@@ -209,6 +220,7 @@ class ApprovedPlan:
     reversion: Added[Reversion | None] = None  # only in `revert`
     moment: Added[MomentSource | None] = None  # the step `fold` makes its snapshot; `snapshot` then only describes it
     file: Added[SnapshotFile | None] = None  # the command imports it; `snapshot` then only describes it
+    first_member: Added[FirstMember | None] = None  # of a restore; without one, all members start together
 
     def digest(self) -> str:
         return hashlib.sha256(canonical_json(self.dump_approved_fields()).encode()).hexdigest()

@@ -275,6 +275,7 @@ class OperationProgress:
     cancel_refusal: str = ""  # why a cancel would be refused now
     cancelled_by: str = ""
     decisions: tuple[str, ...] = ()  # as in the result
+    notes: tuple[str, ...] = ()  # such as the time since which the cluster serves again
 
 
 @dataclass(frozen=True, slots=True)
@@ -313,6 +314,7 @@ class OperationResult:
     compared_revision: int = 0  # of the former data; `differences` lack later writes
     objectives: tuple[float | None, float | None] | None = None  # RTO and RPO in seconds, as of the restore
     hints: tuple[str, ...] = ()  # those of `findings` that follow every such operation, and show no fault
+    left_out: tuple[str, ...] = ()  # the members whose join was skipped; their nodes stay fenced
 
     def list_faults(self) -> tuple[str, ...]:
         """List what is worse than before, and the findings that are no hints."""

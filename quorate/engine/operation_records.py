@@ -66,7 +66,7 @@ def load_lineages(
             links.append(_build_lineage(get_type_adapter(OperationResult).validate_python(record)))
         except ValidationError:
             on_damaged(key)
-    return tuple(filter(None, links))
+    return tuple({(each.operation, each.after): each for each in links if each}.values())  # an outcome comes last
 
 
 def read_record(store: ObjectStore, key: str) -> dict[str, Any] | None:

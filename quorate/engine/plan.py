@@ -1,17 +1,22 @@
 """The plan of an operation: a value that is chosen, printed, approved by its digest and carried out step by step."""
 
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from itertools import dropwhile, takewhile
+from urllib.parse import urlsplit
 
 from quorate.cluster.data_source import MemberSource
 from quorate.comparison.announcements import Announcement
+from quorate.database.wal import LogPosition
 from quorate.engine.approved_plan import ApprovedPlan, MemberReplacement, NodePlan, SnapshotRef, Step
+from quorate.engine.first_member import LastAnswer
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.engine.step_detail import StepDetail
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.engine.undeletion import Untouched
 from quorate.etcd.data_loss import LossAccount, WriteLoss
+from quorate.etcd.members import EtcdTarget
 from quorate.link import Link
 from quorate.text.released_strings import parse_loss_extent
 
@@ -100,6 +105,11 @@ class Plan:
     estimate: TimeEstimate | None = None  # without one, the times of the steps are guesses
     is_automatic: bool = False  # a remedy or a schedule has asked, so the steps leave out the scans that they can
     silent_ports: tuple[str, ...] = ()  # `host:port` of members that a restore cannot stop; they must stay silent
+    answering: tuple[str, ...] = ()  # the members that have answered the survey of a restore
+    # The next three are only for a restore of one member first.
+    log_positions: dict[str, LogPosition] = field(default_factory=dict)  # at the survey
+    last_answer: LastAnswer | None = None  # of the member whose data is restored
+    left_out: tuple[str, ...] = ()  # the members whose join a person has skipped
 
     def get_expected_s(self, step: Step) -> float:
         return self.estimate.step_s.get(step.key, step.expected_s) if self.estimate else step.expected_s
@@ -154,31 +164,66 @@ class Plan:
 
     @property
     def initial_cluster(self) -> str:
-        return ",".join(
-            f"{node_plan.member}={url}" for node_plan in self.chosen.shares for url in node_plan.peer_urls
-        )
+        first = self.chosen.first_member
+        founders = (each for each in self.chosen.shares if not first or each.member == first.member)
+        return ",".join(f"{node_plan.member}={url}" for node_plan in founders for url in node_plan.peer_urls)
+
+    def list_voters(self, step: Step) -> tuple[str, ...]:
+        """List the members that vote before this step of a restore of one member first; none for another plan."""
+        if not self.chosen.first_member:
+            return ()
+        joined = (each.member for each in self._list_steps_before(step) if each.verb == "members.promote")
+        return tuple(name for name in (self.chosen.first_member.member, *joined) if name not in self.left_out)
+
+    def is_joining(self, step: Step) -> bool:
+        """Tell whether the step is about a member that does not vote yet."""
+        return bool(self.chosen.first_member and step.member) and step.member not in self.list_voters(step)
+
+    def is_admitted_before(self, step: Step) -> bool:
+        return any(each.admits for each in self._list_steps_before(step))
+
+    def list_steps_beside(self, step: Step) -> tuple[Step, ...]:
+        """List the later steps that run at the same time as this one."""
+        later = tuple(dropwhile(lambda each: each.key != step.key, self.chosen.steps))[1:]
+        return () if step.is_beside else tuple(takewhile(lambda each: each.is_beside, later))
+
+    def list_api_urls(self, step: Step) -> tuple[str, ...]:
+        """List the API servers that a step asks. Before the joins, a virtual address may be on a node that waits."""
+        first, urls = self.chosen.first_member, self.chosen.api_urls
+        if first is None:
+            return urls
+        members = {each.node.host: each.member for each in self.chosen.shares}
+        if any(each.member for each in self._list_steps_before(step)) or not first.waiting:
+            return tuple(url for url in urls if members.get(urlsplit(url).hostname or "") not in self.left_out)
+        return tuple(url for url in urls if members.get(urlsplit(url).hostname or "") in first.early_nodes)
+
+    def list_step_nodes(self, step: Step) -> list[NodePlan]:
+        """List the nodes on which a step runs, unless it is about the whole cluster."""
+        is_control_plane, first = step.roles == "control-plane", self.chosen.first_member
+        node_plans = [node_plan for node_plan in self.chosen.shares if node_plan.control or not is_control_plane]
+        if name := step.member or ((source := self._get_source(step)) and source.member):
+            return [node_plan for node_plan in node_plans if node_plan.member == name]
+        if step.place == "member":
+            return [
+                each for each in node_plans if self.chosen.replaced and each.member == self.chosen.replaced.member
+            ]
+        if step.place == "first" and first:
+            names = first.early_nodes if is_control_plane else (first.member,)
+            return [node_plan for node_plan in node_plans if node_plan.member in names]
+        return [node_plan for node_plan in node_plans if node_plan.member not in self.left_out]
 
     def build_step_inputs(self, step: Step, turn: int, actor: str) -> tuple[NodeStepInput | ClusterStepInput, ...]:
         """Return one input for every node of the step, or a single one for a cluster step."""
         if step.place == "cluster":
             return (self._build_cluster_input(step, turn, actor),)
-        is_control_plane = step.roles == "control-plane"
-        node_plans = [node_plan for node_plan in self.chosen.shares if node_plan.control or not is_control_plane]
-        if step.place == "member":
-            node_plans = [
-                node_plan
-                for node_plan in node_plans
-                if self.chosen.replaced and node_plan.member == self.chosen.replaced.member
-            ]
-        if name := step.member or ((source := self._get_source(step)) and source.member):
-            node_plans = [node_plan for node_plan in node_plans if node_plan.member == name]
-        return tuple(self._build_node_input(step, turn, actor, node_plan) for node_plan in node_plans)
+        inputs = (self._build_node_input(step, turn, actor, node_plan) for node_plan in self.list_step_nodes(step))
+        return tuple(self._adapt_to_first_member(step, each) if self.chosen.first_member else each for each in inputs)
 
     def build_undo_inputs(
         self, step: Step, turn: int, actor: str, *, kept: bool
     ) -> tuple[NodeStepInput | ClusterStepInput, ...]:
         """Return the inputs for the undo of a step. `kept` means that etcd may have run on the staged data."""
-        is_restore = any(each.verb == "nodes.stage" for each in self.chosen.steps)
+        is_restore = any(each.verb in {"nodes.stage", "nodes.stage_own"} for each in self.chosen.steps)
         return tuple(
             replace(each, undoes_restore=True, frees_staged_data=not kept)
             if is_restore and isinstance(each, NodeStepInput)
@@ -226,15 +271,24 @@ class Plan:
             "its gate `claimed`"
         )
 
+    def _describe_lost_voter(self) -> str:
+        return (
+            "a rollback is no longer possible, since clients may have written. `retry` also starts the voters that "
+            f"do not run. If the quorum is lost and one cannot start: `quorate abort {self.operation}`, then "
+            "`quorate` names the restore of the newest data of the new cluster"
+        )
+
     def _describe_possible_writes(self, step: Step) -> str:
         """Say why clients may have written to the restored data by this step; "" if none can have."""
         later_admissions = [
             each for each in self.chosen.steps if each.admits and each not in self.list_steps_through(step)
         ]
         if not later_admissions:
-            return self.describe_way_back()
+            return self._describe_lost_voter() if self.chosen.first_member else self.describe_way_back()
         unprotected_nodes = [
-            node_plan.node.name for node_plan in self.chosen.shares if not node_plan.clients.firewall
+            node_plan.node.name
+            for node_plan in self.list_step_nodes(later_admissions[0])
+            if not node_plan.clients.firewall
         ]
         if unprotected_nodes:
             return (
@@ -270,12 +324,24 @@ class Plan:
         """Return this step and all later ones."""
         return self.chosen.steps[self.chosen.steps.index(step) :]
 
+    def _list_steps_before(self, step: Step) -> tuple[Step, ...]:
+        """Go by the key, which a step that no plan lists shares with the held one."""
+        return tuple(takewhile(lambda each: each.key != step.key, self.chosen.steps))
+
+    def _list_voter_targets(self, step: Step) -> tuple[EtcdTarget, ...]:
+        voters = self.list_voters(step) if self.is_admitted_before(step) else ()
+        return tuple(each.target for each in self.chosen.shares if each.member in voters)
+
     def _get_source(self, step: Step) -> MemberSource | None:
         """Return the member that a step is about, if it is about only one."""
-        return {"source": self.chosen.source, "rehearsal": self.chosen.rehearsal}.get(step.place)
+        own = self.chosen.source if step.key == "stage" else None
+        return {"source": self.chosen.source, "rehearsal": self.chosen.rehearsal, "first": own}.get(step.place)
 
     def _get_joining(self, step: Step) -> MemberReplacement | None:
         """Return the member that joins in a step: a new one, or one that is replaced or unblocked for that."""
+        if (first := self.chosen.first_member) and step.member and step.member != first.member:
+            joiner = first.get_waiting(step.member).joiner.keep_members((*self.list_voters(step), step.member))
+            return MemberReplacement(step.member, "", joiner)
         if step.detail and step.detail.joiner:
             return MemberReplacement(step.member, "", step.detail.joiner)
         return self.chosen.replaced if step.place == "member" or step.key == "shut-out" else None
@@ -305,25 +371,47 @@ class Plan:
             swaps_data=any((each.verb, each.member) == ("nodes.swap", step.member) for each in self.chosen.steps),
         )
 
+    def _adapt_to_first_member(self, step: Step, task: NodeStepInput) -> NodeStepInput:
+        """Only the first start needs closed ports, and begins a history. No member starts beside a starting peer."""
+        assert self.chosen.first_member
+        share, is_first = task.share, task.share.member == self.chosen.first_member.member
+        if step.verb != "nodes.shut_out" and (step.member or not is_first):
+            share = replace(share, clients=replace(share.clients, firewall=False))
+        return replace(
+            task,
+            share=replace(share, peers=None) if step.verb == "nodes.start" else share,
+            bump=0 if step.member else task.bump,
+            silent_ports=() if step.member else task.silent_ports,
+            swaps_data=True,
+            keeps_source=is_first and bool(self.chosen.source) and step.key in {"bar", "fence"},
+            is_waiting=not is_first,
+            voters=self._list_voter_targets(step) if self.is_joining(step) else (),
+            last_answer=self.last_answer,
+        )
+
     def _build_cluster_input(self, step: Step, turn: int, actor: str) -> ClusterStepInput:
+        present = (*self.list_voters(step), step.member)
+        is_for_all = not self.chosen.first_member or step.verb == "members.read_logs"
+        if self.chosen.first_member and step.verb.startswith("kubernetes."):
+            present = tuple(each.member for each in self.chosen.shares if each.member not in self.left_out)
         return ClusterStepInput(
             operation=self.operation,
             turn=turn,
             step=step.key,
             actor=actor,
             cluster=self.chosen.cluster,
-            shares=self.chosen.shares,
+            shares=tuple(each for each in self.chosen.shares if is_for_all or each.member in present),
             snapshot=self.snapshot,
             token=self.token,
             bump=self.chosen.bump,
             patience_s=step.patience_s,
             kubeconfig=self.chosen.kubeconfig,
-            api_urls=self.chosen.api_urls,
+            api_urls=self.list_api_urls(step),
             mark=self.mark,
             store=self.chosen.store,
             source=self.chosen.source,
             rehearsal=self.chosen.rehearsal,
-            replaced=self.chosen.replaced,
+            replaced=self._get_joining(step) if self.chosen.first_member else self.chosen.replaced,
             member=step.member,
             members=step.detail.serving if step.detail else self.members,
             detail=step.detail or StepDetail(),
@@ -331,5 +419,8 @@ class Plan:
             former_hosts=self.former_hosts,
             moment=self.chosen.moment,
             listed_revision=self.listed_revision,
+            voters=self._list_voter_targets(step),
+            last_answer=self.last_answer,
+            log_positions=self.log_positions,
             bundle=self.chosen.bundle,
         )

@@ -2,6 +2,7 @@
 
 import re
 
+ADMISSION_FILE = "admission.json"  # links the cluster ids while a restore that serves has no outcome yet
 OUTCOME_KEY = re.compile(r"/outcome(-\d+)?\.json$")  # an operation that was taken over has one more outcome
 CLUSTER_FILE = "cluster"  # file in the state directory that names the operation's cluster
 

@@ -3,8 +3,11 @@
 from dataclasses import dataclass, field, replace
 
 from quorate.cluster.data_source import BARE, STAGED, MemberSource
+from quorate.database.wal import LogPosition
 from quorate.engine.approved_plan import BundleRef, MemberReplacement, MomentSource, NodePlan, SnapshotRef
+from quorate.engine.first_member import LastAnswer
 from quorate.engine.step_detail import StepDetail
+from quorate.etcd.members import EtcdTarget
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
 from quorate.node.data.data_directory import DataDir, NodeClaim, OperationFiles
@@ -51,6 +54,10 @@ class NodeStepInput:
     frees_staged_data: bool = False  # before etcd starts; never if etcd may have run on that data
     swaps_data: bool = False  # the plan gives this member another data directory
     silent_ports: tuple[str, ...] = ()  # no restored etcd starts if one of them accepts a connection
+    keeps_source: bool = False  # the node has the only copy of the data that is restored
+    is_waiting: bool = False  # the node gets its data by a join, after another member has started
+    voters: tuple[EtcdTarget, ...] = ()  # whose quorum such a join needs
+    last_answer: LastAnswer | None = None
 
     @property
     def operation_files(self) -> OperationFiles:
@@ -187,6 +194,9 @@ class ClusterStepInput:
     moment: MomentSource | None = None
     bundle: BundleRef | None = None
     listed_revision: int = 0  # at which the step `list` has saved the key names; 0 if unknown
+    voters: tuple[EtcdTarget, ...] = ()  # of a cluster that a restore has started with one member
+    last_answer: LastAnswer | None = None
+    log_positions: dict[str, LogPosition] = field(default_factory=dict)  # as the plan has seen them
 
     def get_node_plan(self, name: str = "") -> NodePlan:
         """Return the plan of a node; by default of the one that the step is about."""

@@ -9,6 +9,7 @@ from typing import Self
 
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import SnapshotRef
+from quorate.engine.first_member import LastAnswer
 from quorate.engine.operation_records import get_type_adapter
 from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.key_differences import KeyDifference
@@ -53,6 +54,11 @@ class Delivery(StepResult):
 @dataclass(frozen=True)
 class TakenSnapshot(StepResult):
     snapshot: SnapshotRef
+
+
+@dataclass(frozen=True)
+class SourceAnswer(StepResult):
+    answer: LastAnswer | None = None
 
 
 @dataclass(frozen=True)

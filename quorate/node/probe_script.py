@@ -122,7 +122,8 @@ def _build_space_line(path: str) -> str:
     """Print the free space at the nearest existing directory: a wiped data directory still has a filesystem."""
     quoted = shlex.quote(path)
     return rf"""p=$(readlink -m -- {quoted}); while [ ! -d "$p" ]; do p=$(dirname "$p"); done
-printf 'space\t%s\t%s\t' {quoted} "$(stat -c %d -- "$p")"; df -PB1 -- "$p" | awk 'END{{print $4}}'"""
+printf 'space\t%s\t%s\t' {quoted} "$(stat -c %d -- "$p")"; df -PB1 -- "$p" | awk 'END{{print $4}}'
+[ -w "$p" ] || printf 'read-only\t%s\n' {quoted}"""
 
 
 def _build_tool_line(path: str) -> str:

@@ -395,7 +395,7 @@ def list_resources(evidence: ReportInput) -> Iterator[CreatedResource]:
 
 SANDBOX_CLAIM_KIND = "claim on the sandbox"
 PAIRED_STEPS = (
-    ("claim", ("release", "undo-claim"), "claim on the node"),
+    ("claim", ("release", "undo-claim", "leave-out"), "claim on the node"),
     ("bar", ("unbar", "undo-bar"), "bar against a start"),
     ("claim", ("remove",), SANDBOX_CLAIM_KIND),
 )
@@ -414,10 +414,12 @@ def build_paired_resource(
 ) -> CreatedResource:
     own = [act for act in evidence.acts if act.place == place]
     made = min(act.at for act in own if act.step == lays)
-    gone = max((act.until for act in own if act.step in lifts and act.done and act.until), default=0.0)
+    gone = max(
+        (act.until for act in own if act.step.partition(":")[0] in lifts and act.done and act.until), default=0.0
+    )
     steps = evidence.stepped.steps if evidence.stepped else ()
     lifted = not evidence.stepped or any(
-        each.id in lifts and each.host == place and each.state == "done" for each in steps
+        each.id.partition(":")[0] in lifts and each.host == place and each.state == "done" for each in steps
     )
     removal = "" if gone and lifted else str(advise("adopt", evidence.cluster))
     return CreatedResource(kind, place, evidence.operation, made, gone if lifted else 0.0, removal)

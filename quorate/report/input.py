@@ -213,7 +213,9 @@ def find_first_write(done: Iterable[RecordedAct]) -> float | None:
 
 def find_first_api_write(done: Iterable[RecordedAct]) -> float | None:
     """Return the time of the first lease that a restored API server has written; None without one."""
-    leases = [act.until for act in done if act.step == "verify-api" and act.argv[:2] == CANARY_LEASE and act.done]
+    leases = [
+        act.until for act in done if act.step in {"ready", "verify-api"} and act.argv[:2] == CANARY_LEASE and act.done
+    ]
     return min((at for at in leases if at), default=None)
 
 

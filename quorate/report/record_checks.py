@@ -34,11 +34,14 @@ def check_operation(evidence: ReportInput) -> tuple[Check, ...]:
 
 def check_restore(evidence: ReportInput) -> Iterator[Check]:
     yield check_plan_digest(evidence)
-    staged = "every node staged the same content"
-    yield check_step(evidence, "compare", "content-equal", staged)
-    yield check_step(
-        evidence, "verify", "etcd-verified", "ids, keys, HashKV at one revision, a write through every member"
-    )
+    if not (evidence.plan and (first := evidence.plan.chosen.first_member)):
+        yield check_step(evidence, "compare", "content-equal", "every node staged the same content")
+        verified = "ids, keys, HashKV at one revision, a write through every member"
+    else:
+        if first.waiting:
+            yield check_step(evidence, "agree", "content-equal", "HashKV at one revision, a write through each voter")
+        verified = f"ids, revision, alarms and a write on {first.member}"
+    yield check_step(evidence, "verify", "etcd-verified", verified)
     result, plan = evidence.stepped, evidence.plan
     if result:
         served, mark = result.served_revision, plan.high_water if plan else None

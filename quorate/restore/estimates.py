@@ -34,7 +34,15 @@ STEP_COSTS = {
     "start": StepCost(1.5, 3, 2),
     "verify": StepCost(0.3, 8, 2),
     "differ": StepCost(0.3, 16, 1),
+    "logs": StepCost(0.2, 2),
+    "check": StepCost(2, 12),
+    "add": StepCost(2.5, 8),  # etcd waits 5 s before each learner but the first
+    "join": StepCost(1.5, 5, 6),
+    "promote": StepCost(0.3, 8),
+    "agree": StepCost(0.3, 40, 4),
 }
+OWN_DATA_COST = StepCost(0.7, 5, 3)  # of the step `stage`, if the data stays on its node
+LINK_GAIN_S = 5.0  # one member starts first only if that saves so much
 OTHER_ROUND_TRIPS = 6
 PLANNING_COST = StepCost(3, 40)  # from the command to the first step
 SENDING_STEPS = ("take", "fold", "stage")  # the first of these in a plan sends the snapshot to the nodes
@@ -61,7 +69,8 @@ def estimate_restore(steps: Iterable[Step], volume: RestoreVolume, link: Link, s
     """Estimate the steps. The download from the store runs beside the uploads, except in a fold."""
     seconds = {}
     for step in steps:
-        cost = STEP_COSTS.get(step.key, StepCost(step.expected_s, OTHER_ROUND_TRIPS))
+        cost = STEP_COSTS.get(step.key.partition(":")[0], StepCost(step.expected_s, OTHER_ROUND_TRIPS))
+        cost = OWN_DATA_COST if step.verb == "nodes.stage_own" else StepCost(0, 0) if step.is_beside else cost
         work_s = cost.fixed_s + cost.s_per_gib * volume.size_bytes / GIB
         seconds[step.key] = work_s + cost.round_trips * link.round_trip_s
     upload_s = link.compute_transfer_s(volume.nodes * volume.stored_bytes)
@@ -75,3 +84,9 @@ def estimate_restore(steps: Iterable[Step], volume: RestoreVolume, link: Link, s
     if "equip" in seconds:
         seconds["equip"] += link.compute_transfer_s(PROGRAM_COMPRESSION * volume.program_bytes)
     return TimeEstimate({key: round(each, 1) for key, each in seconds.items()}, volume.size_bytes, link)
+
+
+def is_link_the_limit(volume: RestoreVolume, link: Link) -> bool:
+    """Tell whether sending the snapshot to the further nodes takes longer than staging it, and is worth saving."""
+    further_s = link.compute_transfer_s((volume.nodes - 1) * volume.stored_bytes)
+    return further_s > max(LINK_GAIN_S, STEP_COSTS["stage"].s_per_gib * volume.size_bytes / GIB)

@@ -1,7 +1,10 @@
 """Decide which members the undo of a restore starts: one that has exited by itself, but none without data."""
 
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+from quorate.engine.operation import StepRecord
+from quorate.engine.plan import Plan
 from quorate.engine.step_input import NodeStepInput
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.supervision.supervised_processes import NodeServices
@@ -11,8 +14,7 @@ START_WAIT_S = 15.0  # a longer start goes on after the undo
 
 def list_data_paths(task: NodeStepInput) -> tuple[str, str]:
     """Return the database and the directory of the log. Without a log, etcd takes itself for a new member."""
-    member = f"{task.share.data_dir}/member"
-    return f"{member}/snap/db", task.share.wal_dir or f"{member}/wal"
+    return task.share.database, task.share.log_directory
 
 
 def build_exit_probe(task: NodeStepInput) -> Probe:
@@ -36,3 +38,13 @@ def keep_empty_member_stopped(task: NodeStepInput, seen: NodeState) -> NodeStepI
     if not task.undoes_restore or not had_data or seen.has_database(task.share.data_dir):
         return task
     return replace(task, share=replace(task.share, etcd=replace(etcd, before="inactive")))
+
+
+def describe_silenced_members(plan: Plan, steps: Iterable[StepRecord]) -> Iterator[str]:
+    """Say what an undo cannot bring back: an etcd that starts answers no client until it has seen a quorum."""
+    stopped = {each.host for each in steps if each.id in {"fence", "stop-source"} and each.state == "done"}
+    if not plan.had_quorum and (names := [name for name in plan.answering if name in stopped]):
+        yield (
+            f"etcd was started again on {', '.join(names)} with its data, but it answers no client until it has a "
+            "quorum. A new restore stops it and reads its disk"
+        )

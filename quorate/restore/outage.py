@@ -50,7 +50,10 @@ def measure_restore(receipts: Mapping[str, Sequence[Receipt]]) -> RestoreMeasure
     )
     return RestoreMeasurements(
         outage_s=compute_outage_s(etcd_stop, etcd.first_write),
-        api_outage_s=compute_outage_s(etcd_stop if distribution else api_stop, api.first_write),
+        api_outage_s=compute_outage_s(
+            etcd_stop if distribution else api_stop,
+            ApiVerification.read(receipts.get("ready", ())).first_write or api.first_write,
+        ),
         served_revision=etcd.served_revision,
         cluster_id=etcd.cluster_id,
         findings=(

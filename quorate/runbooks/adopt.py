@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from pydantic import ValidationError
 
 from quorate.advice import advise
-from quorate.engine.approved_plan import SnapshotRef
+from quorate.engine.approved_plan import SnapshotRef, Step
 from quorate.engine.operation import AdoptedOperation, StepRecord
 from quorate.engine.operation_records import encode_plan, get_type_adapter
 from quorate.engine.plan import Plan
@@ -114,13 +114,25 @@ def find_adoption_point(found: NodeTraces, cluster: str) -> AdoptedOperation:
     step = steps[latest.step]
     undoing = latest.verb == step.undo != step.verb
     return AdoptedOperation(
-        plan=plan,
+        plan=replace(plan, left_out=list_skipped_members(plan, step, found.claims)),
         step=step.key,
         verb=latest.verb,
         undoing=undoing,
         unstarted=undoing and (latest.unstarted or step.keeps),  # data that etcd was started on is never discarded
         turn=(latest.turn // TURNS_PER_ADOPTION + 1) * TURNS_PER_ADOPTION,
     )
+
+
+def list_skipped_members(plan: Plan, at: Step, claims: Mapping[str, ClaimRecord]) -> tuple[str, ...]:
+    """List the members whose join is over, although their nodes show no later step. The last step ends all claims."""
+    keys, first = [step.key for step in plan.chosen.steps], plan.chosen.first_member
+    if first is None or at.key == keys[-1]:
+        return ()
+
+    def has_joined(name: str) -> bool:
+        return name in claims and claims[name].step in keys[keys.index(f"promote:{name}") :]
+
+    return tuple(name for name in plan.list_voters(at)[1:] if not has_joined(name))
 
 
 def read_left_plan(found: NodeTraces, operation: str) -> Plan:
@@ -155,6 +167,11 @@ def list_finished_steps(adopted: AdoptedOperation) -> tuple[StepRecord, ...]:
     )
     names = [node_plan.node.name for node_plan in plan.chosen.shares]
     only = {step.key: [step.member] for step in plan.chosen.steps if step.member}
+    only |= {
+        step.key: [each.node.name for each in plan.list_step_nodes(step)]
+        for step in plan.chosen.steps
+        if step.place == "first"
+    }
     return tuple(StepRecord(key, name, state) for key, state in states for name in only.get(key, names))
 
 
@@ -162,6 +179,6 @@ def list_step_files(plan: Plan, step: str) -> tuple[tuple[str, str], ...]:
     """List the files that a step leaves on each node for a later adoption."""
     if step == FIRST_STEP:
         return ((PLAN_FILE, encode_plan(plan)),)
-    if step == "stage" and plan.taken:
+    if plan.taken and (step == "stage" or (step == "swap" and plan.chosen.first_member)):
         return ((TAKEN_FILE, get_type_adapter(SnapshotRef).dump_json(plan.taken).decode()),)
     return ()

@@ -341,6 +341,7 @@ def plan_restore(
         seen=tuple(describe_members(aim.seen)),
         high_water=aim.seen.high_water(),
         had_quorum=aim.seen.has_quorum,
+        answering=tuple(sorted(aim.seen.answering)),
         mark=compute_revision_mark(aim.seen) if needs_canary_writes(aim) else 0,
         taken=build_snapshot_ref(file.backup, aim.settings.backup.identities) if file and file.backup else None,
         changes=(

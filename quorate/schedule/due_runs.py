@@ -25,7 +25,8 @@ PLACE_ACTIVITY, BEGIN_SIGNAL = (
     "begin",
 )  # activity that waits for a free place, and the signal that grants one
 SCHEDULE_ACTOR = "schedule"  # the actor of scheduled operations
-FOLLOWER_ACTOR = "follower"  # of the backups that the change log needs
+SERVING_MEMO = "serves"  # set by an operation beside which backups may run from now on
+FOLLOWER_ACTOR = "follower"  # of the backups that the change log or a restored cluster needs
 FAILED_OUTCOME, SKIPPED_OUTCOME = "failed", "skipped"
 MAINTENANCE_LATE_S = 3600.0  # a later one is left out: its schedule names a quiet hour
 SCHEDULE_CHANGE_S = 5.0  # time until a server applies a changed schedule; it drops runs that were due earlier

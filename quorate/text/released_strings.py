@@ -14,7 +14,7 @@ from quorate.text.actor_names import NOT_PROVED, PROVING_LOGINS, Actor
 REQUESTED, APPROVED, CANCELLED, BREAK_GLASS, ADOPTED = "requested", "approved", "cancelled", "break-glass", "adopted"
 UNDO_PREFIX = "Undo: "
 
-_JSON_FACTS = frozenset({"differs", "items", "loss", "objects", "snapshot"})
+_JSON_FACTS = frozenset({"answer", "differs", "items", "loss", "objects", "snapshot"})
 _ACTOR = re.compile(
     rf"(?P<name>.*?)(?: \(console, (?P<login>\w+)\))?(?: with the key (?P<key>\S+))?(?P<mark> \({NOT_PROVED}\))?",
     re.DOTALL,

@@ -1,6 +1,7 @@
 """Read from the records of operations which members restores have left out."""
 
 import json
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import dropwhile
@@ -17,7 +18,7 @@ from quorate.engine.runbook import Outcome
 from worker.state.operation_record import parse_turn
 from worker.state.record_names import RecordNames
 
-LEFT_OUT_TEXT = '"without":["'  # text in a plan, which is canonical JSON
+LEFT_OUT_TEXT = re.compile(r'"without":\["|"first_member":\{')  # in a plan that may leave a member out
 START_TEXT = '"step":"start"'  # text in the audit trail from the point of no return on
 
 
@@ -60,9 +61,8 @@ class LeftOutRecords:
     def _leaves_out_member(self, name: str) -> bool:
         if name not in self.plan_leaves_out:
             try:
-                self.plan_leaves_out[name] = LEFT_OUT_TEXT in (self.root / name / "plan.json").read_text(
-                    errors="replace"
-                )
+                text = (self.root / name / "plan.json").read_text(errors="replace")
+                self.plan_leaves_out[name] = bool(LEFT_OUT_TEXT.search(text))
             except OSError:
                 return False  # the plan does not exist yet, or cannot be read now
         return self.plan_leaves_out[name]
@@ -90,19 +90,26 @@ def read_membership_change(
         return MembershipChange(directory.name, (str(replaced),)) if outcome == "replaced" else None
     if outcome != Outcome.RESTORED and not (outcome in {"", Outcome.HELD} and has_started_etcd(directory)):
         return None
-    members = tuple(str(node_plan["member"]) for node_plan in approved_plan.get("shares") or ())
+    skipped = tuple(map(str, read_last_outcome(directory).get("left_out") or ()))
+    members = tuple(
+        str(each["member"]) for each in approved_plan.get("shares") or () if each["member"] not in skipped
+    )
     former_cluster_id = (
         approved_plan.get("cluster_id") or (approved_plan.get("snapshot") or {}).get("cluster_id") or ""
     )
     return MembershipChange(
-        directory.name, members, tuple(map(str, approved_plan.get("without") or ())), str(former_cluster_id)
+        directory.name, members, (*map(str, approved_plan.get("without") or ()), *skipped), str(former_cluster_id)
     )
 
 
 def read_outcome_name(directory: Path) -> str:
+    return str(read_last_outcome(directory).get("outcome", ""))
+
+
+def read_last_outcome(directory: Path) -> dict[str, Any]:
     """Return the last outcome: an adopted operation has several. Empty while it runs."""
     last_path = max(directory.glob("outcome*.json"), key=lambda path: parse_turn(path.name), default=None)
-    return str(read_json_object(last_path).get("outcome", "")) if last_path else ""
+    return read_json_object(last_path) if last_path else {}
 
 
 def has_started_etcd(directory: Path) -> bool:

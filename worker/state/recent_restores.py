@@ -8,6 +8,7 @@ from quorate.diagnosis.failed_restores import FailedRestore
 from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
+from quorate.engine.record_layout import ADMISSION_FILE
 from quorate.engine.runbook import Outcome
 from quorate.errors import CommandFailed, Corrupt, DidNotConverge, Failed, QuorateError
 from worker.state.operation_record import OperationRecord, parse_start_time, read_operation_cluster, read_plan
@@ -16,11 +17,13 @@ RECENT_S = 6 * 3600.0
 READING_STEPS = frozenset({"replay", "take"})
 # A cancel, a full disk or a silent node or store says nothing about the data.
 DATA_ERROR_KINDS = frozenset({Corrupt.kind, Failed.kind, CommandFailed.kind, DidNotConverge.kind})
+OWN_DATA_ERROR_KINDS = frozenset({Corrupt.kind, DidNotConverge.kind})  # there, a full disk fails a command
 
 
 def has_restored_id(root: Path, operation: str, cluster_id: str) -> bool:
     """Tell whether a record of this machine confirms that a restore has made this cluster id."""
-    for path in (root / Path(operation).name).glob("outcome*.json"):
+    directory = root / Path(operation).name
+    for path in (*directory.glob("outcome*.json"), directory / ADMISSION_FILE):
         with suppress(OSError, ValueError):
             if get_type_adapter(OperationResult).validate_json(path.read_bytes()).cluster_id == cluster_id:
                 return True
@@ -36,7 +39,8 @@ def read_failed_restores(root: Path, cluster: str, now: float) -> Iterator[Faile
         if not (source and error) or source.operation or result.outcome != Outcome.UNDONE:
             continue
         failed_steps = {each.id for each in result.steps if each.state == "failed"}
-        if failed_steps & READING_STEPS and error.kind in DATA_ERROR_KINDS:
+        is_own_damage = plan.chosen.first_member and "stage" in failed_steps and error.kind in OWN_DATA_ERROR_KINDS
+        if is_own_damage or (failed_steps & READING_STEPS and error.kind in DATA_ERROR_KINDS):
             yield FailedRestore(result.operation, source.member, is_damage=error.kind == Corrupt.kind)
 
 

@@ -177,6 +177,10 @@ class DataDir:
         return f"{self.part}/member/snap/db"
 
     @property
+    def live_database(self) -> str:
+        return f"{self.live}/snap/db" if self.mounted else f"{self.live}/member/snap/db"
+
+    @property
     def kept(self) -> str:
         return self.db.kept
 
@@ -205,7 +209,8 @@ class DataDir:
     def look(self) -> Probe:
         paths = tuple(path for each in self.swapped for path in each.names)
         return self.look_for_pair() | Probe(
-            paths=(*paths, self.arrivals, self.snapshot, self.digest, SELINUX_FILE), texts=(self.digest,)
+            paths=(*paths, self.live_database, self.arrivals, self.snapshot, self.digest, SELINUX_FILE),
+            texts=(self.digest,),
         )
 
     def look_for_pair(self) -> Probe:
@@ -329,6 +334,21 @@ class DataDir:
         """Swap the WAL before the database, each by its own renames."""
         return tuple(act for each in self.swapped for act in each.swap(seen))
 
+    def set_aside(self, seen: NodeState) -> tuple[Command, ...]:
+        """Give the live data the kept name, and leave its place empty until a join has new data."""
+        return tuple(act for each in self.swapped for act in each.set_aside(seen))
+
+    def has_new_data(self, seen: NodeState) -> bool:
+        """Tell whether new data is staged or in its place. A directory that somebody has created again is none."""
+        is_named = all(each.staged in seen.paths or all(seen.has(each.kept, each.live)) for each in self.swapped)
+        return is_named and any(seen.has(self.staged, self.live_database))
+
+    def withdraw(self, seen: NodeState) -> tuple[Command, ...]:
+        """Take the data of a removed learner out of its place, and remove what its join has not finished."""
+        parts = tuple(each.part for each in self.swapped if each.part in seen.paths)
+        renames = (act for each in reversed(self.swapped) for act in each.withdraw(seen))
+        return *renames, *((Command(("rm", "-rf", *parts)),) if parts else ())
+
     def put_back(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Undo a swap from wherever it stopped, in reverse order."""
         return tuple(act for each in reversed(self.swapped) for act in each.put_back(seen))
@@ -339,10 +359,11 @@ class DataDir:
         if inode and (there is None or there.inode != inode):
             raise Refusal(f"{self.live} is no longer the directory that the plan has seen: is its disk mounted?")
 
-    def require_swapped(self, seen: NodeState) -> None:
+    def require_swapped(self, seen: NodeState, *, has_database: bool = False) -> None:
         """Raise Refusal unless the live data is this operation's. On other data, etcd may start a second cluster."""
+        is_empty = has_database and self.live_database not in seen.paths
         for each in self.swapped:
-            if seen.has(each.live, each.staged, each.kept) != (True, False, True):
+            if is_empty or seen.has(each.live, each.staged, each.kept) != (True, False, True):
                 raise Refusal(
                     f"will not start etcd: nothing shows that {each.live} has the new data. If its disk is not "
                     "mounted, mount it"

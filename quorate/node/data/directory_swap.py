@@ -95,6 +95,23 @@ class DirectorySwap:
                 return ()
         raise Refusal(f"cannot swap {self.live}: {self._there(seen)}")
 
+    def set_aside(self, seen: NodeState) -> tuple[Command, ...]:
+        """Do only the first half of a swap."""
+        if self.kept in seen.paths:
+            return ()
+        if self.live in seen.paths:
+            return build_rename_command(self.live, self.kept), self.durable
+        return self._mark(), Command(("sync", "-d", self.kept, get_parent(self.live)))
+
+    def clear_place(self, seen: NodeState) -> tuple[Command, ...]:
+        """Remove the empty directory that a boot may have created after `set_aside`. With content, that fails."""
+        return (Command(("rmdir", self.live)),) if all(seen.has(self.live, self.staged, self.kept)) else ()
+
+    def withdraw(self, seen: NodeState) -> tuple[Command, ...]:
+        """Undo only the second half of a swap."""
+        is_swapped = seen.has(self.live, self.staged, self.kept) == (True, False, True)
+        return (build_rename_command(self.live, self.staged), self.durable) if is_swapped else ()
+
     def put_back(self, seen: NodeState) -> tuple[Command, ...]:
         """Undo a swap from wherever it stopped."""
         displace, restore = build_rename_command(self.live, self.staged), build_rename_command(self.kept, self.live)
@@ -103,7 +120,7 @@ class DirectorySwap:
         match seen.has(self.live, self.staged, self.kept):
             case (_, _, False):
                 return ()
-            case (False, True, True):
+            case (False, _, True):
                 return restore, self.durable
             case (True, False, True):
                 return displace, restore, self.durable

@@ -200,6 +200,7 @@ class NodeState:
     release_problem: str = ""  # why `etcd.programs` gives none
     keepalived_units: dict[str, str] = field(default_factory=dict)  # by pid
     noexec_tools: frozenset[str] = frozenset()  # tools that lie on a file system with that mount option
+    read_only: frozenset[str] = frozenset()  # the paths of `spaces` whose file system takes no writes
     has_broken_nft: bool = False  # systemd could not load a rule with it; only the survey of a plan tries that
     api_ports: tuple[int, ...] = ()  # in the configuration of k0s; only the survey of a plan reads them
     runtimes: dict[str, str] = field(default_factory=dict)  # of units that start a container; read with spaces
@@ -263,6 +264,7 @@ def parse_probe_output(output: str) -> NodeState:
         images=frozenset(r[1] for r in rows if r[0] == "image" and len(r) == 2),
         keepalived_units={r[1]: processes.parse_service_name(r[2]) for r in rows if r[0] == "keepalived"},
         noexec_tools=frozenset(r[1] for r in rows if r[0] == "noexec" and len(r) == 2),
+        read_only=frozenset(r[1] for r in rows if r[0] == "read-only" and len(r) == 2),
         runtimes=containers.parse_runtimes(rows),
         unsupervised=frozenset(each.flags.get("name", "default") for each in unsupervised.values()),
         unsupervised_processes=unsupervised,

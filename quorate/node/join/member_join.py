@@ -5,8 +5,8 @@ one start go to a transient unit, and the operator's unit or manifest is never e
 the member's usual address and for clients on loopback only, so that no client reads half a database.
 """
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, replace
 
 from quorate.converge import RemainingActs, Wait
 from quorate.errors import BadInput, CommandFailed, Refusal
@@ -63,6 +63,16 @@ class JoiningEtcd:
     user: str
     flags: tuple[str, ...]
 
+    def keep_members(self, names: Collection[str]) -> "JoiningEtcd":
+        """Name only these members. etcd does not join unless its list is that of the cluster."""
+
+        def narrow(word: str) -> str:
+            flag, _, entries = word.partition("=")
+            kept = (each for each in entries.split(",") if each.partition("=")[0] in names)
+            return f"{flag}={','.join(kept)}" if flag == "--initial-cluster" else word
+
+        return replace(self, flags=tuple(map(narrow, self.flags)))
+
 
 @dataclass(frozen=True, slots=True)
 class MemberJoin:
@@ -90,7 +100,7 @@ class MemberJoin:
     def join(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Run etcd until it has published itself in the cluster, stop it, and give its data the staged name."""
         data, unit = self.data, seen.units.get(self.unit, UnitState(self.unit))
-        if data.kept in seen.paths or all(seen.has(*(each.staged for each in data.swapped))):
+        if data.has_new_data(seen):
             return ()
         if not seen.units.get(self.joiner.process, UnitState(self.joiner.process)).gone:
             raise Refusal(f"{self.joiner.process} runs, and would write to the directory of the new member")
@@ -106,9 +116,12 @@ class MemberJoin:
 
     def undo(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         """Stop the joining etcd, and remove its copy of the data."""
+        return self.stop(seen) or self.data.discard(seen, waited_s)
+
+    def stop(self, seen: NodeState) -> tuple[Command, ...]:
         if not seen.units.get(self.unit, UnitState(self.unit)).gone:
             return (Command(("systemctl", "stop", self.unit)),)
-        return self.forget(seen) or self.data.discard(seen, waited_s)
+        return self.forget(seen)
 
     def checks(self) -> tuple[Command, ...]:
         """Check, before anything is stopped, that there is room for database and WAL and that the program runs."""

@@ -153,10 +153,14 @@ class DataReplay:
         """Stop etcd and remove the copy; only this operation's own names are removed."""
         unit = seen.units.get(self.unit, UnitState(self.unit))
         left = tuple(path for path in (self.copy, self.part, *self.uploads) if path in seen.paths)
-        stop = () if unit.gone else (Command(("systemctl", "stop", self.unit)),)
+        stop = () if unit.gone else (self.build_stop(),)
         reset = (Command(("systemctl", "reset-failed", self.unit)),) if unit.state == "failed" else ()
         remove = (Command(("rm", "-rf", *left)),) if left else ()
         return (*stop, *reset, *remove)
+
+    def build_stop(self) -> Command:
+        """Stop etcd cleanly, so that its database has every entry that it has applied."""
+        return Command(("systemctl", "stop", self.unit))
 
     def journal(self) -> Command:
         return Command(("journalctl", "--no-pager", "-o", "cat", "-n", "6", "-u", self.unit))

@@ -50,6 +50,7 @@ def format_progress_lines(status: "OperationStatus", style: ViewStyle) -> Iterat
 
 def format_notes(status: "OperationStatus", format_advice: AdviceFormat, console_url: str = "") -> Iterator[str]:
     """Yield the notes to show while following. A held child of a drill does not end the following."""
+    yield from status.progress.notes if status.progress else ()
     if status.awaiting:
         yield format_approval(status.awaiting, status.run.operation, format_advice, console_url)
     yield from format_failing_steps(status)

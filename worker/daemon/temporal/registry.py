@@ -23,6 +23,7 @@ from activities.engine.registration import Activities, collect_activities
 from activities.restore.bootstrap_activities import BootstrapActivities
 from activities.restore.cluster_verification import ClusterActivities
 from activities.restore.control_plane_check import ControlPlaneActivities
+from activities.restore.first_member import FirstMemberActivities
 from activities.restore.key_lists import KeyListActivities
 from activities.restore.kubernetes_corrections import CorrectionActivities
 from activities.restore.lost_node_files import LostFilesActivities
@@ -85,6 +86,7 @@ def list_step_activities(wiring: Wiring) -> Activities:
         services, wiring.certificate_composer, wiring.credential_files, wiring.secrets
     )
     restarts = RestartActivities(rolling, apis)
+    nodes = NodeActivities(services, restored_states=wiring.restored_states)
     return collect_activities(
         # Around every operation.
         *(
@@ -98,7 +100,8 @@ def list_step_activities(wiring: Wiring) -> Activities:
         ComparisonActivities(wiring.observer, services.tick, fresh_plans=wiring.fresh_plans),
         wiring.record_writer,
         # Restores and replacements.
-        NodeActivities(services, restored_states=wiring.restored_states),
+        nodes,
+        FirstMemberActivities(services, nodes),
         BootstrapActivities(services),
         LostFilesActivities(services),
         ClusterActivities(services, wiring.hosts),

@@ -41,9 +41,7 @@ from worker.service.inputs import get_actor, make_operation_id
 from worker.service.requester import Requester, check_break_glass, check_gates
 
 HOST_NAME = re.compile(r"([a-z0-9][a-z0-9-]*\.)*[a-z][a-z0-9-]*")
-RUNBOOKS_WITHOUT_BACKUP = frozenset(
-    {"restore", "replace-member", "freeze", "thaw", "lay", "tidy", "undelete", "revert"}
-)
+RUNBOOKS_WITHOUT_BACKUP = frozenset({"replace-member", "freeze", "thaw", "lay", "tidy", "undelete", "revert"})
 
 
 def build_request(

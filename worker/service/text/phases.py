@@ -118,6 +118,8 @@ def get_declared_phases(runbook: str, keys: Sequence[str]) -> Sequence[Phase]:
 
 def declare_restore_phases(keys: Sequence[str]) -> Sequence[Phase]:
     """A restore from a member stops the control plane first, so that the snapshot has the last write."""
+    if "logs" in keys:
+        return declare_first_member_phases(keys)
     before_stage = keys[: keys.index("stage")] if "stage" in keys else ()
     prepare, switch = "Build the new data beside the old.", "Stop etcd, and swap the data."
     if "credentials" in keys:
@@ -134,6 +136,21 @@ def declare_restore_phases(keys: Sequence[str]) -> Sequence[Phase]:
         Phase("Switch", switch, "fence" if "bar" in before_stage else "bar"),
         Phase("Verify", "Start etcd, and compare the members.", "start"),
         Phase("Resume", resume, "admit"),
+    )
+
+
+def declare_first_member_phases(keys: Sequence[str]) -> Sequence[Phase]:
+    stopped = "etcd and the control plane" if "fence-api" in keys else "etcd"
+    prepare, switch = "Build the new data beside the old, on one node.", f"Stop {stopped}, and swap the data."
+    if "ask" in keys:
+        prepare, switch = PREPARE.summary, f"Stop {stopped}, and build the new data beside the old."
+    resume = "Let clients in, and start the control plane." if "start-api" in keys else "Let clients in."
+    return (
+        Phase("Prepare", prepare),
+        Phase("Switch", switch, "bar"),
+        Phase("Verify", "Start the first member, and verify it.", "start"),
+        Phase("Resume", resume, "admit"),
+        Phase("Join", "Let the other members join one by one, and compare them.", "equip:* check:*"),
     )
 
 

@@ -87,6 +87,8 @@ def describe_restore_source(plan: Plan, now: float) -> list[str]:
     if source is None:
         facts = f"{describe_snapshot(snapshot, now)}, etcd {snapshot.etcd_version or 'unknown'}"
         return [f"{'file    ' if plan.chosen.file else 'snapshot'} {facts}", f"sha256 {snapshot.sha256}"]
+    if plan.chosen.first_member:
+        return [f"from {source.member}: it is stopped, and its own database is restored beside its data"]
     if source.scratch is None:
         runs_on = any(node_plan.etcd.runs_control_plane for node_plan in plan.chosen.shares)
         when = "before the servers are stopped" if runs_on else "after the control plane was stopped"
@@ -124,7 +126,9 @@ def describe_restore_actions(plan: Plan, node_plan: NodePlan) -> Iterator[str]:
     else:
         data_dir = node_plan.get_data_dir(plan.operation).live
         yield f"Quorate stops {', '.join(unit.unit for unit in (node_plan.etcd, *node_plan.control))}."
-        yield f"It renames and keeps {data_dir}, and puts the restored data in its place."
+        is_joining = plan.chosen.first_member and plan.chosen.first_member.member != node_plan.member
+        arrival = "lets the member join as a learner" if is_joining else "puts the restored data in its place"
+        yield f"It renames and keeps {data_dir}, and {arrival}."
     if tool := node_plan.pushed:
         origin = "Quorate's machine" if tool.is_local else "the store"
         yield f"temporarily gets {tool.program} {tool.version} from {origin}: {tool.key}"

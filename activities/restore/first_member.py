@@ -1,0 +1,205 @@
+"""The steps that only a restore of one member first has: its own database, the logs, and a node that is left out."""
+
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from functools import partial
+
+from activities.attempt import AttemptThreads
+from activities.cluster.outage_survey import build_file_reader
+from activities.cluster.queries import try_asking
+from activities.engine.services import Services
+from activities.restore.cluster_verification import run_for_each
+from activities.restore.node_activities import NodeActivities, build_node_ticket, build_restored, define_activity
+from activities.streams.compression import decompress_any
+from activities.streams.pipeline import run_both
+from quorate.advice import advise
+from quorate.converge import ActRun, ConvergeResult, Decide, Receipt, RemainingActs, converge, require_success
+from quorate.database.last_revision import read_consistent_index
+from quorate.database.wal import (
+    LogPosition,
+    build_last_segment_command,
+    build_log_ends_command,
+    read_log_ends,
+    read_log_position,
+)
+from quorate.engine.approved_plan import NodePlan, SnapshotRef
+from quorate.engine.first_member import LastAnswer
+from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+from quorate.engine.step_results import SourceAnswer, TakenSnapshot
+from quorate.errors import CommandFailed, Corrupt, DidNotConverge, NoAnswer, Refusal
+from quorate.link import SURVEY_ROUND_TRIPS
+from quorate.node.data.own_database import OwnDatabase, find_damage, parse_status_revision
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.supervision.freeze_note import format_freeze_note
+from quorate.node.supervision.process_kind import FROZEN_STATE
+from quorate.node.supervision.systemd import merge_acts
+from quorate.ports import RemoteNode
+from quorate.remote.command import Command
+from quorate.restore.first_member import describe_advanced_logs
+
+
+@dataclass(frozen=True)
+class FirstMemberActivities:
+    services: Services
+    nodes: NodeActivities
+
+    @define_activity("members.ask")
+    def ask_source(self, task: ClusterStepInput) -> Receipt:
+        """Note how far the member's data goes, and how many keys it has. A member that is silent has no answer."""
+        started, began = self.services.clock.time(), self.services.clock.monotonic()
+
+        def ask() -> LastAnswer:
+            assert task.source, "this step exists only in a plan with a source"
+            target = task.get_node_plan(task.source.member).target
+            with self.services.etcds.at(target, build_node_ticket(task)) as etcd:
+                status = etcd.look()
+                return LastAnswer(status.revision, status.raft_applied, etcd.count("", status.revision))
+
+        # Without a leader, a member cannot check a password.
+        answer = try_asking(ask) if task.last_answer and not task.shares[0].target.user else None
+        facts = SourceAnswer(None if isinstance(answer, NoAnswer) else answer).encode()
+        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+
+    @define_activity("members.read_logs")
+    def read_logs(self, task: ClusterStepInput) -> Receipt:
+        """Refuse if a stopped member has writes that the plan has not seen."""
+        started, began = self.services.clock.time(), self.services.clock.monotonic()
+        node_plans = {each.member: each for each in task.shares}
+
+        def read_log(name: str) -> LogPosition | None:
+            try:
+                return self._read_log(node_plans[name])
+            except CommandFailed:
+                if name in task.log_positions and task.source and name == task.source.member:
+                    raise
+                return None  # it has no log
+
+        stopped = {name: each for name, each in run_for_each(node_plans, read_log).items() if each}
+        if advanced := describe_advanced_logs(task.log_positions, stopped):
+            raise Refusal(
+                f"a quorum has come back since the plan, and may have confirmed writes: {advanced}",
+                next=advise("inspect", task.cluster),
+            )
+        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
+
+    @define_activity("nodes.stage_own")
+    def stage_own(self, task: NodeStepInput) -> Receipt:
+        """Restore the stopped member's database. If it lacks committed entries, etcd first replays a copy."""
+        started, began = self.services.clock.time(), self.services.clock.monotonic()
+        data, path, ran = task.data_dir, task.share.database, tuple[ActRun, ...]()
+        host = self._open_node(task, data.look() | task.data_replay.look() | Probe(paths=(path,)))
+        with AttemptThreads(1) as pool:
+            positions, seen = pool.submit(self._read_positions, task), host.look()
+        data.require_surveyed_data(seen, task.share.data_inode)  # a missing file must not count as a damaged one
+        if path not in seen.paths:
+            raise Refusal(f"{path} does not exist any more")
+        log, index = positions.result()
+        if not task.share.etcd.seen(seen).gone:
+            raise Refusal(f"{task.share.etcd.name} runs again, so its database cannot be read")
+        database = OwnDatabase(path, seen.paths[path].size_bytes, data)
+        if not database.is_staged(seen):
+            if build_removal(task, seen, 0.0):
+                seen = self._converge(task, host, partial(build_removal, task)).seen
+            if index < log.commit:
+                database = replace(database, path=self._replay(task, host, log))
+            done = host.do(database.build_restore(build_restored(task), seen), self.services.tick)
+            if damage := find_damage(done.ran[-1], task.share.node.name, task.data_replay.scratch.source):
+                raise damage
+            ran, seen = require_success(done).ran, done.seen or host.look()
+        if task.data_replay.forget(seen, 0.0):
+            seen = self._converge(task, host, task.data_replay.forget).seen
+        if not database.is_staged(seen):
+            raise DidNotConverge(f"{path} was not restored, because a file or the claim is missing")
+        snapshot = describe_own_data(task, database, seen, max(index, log.commit), started)
+        return Receipt(ran, started, self.services.clock.monotonic() - began, TakenSnapshot(snapshot).encode())
+
+    @define_activity("nodes.discard_own")
+    def discard_own(self, task: NodeStepInput) -> Receipt:
+        host = self._open_node(task, task.data_dir.look() | task.data_replay.look())
+        return self._converge(task, host, partial(build_removal, task)).receipt
+
+    @define_activity("nodes.leave_out")
+    def leave_out(self, task: NodeStepInput) -> Receipt:
+        """Fence a node whose join a person has skipped, leave it without live data, and release it."""
+        joining, units, data = task.member_join, task.all_services, task.data_dir
+        # A thaw returns to the states of this note, also on a machine that has no record of the restore.
+        frozen = (replace(each, before=FROZEN_STATE) for each in units.units)
+        earlier = {each.name: FROZEN_STATE for each in units.units}
+        note = replace(task.freeze_note, text=format_freeze_note(task.operation, frozen, earlier))
+
+        def leave_out(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+            stop = joining.stop(seen) or units.fence(seen, waited_s)
+            return stop or joining.trial.end(seen) or data.withdraw(seen) or note.write(seen, waited_s)
+
+        host = self._open_node(task, joining.look() | joining.trial.look() | units.look() | note.look())
+        receipt = self._converge(task, host, leave_out).receipt
+        self.nodes.unequip(task)
+        self.nodes.release(task)
+        return receipt
+
+    @define_activity("nodes.unlist_skipped")
+    def unlist_skipped(self, task: NodeStepInput) -> Receipt:
+        """Find the files that name a skipped member, and remove it there. A running API server keeps its list."""
+        found = self.services.hosts.survey(task.share.node, Probe(mentions=task.share.unlists)).mentions
+        return self.nodes.unlist(replace(task, share=replace(task.share, unlists=tuple(sorted(found)))))
+
+    def _read_positions(self, task: NodeStepInput) -> tuple[LogPosition, int]:
+        """Return the end of the member's log, and the index of the last entry that its database has."""
+        return run_both(partial(self._read_log, task.share), partial(self._read_index, task, task.share.database))
+
+    def _read_log(self, node_plan: NodePlan) -> LogPosition:
+        hosts, node, log = self.services.hosts, node_plan.node, node_plan.log_directory
+        return read_log_ends(b"".join(hosts.read(node, build_log_ends_command(log)))) or read_log_position(
+            decompress_any(hosts.read(node, build_last_segment_command(log)), f"the log of {node.name}")
+        )
+
+    def _read_index(self, task: NodeStepInput, database: str) -> int:
+        try:
+            return read_consistent_index(build_file_reader(self.services.hosts.hosts, task.share.node, database))
+        except Corrupt as error:
+            raise Corrupt(f"{task.share.node.name}: the data in {database} is damaged: {error}") from error
+
+    def _replay(self, task: NodeStepInput, host: RemoteNode, log: LogPosition) -> str:
+        """Let etcd apply the log to a copy, and stop it cleanly. Return the database of the copy."""
+        self.nodes.replay(task)
+        require_success(host.do((task.data_replay.build_stop(),), self.services.tick))
+        database = f"{task.data_replay.copy}/member/snap/db"
+        if (index := self._read_index(task, database)) < log.commit:
+            raise DidNotConverge(f"etcd has replayed the log only up to index {index}, and it goes to {log.commit}")
+        return database
+
+    def _converge(
+        self, task: NodeStepInput, host: RemoteNode, decide: Decide[NodeState, Command]
+    ) -> ConvergeResult[NodeState]:
+        patience_s = host.link.extend_wait(task.patience_s, SURVEY_ROUND_TRIPS)
+        return converge(host, decide, patience_s, self.services.clock, self.services.tick)
+
+    def _open_node(self, task: NodeStepInput, look: Probe) -> RemoteNode:
+        return self.services.hosts.at(task.share.node, look, build_node_ticket(task))
+
+
+def build_removal(task: NodeStepInput, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+    """Remove the copy and the staged data of an earlier attempt."""
+    return merge_acts([task.data_replay.forget(seen, waited_s), task.data_dir.discard(seen, waited_s)])
+
+
+def describe_own_data(
+    task: NodeStepInput, database: OwnDatabase, seen: NodeState, index: int, at: float
+) -> SnapshotRef:
+    """Describe the staged data like a snapshot; DidNotConverge if it has less than the member has answered.
+
+    An entry that changes no record does not always reach the database, so a lower index alone proves no loss.
+    """
+    revision, answer = parse_status_revision(seen.texts[database.data.digest]), task.last_answer
+    if answer and index < answer.applied_index and revision < answer.revision:
+        raise DidNotConverge(
+            f"the files of {task.share.member} have revision {revision}, but it has answered with {answer.revision}"
+        )
+    is_comparable = answer and answer.keys is not None and answer.revision == revision
+    return replace(
+        task.snapshot,
+        revision=revision,
+        size_bytes=database.size_bytes,
+        created_at=datetime.fromtimestamp(at, UTC).isoformat(),
+        keys={"": answer.keys or 0} if answer and is_comparable else {},
+    )

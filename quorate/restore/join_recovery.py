@@ -1,0 +1,98 @@
+"""What a restore of one member first does after a failed join, and what it says about its joins.
+
+No plan lists these steps. On the nodes they carry the key of the held step, so that an adoption goes on there.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+
+from quorate.advice import advise
+from quorate.converge import Receipt
+from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.plan import Plan
+from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+from quorate.node.facts.file_listing import TextSearch
+from quorate.node.flags.etcd_servers_flag import API_SERVER_ROLE
+
+Turn = tuple[int, str]  # its number, and the actor
+
+
+@dataclass(frozen=True, slots=True)
+class UnplannedStep:
+    key: str  # in the progress and the result
+    step: Step
+    inputs: tuple[NodeStepInput | ClusterStepInput, ...]
+
+
+def list_voter_starts(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
+    """Start each voter that does not run. Of two voters, both are needed."""
+    step = Step(held.key, "Start the voters that do not run", "nodes.start", patience_s=60)
+    starts = (replace(step, member=name) for name in plan.list_voters(held))
+    return UnplannedStep(
+        "restart", step, tuple(each for one in starts for each in plan.build_step_inputs(one, *turn))
+    )
+
+
+def build_learner_removal(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
+    step = Step(held.key, f"Remove the learner: {held.member}", "members.drop_learner", "cluster", member=held.member)
+    return UnplannedStep(f"drop:{held.member}", step, plan.build_step_inputs(step, *turn))
+
+
+def build_fence(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
+    step = Step(held.key, f"Fence the node: {held.member}", "nodes.leave_out", patience_s=20, member=held.member)
+    return UnplannedStep(f"leave-out:{held.member}", step, plan.build_step_inputs(step, *turn))
+
+
+def build_block(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
+    """Block the skipped nodes on all others, together with those of `--without`."""
+    assert plan.chosen.first_member
+    rules = [plan.chosen.first_member.get_waiting(name).blocked for name in plan.left_out]
+    rules = [*filter(None, (plan.chosen.absent,)), *rules]
+    absent = replace(rules[0], addresses=tuple(dict.fromkeys(one for each in rules for one in each.addresses)))
+    step = Step(held.key, f"Block the node: {held.member}", "nodes.shut_out", patience_s=20)
+    inputs = (replace(each, absent=absent) for each in list_node_inputs(plan, step, turn))
+    return UnplannedStep(f"shut-out:{held.member}", step, tuple(inputs) if absent.addresses else ())
+
+
+def build_unlisting(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
+    """Remove the skipped member from the lists that have the first one. The kubelet would restart an edited pod."""
+    order = plan.chosen.first_member
+    assert order
+    urls = order.get_waiting(held.member).client_urls
+
+    def list_searches(node_plan: NodePlan) -> tuple[TextSearch, ...]:
+        units = (each for each in node_plan.control if each.role == API_SERVER_ROLE and not each.is_run_by_kubelet)
+        return tuple(TextSearch(unit.name, url) for unit in units for url in urls)
+
+    step = Step(held.key, f"Remove it from --etcd-servers: {held.member}", "nodes.unlist_skipped", patience_s=20)
+    inputs = (
+        replace(each, share=replace(each.share, unlists=list_searches(each.share)))
+        for each in list_node_inputs(plan, step, turn)
+        if each.share.member in order.api_nodes and list_searches(each.share)
+    )
+    return UnplannedStep(f"unlist:{held.member}", step, tuple(inputs))
+
+
+def list_node_inputs(plan: Plan, step: Step, turn: Turn) -> Iterator[NodeStepInput]:
+    return (each for each in plan.build_step_inputs(step, *turn) if isinstance(each, NodeStepInput))
+
+
+def describe_service(plan: Plan, now: float) -> str:
+    order = plan.chosen.first_member
+    assert order
+    joins = ", and the other members join now" if order.waiting else ""
+    return f"etcd serves again on {order.member} since {datetime.fromtimestamp(now, UTC):%H:%M:%S}Z{joins}"
+
+
+def describe_left_out(plan: Plan, receipts: Mapping[str, Sequence[Receipt]]) -> Iterator[str]:
+    for name in plan.left_out:
+        command = advise("replace-member", plan.chosen.cluster, name)
+        yield f"{name} has not joined: its node stays fenced, and `{command}` makes it a member"
+        if any(each.ran for each in receipts.get(f"unlist:{name}", ())):
+            yield f"{name} was removed from --etcd-servers; add it there again when the member is back"
+
+
+def describe_uncompared_keys(plan: Plan) -> Iterator[str]:
+    if plan.chosen.first_member and plan.chosen.source and not plan.snapshot.keys:
+        yield f"the number of keys was not compared: {plan.chosen.source.member} has not counted them in this data"

@@ -1,0 +1,159 @@
+"""What a restore of one member first adds to the course of an operation: joins that can be skipped, and a backup."""
+
+import asyncio
+from dataclasses import replace
+
+from temporalio import workflow
+from temporalio.exceptions import ActivityError, WorkflowAlreadyStartedError
+
+with workflow.unsafe.imports_passed_through():
+    from quorate.engine.approved_plan import Step
+    from quorate.engine.operation import OperationError, OperationResult, StepRecord
+    from quorate.engine.operation_records import encode_result
+    from quorate.engine.plan import HoldChoice, Plan
+    from quorate.engine.record_layout import ADMISSION_FILE
+    from quorate.engine.runbook import Outcome
+    from quorate.engine.step_results import MemberChange, SourceAnswer, TakenSnapshot
+    from quorate.restore import join_recovery
+    from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
+    from quorate.schedule.due_runs import FOLLOWER_ACTOR, SERVING_MEMO, ScheduleSituation
+    from workflows import timeouts
+    from workflows.child_operations import INDEPENDENT_CHILD, make_operation_id, start_child_operation
+    from workflows.planned_operation import PlannedOperation
+
+SITUATION_S = 10.0
+API_STEPS = frozenset({"start-api", "ready"})  # the first write of Kubernetes waits for them, so no backup runs yet
+
+
+class FirstMemberOperation(PlannedOperation):
+    """It changes nothing for a plan that has no first member."""
+
+    protection: "asyncio.Task[None] | None" = None
+    backup: "workflow.ChildWorkflowHandle[object, BackupResult] | None" = None
+    remarks: tuple[str, ...] = ()  # findings about skipped steps
+
+    async def run_steps(self, plan: Plan, steps: tuple[Step, ...]) -> str:
+        outcome = await super().run_steps(plan, steps)
+        if self.protection:
+            await self.protection
+        return outcome
+
+    def is_needless(self, step: Step) -> bool:
+        assert self.plan
+        is_api_check = step.verb.startswith("kubernetes.") and bool(self.plan.chosen.first_member)
+        return step.member in self.plan.left_out or (is_api_check and not self.plan.list_api_urls(step))
+
+    def update_plan(self, plan: Plan, step: Step) -> Plan:
+        """Pass on the member's last answer, what was staged, and who was left out."""
+        if not (plan.chosen.first_member and self.plan):
+            return plan
+        plan, receipts = self.plan, self.list_receipts(step.key)
+        if step.key == "ask":
+            self.plan = replace(plan, last_answer=SourceAnswer.read(receipts).answer or plan.last_answer)
+        elif step.key == "stage" and plan.chosen.source:
+            self.plan = replace(plan, taken=TakenSnapshot.read(receipts).snapshot)
+        elif step.admits:
+            self.notes.append(join_recovery.describe_service(plan, workflow.time()))
+        return self.plan
+
+    async def run_until_done(
+        self, plan: Plan, step: Step, verb: str, choices: tuple[HoldChoice, ...], note: str = ""
+    ) -> HoldChoice | None:
+        """Once clients are in, a retry first starts the voters again, and a skipped join leaves its node out."""
+        if not (plan.chosen.first_member and verb == step.verb and plan.is_admitted_before(step)):
+            return await super().run_until_done(plan, step, verb, choices, note)
+        if step.key not in API_STEPS:
+            self.start_protection(plan)
+        errors = await self.run_everywhere(plan, step, verb)
+        while errors:
+            self.error = errors[0]
+            self.start_protection(plan)
+            choice = await self.wait_for_choice(step, errors, choices, note)
+            if choice is HoldChoice.RETRY:
+                unstarted = await self.run_unplanned(join_recovery.list_voter_starts(plan, step, self.next_ticket()))
+                errors = await self.run_everywhere(plan, step, verb)
+                errors = [*errors, *unstarted] if errors else []
+            elif choice is not HoldChoice.SKIP or not (errors := await self.skip_step(plan, step)):
+                return choice
+        return None
+
+    async def skip_step(self, plan: Plan, step: Step) -> list[OperationError]:
+        """Leave out the node of a join, unless its member votes by now. Return why its learner is still listed."""
+        if plan.is_joining(step):
+            removal = join_recovery.build_learner_removal(plan, step, self.next_ticket())
+            if errors := await self.run_unplanned(removal):
+                return errors
+            if not MemberChange.read(self.list_receipts(removal.key)).member_id:
+                self.plan = plan = replace(plan, left_out=(*plan.left_out, step.member))
+                errors = await self.run_unplanned(join_recovery.build_fence(plan, step, self.next_ticket()))
+                errors += await self.run_unplanned(join_recovery.build_block(plan, step, self.next_ticket()))
+                errors += await self.run_unplanned(join_recovery.build_unlisting(plan, step, self.next_ticket()))
+                self.remarks += tuple(f"while {step.member} was left out: {each.message}" for each in errors)
+                return []
+        self.remarks += (f"step {step.key} was skipped",)
+        return []
+
+    def next_ticket(self) -> tuple[int, str]:
+        self.turn += 1
+        return self.turn, self.actor
+
+    async def run_unplanned(self, work: join_recovery.UnplannedStep) -> list[OperationError]:
+        if not work.inputs:
+            return []
+        await self.decision_log.write_decisions()
+        self.title = self.unplanned_titles[work.key] = work.step.title
+        self.answers[work.key] = answers = await asyncio.gather(
+            *(self.run_at_place(each, work.step.verb, work.key, work.step) for each in work.inputs)
+        )
+        return [answer.error for answer in answers if answer.error]
+
+    def start_protection(self, plan: Plan) -> None:
+        self.protection = self.protection or asyncio.create_task(self.protect_cluster(plan))
+
+    async def protect_cluster(self, plan: Plan) -> None:
+        """Record the new cluster id, let backups run beside this operation, and start the first one.
+
+        The record comes first: without it, a backup would take the new cluster for an impostor.
+        """
+        result = super().build_result(plan, Outcome.HELD, workflow.time())
+        if result.cluster_id:  # else the operation was adopted, and has written the record before
+            await self.write_record("ledger.write", ADMISSION_FILE, encode_result(build_admission(plan, result)))
+        workflow.upsert_memo({SERVING_MEMO: True})
+        if self.request.backup is None:
+            return
+        request = replace(self.request.backup, operation=make_operation_id(BACKUP_WORKFLOW), actor=FOLLOWER_ACTOR)
+        try:
+            situation: ScheduleSituation = await workflow.execute_activity(
+                "due.situation",
+                request.cluster,
+                result_type=ScheduleSituation,
+                **timeouts.build_step_options(SITUATION_S),
+            )
+            version = str(workflow.memo_value("version", ""))
+            self.backup = await start_child_operation(
+                BACKUP_WORKFLOW, request, BackupResult, situation.attributes, version, INDEPENDENT_CHILD
+            )
+        except (ActivityError, WorkflowAlreadyStartedError):
+            return  # the result then advises a backup
+        self.backup.add_done_callback(lambda backup: backup.cancelled() or backup.exception())
+
+    def has_backup(self) -> bool:
+        """Tell whether the backup of the new cluster has ended, and counts."""
+        backup = self.backup
+        is_over = backup and backup.done() and not backup.cancelled() and not backup.exception()
+        return bool(backup and is_over and backup.result().outcome in {"verified", "degraded"})
+
+
+def build_admission(plan: Plan, result: OperationResult) -> OperationResult:
+    """Keep of a result only what links the two cluster ids."""
+    admission = StepRecord("admit", "cluster", "done", workflow.time())
+    return OperationResult(
+        plan.operation,
+        Outcome.HELD,
+        result.snapshot,
+        result.revision,
+        served_revision=plan.snapshot.revision + plan.chosen.bump,
+        steps=(admission,),
+        cluster_id=result.cluster_id,
+        previous_cluster_id=result.previous_cluster_id,
+    )
