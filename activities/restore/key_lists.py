@@ -1,5 +1,7 @@
 """List the keys of a cluster before a restore, and compare them afterwards.
 
+Without a quorum nothing is listed before: the former keys come from the kept data, after clients are in.
+
 A failure here never fails the restore; it is described in the result.
 
 Only names are saved, because the values would be a second copy of every Secret.
@@ -15,6 +17,7 @@ from activities.cluster.queries import ask_all, try_asking
 from activities.continuous.change_log import open_change_log
 from activities.engine.services import Services
 from activities.restore.cluster_verification import read_member_states
+from activities.restore.kept_keys import find_newest_database, read_kept_keys
 from activities.restore.lost_writes import LostWrites, read_lost_writes
 from activities.restore.node_activities import build_node_ticket
 from activities.streams.compression import compress_zstd, decompress_zstd
@@ -44,7 +47,6 @@ from quorate.remote.command import Ticket
 
 PAGE_BYTES = 16 << 20  # approximate size of the values that a member holds in memory for one page
 LIST_S, LOG_S = 20.0, 15.0
-STOPPED_BEFORE = "etcd was stopped before the restore"
 KEYS_FILE = "keys-before.zst"
 
 
@@ -59,12 +61,13 @@ class KeyListActivities:
 
         The first list counts. Names of keys are sensitive, so the list is encrypted for the snapshot's recipients.
         """
-        return self._said(task, self._keep)
+        return self._said(task, self._keep) if task.saves_keys else Receipt()
 
     @activity.defn(name="members.differ", no_thread_cancel_exception=True)
     def differ(self, task: ClusterStepInput) -> Receipt:
         """Compare by kind with the restored keys, and account for the loss. Later writes do not count."""
-        return self._said(task, self._differ)
+        has_list = task.saves_keys or task.listed_revision
+        return self._said(task, self._compare_saved_list if has_list else self._compare_kept_data)
 
     def _said(
         self, task: ClusterStepInput, ask: Callable[[ClusterStepInput, Ticket, Heartbeat], dict[str, str]]
@@ -94,7 +97,7 @@ class KeyListActivities:
 
         return self.services.store_or_defer(store_list)
 
-    def _differ(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
+    def _compare_saved_list(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
         saved = try_asking(self._read_saved_keys, task, ticket)
         # The newest key is only a lower bound: deletions and restores raise the revision and leave no key.
         listed_revision = 0 if isinstance(saved, NoAnswer) else task.listed_revision or max(saved.values(), default=0)
@@ -108,14 +111,41 @@ class KeyListActivities:
             return KeyListing(loss=loss, unlisted=differences.reason).encode()
         return KeyListing(loss=loss, differs=differences, listed_at=lost.last_revision).encode()
 
+    def _compare_kept_data(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
+        newest = try_asking(find_newest_database, self.services, task)
+        kept_revision = 0 if isinstance(newest, NoAnswer) else (newest or task.snapshot).revision
+        lost = self._read_lost_writes(task, ticket, kept_revision)
+        loss = self._account_by_clock(task).narrow(lost.account)
+        if isinstance(newest, NoAnswer):
+            return KeyListing(loss=loss, unlisted=newest.reason).encode()
+        compared_revision = max(kept_revision, lost.last_revision)
+
+        def compare() -> tuple[KeyDifference, ...]:
+            if compared_revision < task.snapshot.revision:  # newer keys would count as older ones
+                raise Failed(
+                    f"the newest kept database that can be read ends at revision {kept_revision}, "
+                    f"before the restored revision {task.snapshot.revision}"
+                )
+            if newest:
+                former = read_kept_keys(self.services, task, newest)
+                former |= lost.late_keys
+                return self._compare_keys(task, ticket, former, tick)
+            return self._compare_keys(task, ticket, lost.late_keys, tick, is_partial=True) if lost.late_keys else ()
+
+        differences = try_asking(compare)
+        if isinstance(differences, NoAnswer):
+            return KeyListing(loss=loss, unlisted=differences.reason).encode()
+        return KeyListing(loss=loss, differs=differences, listed_at=compared_revision).encode()
+
     def _read_lost_writes(self, task: ClusterStepInput, ticket: Ticket, listed_revision: int) -> LostWrites:
         """Read the change log. If it is slow or damaged, the bounds of the loss only stay wider."""
         assert task.store, "a restore always has one"
         log = open_change_log(self.services, task.store, task.cluster, task.snapshot.identities, ticket)
         log = replace(log, store=self.services.stores.stores.at(task.store))  # a late read must not follow the seal
         limit_s = self.services.links.extend_wait(LOG_S, SURVEY_ROUND_TRIPS)
-        lost = ask_all(("log",), lambda _: read_lost_writes(log, task, listed_revision), limit_s)["log"]
-        return LostWrites() if isinstance(lost, NoAnswer) else lost
+        found = [LostWrites()]
+        ask_all(("log",), lambda _: found.extend(read_lost_writes(log, task, listed_revision)), limit_s)
+        return found[-1]
 
     def _account_by_clock(self, task: ClusterStepInput) -> LossAccount:
         """Take the last write from the revision clock, and for a member's data also the first lost one."""
@@ -136,16 +166,25 @@ class KeyListActivities:
         return parse_key_listing(b"".join(decompress_zstd(clear, build_list_key(task))))
 
     def _compare_keys(
-        self, task: ClusterStepInput, ticket: Ticket, former: dict[str, int], tick: Heartbeat
+        self,
+        task: ClusterStepInput,
+        ticket: Ticket,
+        former: dict[str, int],
+        tick: Heartbeat,
+        *,
+        is_partial: bool = False,
     ) -> tuple[KeyDifference, ...]:
-        """Compare with the former keys, of which the deleted ones have revision 0. Equal keys leave the memory."""
+        """Compare with the former keys, of which the deleted ones have revision 0. Equal keys leave the memory.
+
+        With `is_partial`, the keys that `former` does not name are unchanged.
+        """
         changed = {}
         with self.services.etcds.at(task.shares[0].target, ticket) as etcd:
             revision = 0 if task.mark else min(task.snapshot.revision + task.bump, etcd.linearizable_revision())
             for each in self._list_keys(etcd, revision, count_listable_keys(etcd, revision), tick):
                 if former.get(each.name) == each.revision:
                     del former[each.name]
-                else:
+                elif each.name in former or not is_partial:
                     changed[each.name] = each.revision
         return limit_differences(compare_keys({name: last for name, last in former.items() if last}, changed))
 
@@ -154,9 +193,8 @@ class KeyListActivities:
         seen = read_member_states(self.services.etcds, task.shares, ticket)
         answers = [(node_plan.target, each) for node_plan, each in seen if isinstance(each, EtcdStatus)]
         if not answers:
-            stopped = all(node_plan.etcd.before not in {"active", "activating"} for node_plan in task.shares)
             errors = "; ".join(str(error) for _, error in seen)
-            raise Unreachable(STOPPED_BEFORE if stopped else f"no member answered before the restore: {errors}")
+            raise Unreachable(f"no member answered before the restore: {errors}")
         return max(answers, key=lambda each: each[1].revision)
 
     def _list_keys(self, etcd: EtcdClient, revision: int, key_count: int, tick: Heartbeat) -> Iterator[KeyRecord]:

@@ -1,5 +1,6 @@
 """Read from the change log which writes a restore has taken back, up to the stop of etcd."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from itertools import islice
@@ -16,26 +17,30 @@ from quorate.etcd.data_loss import LossAccount
 class LostWrites:
     account: LossAccount = field(default_factory=lambda: LossAccount(0.0))
     late_keys: dict[str, int] = field(default_factory=dict)  # the last revision of each; 0 after a deletion
-    last_revision: int = 0  # up to which `late_keys` complete the saved list
+    last_revision: int = 0  # up to which `late_keys` complete the former keys
 
 
-def read_lost_writes(log: ChangeLog, task: ClusterStepInput, listed_revision: int) -> LostWrites:
-    """Bound the loss, and list the keys that were written after the restore had saved their names."""
+def read_lost_writes(log: ChangeLog, task: ClusterStepInput, listed_revision: int) -> Iterator[LostWrites]:
+    """Bound the loss, and then add the keys that were written after `listed_revision`.
+
+    The bounds come first, so that a caller has them even if the keys take too long.
+    """
     index = log.read_index()
     chain = find_source_chain(index, task)
     if chain is None:
-        return LostWrites()
+        return
     account = account_chain_loss(log, index, chain, task.snapshot.revision)
+    yield LostWrites(account)
     later_chains = index.chains[index.chains.index(chain) + 1 :]
     was_replaced = any(each.base_revision < task.lowest_revision for each in later_chains)
     if was_replaced or not chain.base_revision <= listed_revision < chain.last_revision:
-        return LostWrites(account)
+        return
     late_keys = {
         change.key.decode(errors="backslashreplace"): 0 if change.is_deletion else each.revision
         for each in log.read_transactions(chain.id, after=listed_revision, index=index)
         for change in each.changes
     }
-    return LostWrites(account, late_keys, chain.last_revision)
+    yield LostWrites(account, late_keys, chain.last_revision)
 
 
 def find_source_chain(index: LogIndex, task: ClusterStepInput) -> Chain | None:

@@ -1,6 +1,8 @@
 """The keys of before, and what of them is changed: on members and an in-memory store."""
 
 import json
+import subprocess
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -10,9 +12,16 @@ from temporalio.testing import ActivityEnvironment
 
 import activities.restore.key_lists
 from activities.restore.key_lists import KeyListActivities, build_list_key
+from quorate.cluster.data_source import STREAM, MemberSource
+from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
-from quorate.errors import Unreachable
+from quorate.engine.step_results import KeyListing
+from quorate.errors import CommandFailed, Unreachable
+from quorate.link import Link
+from quorate.remote.command import Command, Node
+from tests.fakes.database import PAGE, database, key, key_value
 from tests.fakes.etcd import FakeCluster
+from tests.fakes.machine import FakeHosts
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.change_log import append_log, build_change_log, make_transactions
 from tests.support.clock import ManualClock
@@ -128,13 +137,11 @@ def test_restore_continues_without_key_list_when_members_are_silent() -> None:
     assert key_list_run.differ()["unlisted"]
 
 
-def test_differences_after_a_freeze_are_unknown_because_etcd_was_stopped() -> None:
-    key_list_run = KeyListRun()
-    key_list_run.cluster.silent = {"a", "b", "c"}
-    task = key_list_run.task("list")
-    frozen = tuple(replace(each, etcd=replace(each.etcd, before="frozen")) for each in task.shares)
-    receipt = ActivityEnvironment().run(key_list_run.listings.before, replace(task, shares=frozen))
-    assert receipt.facts == {"unlisted": "etcd was stopped before the restore"}
+def test_approved_listing_lists_nothing_if_the_quorum_was_lost_since() -> None:
+    key_list_run, whole = KeyListRun(), replace(plan(), had_quorum=False)
+    (task,) = whole.build_step_inputs(whole.get_step("list"), 9, "ann")
+    assert ActivityEnvironment().run(key_list_run.listings.before, task).facts == {}
+    assert (key_list_run.store.objects, key_list_run.beats) == ({}, [])
 
 
 def test_restore_continues_when_key_list_cannot_be_stored(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -165,3 +172,138 @@ def test_logged_keys_are_gone_only_if_the_cluster_had_not_passed_them(listed_rev
     task = replace(key_list_run.task("differ"), listed_revision=listed_revision)
     facts = ActivityEnvironment().run(key_list_run.listings.differ, task).facts
     assert sum(each["gone"] for each in json.loads(facts["differs"])) == gone
+
+
+def build_database(revision: int = 44) -> bytes:
+    """Build the database of `later()` up to a revision."""
+    writes: list[tuple[str, bytes | None]] = [(f"{OLD}{number:02}", b"v") for number in range(20)]
+    writes += [(f"{OLD}00", b"again")] * 20
+    writes += [("/registry/secrets/default/new", b"v"), (f"{OLD}01", b"changed"), (f"{OLD}02", None)]
+    records = [
+        (key(at, tombstone=value is None), key_value(name.encode(), value, at))
+        for at, (name, value) in enumerate(writes[: revision - 1], 2)
+    ]
+    return database([records[:20], records[20:]])
+
+
+class LocalFiles(FakeHosts):
+    """Nodes whose commands read the files of this machine."""
+
+    def __init__(self) -> None:
+        super().__init__({})
+        self.reads: list[tuple[str, Command]] = []
+
+    def read(self, node: Node, command: Command) -> Iterator[bytes]:
+        self.reads.append((node.name, command))
+        ran = subprocess.run(command.argv, capture_output=True, check=False)
+        if ran.returncode:
+            raise CommandFailed(ran.stderr.decode())
+        yield ran.stdout
+
+
+@dataclass
+class KeptDataRun:
+    """The step `differ` of a restore without a quorum, to revision 41."""
+
+    directory: Path
+    databases: dict[str, bytes]
+    source: str = ""
+    mounted: bool = False
+    link: Link = field(default_factory=Link)
+    restored: KeyListRun = field(default_factory=lambda: KeyListRun(before()))
+    hosts: LocalFiles = field(default_factory=LocalFiles)
+
+    def log_writes(self, after: int, count: int) -> None:
+        log = build_change_log(self.restored.store)
+        position = log.begin_chain(cluster_id="c1", revision=after, now=1e9)
+        append_log(log, position, make_transactions(after, count, start=1e9))
+
+    def differ(self) -> KeyListing:
+        task = self.restored.task("differ")
+        shares = tuple(
+            replace(
+                each,
+                data_dir=f"{self.directory}/{each.member}",
+                data_inode="7" if each.member in self.databases else "",
+                mounted=self.mounted,
+            )
+            for each in task.shares
+        )
+        for name, content in self.databases.items():
+            kept = f"{name}/member.before-restore-1" if self.mounted else f"{name}.before-restore-1/member"
+            (self.directory / kept / "snap").mkdir(parents=True)
+            (self.directory / kept / "snap/db").write_bytes(content)
+        services = self.restored.listings.services
+        services = replace(services, hosts=replace(services.hosts, hosts=self.hosts), fold_directory=self.directory)
+        services.links.by_place = {each.node.host: self.link for each in shares}
+        source = MemberSource(self.source, STREAM) if self.source else None
+        task = replace(task, shares=shares, source=source, saves_keys=False)
+        receipt: Receipt = ActivityEnvironment().run(KeyListActivities(services).differ, task)
+        return KeyListing.read((receipt,))
+
+    @property
+    def copied_from(self) -> list[str]:
+        return [name for name, command in self.hosts.reads if command.argv[0] == "cat"]
+
+
+def list_names(listing: KeyListing) -> set[str]:
+    assert listing.differs is not None, listing.unlisted
+    return {name for each in listing.differs for name in each.names}
+
+
+@pytest.mark.parametrize(("source", "mounted"), [("", False), ("", True), ("a", False)])
+def test_former_keys_come_from_the_newest_kept_database(tmp_path: Path, source: str, mounted: bool) -> None:
+    databases = {"a": build_database(41), "b": build_database(), "c": b"damaged"}
+    run = KeptDataRun(tmp_path, databases, source, mounted)
+    listing = run.differ()
+    assert list_names(listing) == {"-/registry/secrets/default/new", f"<{OLD}01", f"+{OLD}02"}
+    assert (listing.listed_at, run.copied_from) == (44, ["b"])
+    assert all(command.is_secret for _, command in run.hosts.reads)
+
+
+def test_nothing_is_copied_or_listed_if_the_restored_member_was_the_newest(tmp_path: Path) -> None:
+    run = KeptDataRun(tmp_path, {"a": build_database(40), "b": build_database(41)}, source="a")
+    run.restored.cluster.silent = {"a", "b", "c"}
+    listing = run.differ()
+    assert (listing.differs, listing.listed_at, run.copied_from) == ((), 41, [])
+
+
+def test_logged_writes_that_the_restored_member_lacks_are_differences(tmp_path: Path) -> None:
+    run = KeptDataRun(tmp_path, {"a": build_database(41)}, source="a")
+    run.log_writes(41, 2)
+    listing = run.differ()
+    assert (list_names(listing), listing.listed_at, run.copied_from) == ({"-/log/42", "-/log/43"}, 43, [])
+
+
+def test_change_log_completes_the_database_of_a_killed_member(tmp_path: Path) -> None:
+    run = KeptDataRun(tmp_path, {"a": build_database(42)})
+    run.log_writes(41, 2)
+    listing = run.differ()
+    assert (list_names(listing), listing.listed_at) == ({"-/registry/secrets/default/new", "-/log/43"}, 43)
+
+
+def damage_first_leaf(content: bytes) -> bytes:
+    start = content.index(f"{OLD}05".encode()) // PAGE * PAGE
+    return content[:start] + bytes(PAGE) + content[start + PAGE :]
+
+
+@pytest.mark.parametrize(
+    ("databases", "link", "reason", "copied_from"),
+    [
+        ({}, Link(), "no node had a database", []),
+        ({"a": b"damaged"}, Link(), "no kept database can be read: a: both meta pages", []),
+        ({"a": damage_first_leaf(build_database())}, Link(), "is in use and damaged", ["a"]),
+        ({"a": build_database(30)}, Link(), "ends at revision 30, before the restored revision 41", []),
+        ({"a": build_database()}, Link(0.2, 10), "it would occupy the link", []),
+    ],
+)
+def test_unknown_differences_have_a_reason_and_leave_the_loss_exact(
+    tmp_path: Path, databases: dict[str, bytes], link: Link, reason: str, copied_from: list[str]
+) -> None:
+    run = KeptDataRun(tmp_path, databases, link=link)
+    run.log_writes(41, 5)
+    listing = run.differ()
+    assert reason in (listing.unlisted or "")
+    assert (listing.differs, listing.listed_at, run.copied_from) == (None, None, copied_from)
+    assert listing.loss
+    assert listing.loss.revisions == 5

@@ -85,7 +85,8 @@ def test_freeze_announces_its_stops_and_the_restore_after_it_says_what_is_unknow
     frozen = units.json("freeze", units.cluster, "--confirm", units.cluster, *HEALTHY)
     assert (frozen["worse"], frozen["next"].endswith(f"inspect {units.cluster}")) == ([], True)
     result = units.restore("--from-member", list_members(units)[0].name)
-    assert (result["worse"], result["undiffered"]) == ([], "etcd was stopped before the restore")
+    assert (result["worse"], result["undiffered"]) == ([], "")
+    assert result["compared_revision"] >= result["revision"]
     assert result["not_compared"] == ["before: no API server was ready to show the objects of Kubernetes"]
 
 

@@ -35,6 +35,8 @@ def test_restore_from_answering_member_recovers_every_write(bare: QuorateCli) ->
     assert (result["outcome"], result["revision"]) == ("restored", highest)
     assert digest(bare.lab) == before
     assert get_key(bare, "after-the-backup") == "x"
+    assert (result["differences"], result["compared_revision"]) == ([], highest)
+    assert "list" not in [step["id"] for step in result["steps"]]
     assert result["served_revision"] > highest
     listed = bare.json("snapshots", "show", result["snapshot"])
     assert f"taken from {survivor} alone by {result['operation']}" in str(listed)
@@ -57,6 +59,22 @@ def test_restore_from_killed_member_replays_its_log(bare: QuorateCli) -> None:
     assert digest(bare.lab) == before
     assert run_on_node(bare.lab, "ls -d /var/lib/etcd/default.*-copy* 2>/dev/null || true", 2) == ""
     assert run_on_node(bare.lab, "systemctl list-units --all --no-legend 'quorate-scratch-*'", 2).strip() == ""
+
+
+@pytest.mark.long
+def test_keys_that_only_a_stopped_member_had_are_reported_from_its_kept_data(bare: QuorateCli) -> None:
+    load(bare.lab, 4)
+    put_key(bare, "/kept/changed")
+    stop_everywhere(bare, 1)
+    wait_until(lambda: put_works(bare, "/kept/changed"))
+    put_key(bare, "/kept/new")
+    run_on_node(bare.lab, "systemctl stop etcd", 0)
+    stop_everywhere(bare, 2)
+    override = ("--override-gate", "not-the-newest", "--reason", "it is a test")
+    result = bare.restore("--from-member", bare.lab.nodes[1].name, *override)
+    (kept,) = (each for each in result["differences"] if each["kind"] == "/kept")
+    assert {"-/kept/new"} <= set(kept["names"]) <= {"-/kept/new", "</kept/changed", "-/kept/changed"}
+    assert (len(kept["names"]), result["compared_revision"] > result["revision"]) == (2, True)
 
 
 def test_restore_from_member_without_log_needs_override(bare: QuorateCli) -> None:

@@ -47,7 +47,7 @@ def test_restore_after_quorum_loss_recovers_whole_backup(bare: QuorateCli, tmp_p
     assert get_key(bare, "after-the-backup") == ""
     assert [(each["kind"], each["gone"], each["names"]) for each in result["differences"]] == [
         ("after-the-backup", 1, ["-after-the-backup"])
-    ]  # told by the one member that was left
+    ]  # read from the kept data of the one member that was left
     assert result["served_revision"] > highest
     for node in range(3):
         put_key(bare, f"/through/{node}", node)

@@ -28,6 +28,7 @@ from quorate.restore.canary_writes import (
     compute_revision_mark,
     find_overtaken_mark,
 )
+from quorate.restore.key_listing_step import keep_approved_listing
 from quorate.runbooks.restore import RESTORE_STEPS, plan_restore
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.demo_plans import plan as small_plan
@@ -127,6 +128,20 @@ def test_override_opens_only_named_gate(tmp_path: Path) -> None:
     assert [gate.id for gate in plan_restore(restore_request(tmp_path), healthy).refusals] == ["quorum-healthy"]
     opened = plan_restore(restore_request(tmp_path, overrides=("quorum-healthy",)), healthy)
     assert (opened.refusals, [gate.id for gate in opened.overridden]) == ((), ["quorum-healthy"])
+
+
+def test_keys_are_listed_before_the_stop_only_with_a_quorum_and_either_plan_stays_approved(tmp_path: Path) -> None:
+    request = restore_request(tmp_path, overrides=("quorum-healthy",))
+    down, up = plan_restore(request, CLUSTER_DOWN), plan_restore(request, replace(CLUSTER_DOWN, reads={"a": 41}))
+    assert ["list" in {step.key for step in each.chosen.steps} for each in (down, up)] == [False, True]
+    for approved, current in ((down, up), (up, down)):
+        continued = keep_approved_listing(approved, current)
+        assert (continued.chosen.digest(), continued.had_quorum) == (approved.chosen.digest(), current.had_quorum)
+        (task,) = continued.build_step_inputs(continued.get_step("differ"), 1, "ann")
+        assert isinstance(task, ClusterStepInput)
+        assert not task.saves_keys
+    shorter = replace(up, chosen=replace(up.chosen, steps=up.chosen.steps[1:]))
+    assert keep_approved_listing(down, shorter) == shorter
 
 
 DISK = "/mnt/etcd"

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 Fact = tuple[str, str]  # without a label, the text belongs to the fact before it
 KINDS_SHOWN = 2
 NO_USABLE_BACKUP = "there is no usable backup"
-NO_DIFFERENCES = "none between the restored keys and those of the newest member that answered before"
+NO_DIFFERENCES = "none between the restored keys and the newest former data that could be read"
 
 
 def list_result_facts(result: "RunbookResult") -> list[Fact]:
@@ -150,7 +150,9 @@ def list_differences(result: "OperationResult", subject_width: int = 0) -> Itera
 
 def list_operation_remarks(result: "OperationResult") -> Iterator[Fact]:
     if result.differences is not None and result.outage_s is None:  # as after a lost quorum
-        yield "", "Writes that only the lost members held were not compared. They may be lost."
+        revision = result.compared_revision
+        writes = f"after revision {revision}" if revision else "that only the lost members held"
+        yield "", f"Writes {writes} were not compared. They may be lost."
     yield from (("finding", each) for each in result.findings)
     yield from (("starting", each.message) for each in result.starting)
     yield from (("not compared", describe_comparison_gap(each)) for each in result.not_compared)
