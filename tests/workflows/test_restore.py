@@ -18,6 +18,7 @@ from quorate.engine.plan import HoldChoice
 from quorate.engine.runbook import Outcome
 from quorate.errors import DidNotConverge
 from quorate.protobuf import encode_protobuf_field
+from quorate.restore.key_listing_step import omit_key_listing
 from tests.support.demo_cluster import LIVE
 from tests.support.demo_plans import plan_with_authentication
 from tests.support.restore_commands import KEEP_DATA, PLACE_DATA, START_ETCD, STOP_ETCD
@@ -289,6 +290,16 @@ async def test_second_approval_must_come_from_another_person(fakes: RestoreOnFak
                 await approve(handle, approval)
         assert all(machine.claim is None for machine in fakes.machines.values())
         assert await approve(handle, GivenApproval(digest, "bob")) == "approved by bob (not proved)"
+        assert (await handle.result()).outcome == Outcome.RESTORED
+
+
+async def test_approval_holds_if_the_quorum_is_lost_while_it_is_awaited(fakes: RestoreOnFakes) -> None:
+    fakes.people = 2
+    async with fakes.worker():
+        handle = await fakes.begin()
+        digest = (await wait_for_phase(handle, "approval")).digest
+        fakes.moved = {"steps": omit_key_listing(fakes.plan.chosen.steps)}
+        await approve(handle, GivenApproval(digest, "bob"))
         assert (await handle.result()).outcome == Outcome.RESTORED
 
 
