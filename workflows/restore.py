@@ -16,6 +16,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.errors import Corrupt, NotApproved, Refusal
     from quorate.restore.data_locations import describe_data_locations
     from quorate.restore.estimates import SENDING_STEPS
+    from quorate.restore.key_listing_step import keep_approved_listing
     from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
     from quorate.restore.outage import close_loss_account, measure_client_outage
     from quorate.runbooks.restore import RUNBOOK, UPLOAD_STEP
@@ -40,6 +41,10 @@ class Restore(PlannedOperation):
         options = self.request.options
         has_moment = isinstance(options, RestoreOptions) and options.moment
         return FOLD_STEP.patience_s if has_moment else super().get_planning_s()
+
+    async def make_plan(self) -> Plan:
+        plan = await super().make_plan()
+        return keep_approved_listing(self.plan, plan) if self.plan else plan
 
     async def plan_again(self, approved_plan: Plan) -> OperationError | None:
         """Look for the approved moment again, because `latest` may be another one after the wait."""
@@ -96,7 +101,7 @@ class Restore(PlannedOperation):
         return await super().wait_for_choice(step, errors, choices, note)
 
     async def run_everywhere(self, plan: Plan, step: Step, verb: str) -> list[OperationError]:
-        """On a distant link, list the keys while the snapshot is sent. Without a quorum, they do not change."""
+        """Begin `list` beside the sending of the snapshot, as the histories of open operations of 0.5.0 have it."""
         if step.key == "list" and any(
             each.unlisted is None for each in KeyListing.read_each(self.list_receipts("list"))
         ):

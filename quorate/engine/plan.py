@@ -331,5 +331,6 @@ class Plan:
             former_hosts=self.former_hosts,
             moment=self.chosen.moment,
             listed_revision=self.listed_revision,
+            saves_keys=self.had_quorum and any(each.key == "list" for each in self.chosen.steps),
             bundle=self.chosen.bundle,
         )

@@ -187,6 +187,7 @@ class ClusterStepInput:
     moment: MomentSource | None = None
     bundle: BundleRef | None = None
     listed_revision: int = 0  # at which the step `list` has saved the key names; 0 if unknown
+    saves_keys: bool = True  # otherwise `list` does nothing, and `differ` reads the former keys from the kept data
 
     def get_node_plan(self, name: str = "") -> NodePlan:
         """Return the plan of a node; by default of the one that the step is about."""

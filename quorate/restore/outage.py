@@ -64,7 +64,7 @@ def measure_restore(receipts: Mapping[str, Sequence[Receipt]]) -> RestoreMeasure
         ),
         hints=hints,
         differences=after.differs,
-        undiffered=before.unlisted or after.unlisted or "",
+        undiffered=(before.unlisted or after.unlisted or "") if after.differs is None else "",
         compared_revision=max(before.listed_at or 0, after.listed_at or 0),
     )
 

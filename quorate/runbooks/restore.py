@@ -72,6 +72,7 @@ from quorate.restore.file_source import FileSource, build_file_manifest
 from quorate.restore.former_members import MemberChanges, compare_members, describe_member_changes
 from quorate.restore.gates import RESTORE_GATE_IDS, describe_newer_etcd, list_old_tools, list_restore_gates
 from quorate.restore.kept_data import choose_kept_data, describe_kept_data_losses
+from quorate.restore.key_listing_step import omit_key_listing
 from quorate.restore.leaving_members import LEAVE_RULE
 from quorate.restore.login_rehearsal import choose_rehearsal_source
 from quorate.restore.node_plans import build_node_plan, list_url_ports
@@ -414,6 +415,8 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
         build_node_plan(request, member, seen, aim.source or trial, aim.gone) for member in aim.staying
     )
     steps = select_restore_steps(settings, aim.source, aim.gone, node_plans, trial, lifts=has_earlier_block(aim))
+    if not seen.has_quorum:
+        steps = omit_key_listing(steps)
     if seen.restore.moment_survey:
         steps = add_fold_steps(steps)
     if settings.has_server_token:
