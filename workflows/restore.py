@@ -18,6 +18,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.restore.estimates import SENDING_STEPS
     from quorate.restore.exited_member import describe_silenced_members
     from quorate.restore.join_recovery import describe_left_out, describe_uncompared_keys
+    from quorate.restore.key_listing_step import keep_approved_listing
     from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
     from quorate.restore.outage import close_loss_account, measure_client_outage
     from quorate.runbooks.restore import RUNBOOK, UPLOAD_STEP
@@ -42,6 +43,10 @@ class Restore(FirstMemberOperation):
         options = self.request.options
         has_moment = isinstance(options, RestoreOptions) and options.moment
         return FOLD_STEP.patience_s if has_moment else super().get_planning_s()
+
+    async def make_plan(self) -> Plan:
+        plan = await super().make_plan()
+        return keep_approved_listing(self.plan, plan) if self.plan else plan
 
     async def plan_again(self, approved_plan: Plan) -> OperationError | None:
         """Look for the approved moment again, because `latest` may be another one after the wait."""
@@ -98,7 +103,7 @@ class Restore(FirstMemberOperation):
         return await super().wait_for_choice(step, errors, choices, note)
 
     async def run_everywhere(self, plan: Plan, step: Step, verb: str) -> list[OperationError]:
-        """On a distant link, list the keys while the snapshot is sent. Without a quorum, they do not change."""
+        """Begin `list` beside the sending of the snapshot, as the histories of open operations of 0.5.0 have it."""
         if step.key == "list" and any(
             each.unlisted is None for each in KeyListing.read_each(self.list_receipts("list"))
         ):

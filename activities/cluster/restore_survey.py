@@ -282,7 +282,7 @@ class RestoreSurveyor(ClusterSurveyor):
     def _choose_way(self, plan: Plan, context: RestoreContext, stored_bytes: int) -> Plan:
         """Start one member first if its node has the data, or if the link is the limit.
 
-        A plan that was shown keeps its way, because the rate of a link is only measured, and a release may lack a way.
+        A plan that was shown keeps its way: the rate of a link is only measured, and a release may lack a way.
         """
         shown, size_bytes = context.request.shown, context.origin.size_bytes
         one_first = None if shown and not shown.first_member else plan_first_member(plan, context)

@@ -422,5 +422,6 @@ class Plan:
             voters=self._list_voter_targets(step),
             last_answer=self.last_answer,
             log_positions=self.log_positions,
+            saves_keys=self.had_quorum and any(each.key == "list" for each in self.chosen.steps),
             bundle=self.chosen.bundle,
         )

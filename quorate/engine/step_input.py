@@ -197,6 +197,7 @@ class ClusterStepInput:
     voters: tuple[EtcdTarget, ...] = ()  # of a cluster that a restore has started with one member
     last_answer: LastAnswer | None = None
     log_positions: dict[str, LogPosition] = field(default_factory=dict)  # as the plan has seen them
+    saves_keys: bool = True  # otherwise `list` does nothing, and `differ` reads the former keys from the kept data
 
     def get_node_plan(self, name: str = "") -> NodePlan:
         """Return the plan of a node; by default of the one that the step is about."""
