@@ -49,7 +49,8 @@ class Restore(FirstMemberOperation):
         return keep_approved_listing(self.plan, plan) if self.plan else plan
 
     async def plan_again(self, approved_plan: Plan) -> OperationError | None:
-        """Look for the approved moment again, because `latest` may be another one after the wait."""
+        """Look for the approved moment again, because `latest` may be another one after the wait. Keep its way."""
+        self.request = replace(self.request, shown=approved_plan.chosen)
         if (source := approved_plan.chosen.moment) and isinstance(self.request.options, RestoreOptions):
             self.request = replace(self.request, options=self.request.options.pin_moment(source.moment))
         return await super().plan_again(approved_plan)
