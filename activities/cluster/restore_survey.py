@@ -84,7 +84,7 @@ from quorate.restore.removed_members import (
 from quorate.restore.untrusted_sources import explain_newer_segment, require_no_newer_backup, wants_trusted_newest
 from quorate.runbooks import lay
 from quorate.runbooks.restore import RestoreContext, approve_restore_plan, build_restore_context, plan_restore
-from quorate.runbooks.restore_first_member import describe_join_risks, plan_first_member
+from quorate.runbooks.restore_first_member import describe_order, plan_first_member
 
 OPENED_BYTES = 1 << 17
 REACH_S = 2.0
@@ -292,7 +292,7 @@ class RestoreSurveyor(ClusterSurveyor):
             if not (one_first and plan.estimate and is_link_the_limit(volume, plan.estimate.link)):
                 return plan
         plan = self._add_estimate(one_first, size_bytes, 0 if context.source else stored_bytes)
-        return replace(plan, losses=(*plan.losses, *describe_join_risks(plan)))
+        return replace(plan, quorum=(*describe_order(plan), *plan.quorum))
 
     def _name_unread_stores(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> Iterator[str]:
         yield from (describe_unread_store(*each) for each in seen.backups.unread_stores.items())

@@ -92,7 +92,7 @@ def plan_first_member(plan: Plan, aim: RestoreContext) -> Plan | None:
         size_bytes=aim.origin.size_bytes,
         log_positions={name: each for name, each in seen.log_positions.items() if isinstance(each, LogPosition)},
         last_answer=LastAnswer(status.revision, status.raft_applied) if status else None,
-        changes=(*describe_order(aim, order), *plan.changes),
+        quorum=tuple(describe_scans_at_start(aim, order)),
     )
 
 
@@ -163,34 +163,28 @@ def list_join_steps(node_plans: list[NodePlan]) -> Iterator[Step]:
     yield from (AGREE_STEP,) * bool(node_plans)
 
 
-def describe_order(aim: RestoreContext, order: FirstMember) -> Iterator[str]:
-    names = [each.member for each in order.waiting]
-    if not names:
-        return
-    yield f"{order.member} serves first; then {', '.join(names)} {'join' if len(names) > 1 else 'joins'} as a learner"
-    units = (aim.seen.reachable[name].units.get(aim.settings.etcd.process) for name in names)
+def describe_scans_at_start(aim: RestoreContext, order: FirstMember) -> Iterator[str]:
+    units = (aim.seen.reachable[each.member].units.get(aim.settings.etcd.process) for each in order.waiting)
     if any(unit and has_initial_corruption_check(unit.flags) for unit in units):
-        yield "when a member starts, its corruption check makes the serving members scan, which pauses their writes"
+        yield "the corruption check of each starting member makes the others scan, which pauses their writes"
 
 
-def describe_join_risks(plan: Plan) -> Iterator[str]:
-    """Say for how long the cluster survives no failure, by the estimate of the plan."""
+def describe_order(plan: Plan) -> Iterator[str]:
+    """Say who serves first, and for how long the cluster then survives no failure, by the estimate of the plan."""
     order, keys = plan.chosen.first_member, [step.key for step in plan.chosen.steps]
     if not (order and order.waiting):
         return
 
     def format_span(after: str, until: str) -> str:
-        steps = plan.chosen.steps[keys.index(after) + 1 : keys.index(until) + 1]
+        steps = plan.chosen.steps[keys.index(after) + 1 if after else 0 : keys.index(until) + 1]
         return format_seconds(sum(map(plan.get_expected_s, steps)))
 
-    second, *others = (each.member for each in order.waiting)
-    alone = (
-        f"warning: for about {format_span('admit', f'join:{second}')}, only the disk of {order.member} has the new "
-        f"writes, until {second} has caught up or a new backup is stored"
+    second, *others = names = [each.member for each in order.waiting]
+    yield f"{order.member} serves first, after about {format_span('', 'admit')}; then these join: {', '.join(names)}"
+    yield (
+        f"for about {format_span('admit', f'join:{second}')}, only the disk of {order.member} has the new writes, "
+        f"until {second} has caught up or a new backup is stored"
     )
-    both = (
-        f"; then, for about {format_span(f'promote:{second}', f'promote:{others[0]}')}, both are needed"
-        if others
-        else ""
-    )
-    yield f"{alone}{both}"
+    if others:
+        both_s = format_span(f"promote:{second}", f"promote:{others[0]}")
+        yield f"for about {both_s}, two members vote, and a failure of either one stops the cluster"

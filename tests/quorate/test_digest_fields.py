@@ -25,6 +25,7 @@ FIRST_FIELDS = {
     "EtcdRelease": "version source programs image",
     "EtcdTarget": "name url ca cert key dial",
     "FileLocation": "path member",
+    "FirstMember": "member waiting api_nodes",
     "FormerAddress": "member peer_urls client_url",
     "JoinFile": "path text url",
     "JoinSettings": "api_port cri_socket kubelet_flags taints patches_dir",
@@ -67,6 +68,7 @@ FIRST_FIELDS = {
     "TextSearch": "where text",
     "Undeletion": "namespace selectors moment creates binds completes",
     "VolumeBinding": "claim volume",
+    "WaitingNode": "member joiner blocked client_urls",
 }
 
 

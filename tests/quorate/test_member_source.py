@@ -86,7 +86,11 @@ def test_stopped_member_is_replayed_with_its_own_program(settings: Cluster) -> N
     [
         ("x", {}, "demo has no member 'x'; members: a, b, c"),
         ("c", {}, "the node of c cannot be inspected: connection refused"),
-        ("a", {"nodes": {"a": node(units={"etcd.service": replace(UNIT, state="active", pid=7)})}}, "stop it first"),
+        (
+            "a",
+            {"nodes": {"a": node(units={"etcd.service": replace(UNIT, pid=7)})}, "reads": {"b": 9}},
+            "stop it first",
+        ),
         ("a", {"nodes": {"a": node(paths={})}}, f"no database in {LIVE}"),
         ("a", {"nodes": {"a": node(units={"etcd.service": replace(UNIT, argv=())})}}, "has no etcd program"),
     ],

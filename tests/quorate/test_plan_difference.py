@@ -9,6 +9,7 @@ from quorate.backup.snapshot_file import FileLocation, SnapshotFile
 from quorate.cluster.data_source import MemberSource
 from quorate.continuous.changes import Moment
 from quorate.engine.approved_plan import ApprovedPlan, BundleRef, MemberReplacement, MomentSource, NodePlan
+from quorate.engine.first_member import FirstMember
 from quorate.engine.plan import Gate
 from quorate.engine.plan_differences import compare_plans, find_void_reason
 from quorate.engine.reversion import Reversion
@@ -96,6 +97,7 @@ def test_plan_difference_covers_every_digest_field(name: str) -> None:
         "bundle": BundleRef("bundle.tar.zst", "0" * 64, "1" * 64),
         "moment": MomentSource(Moment("demo/b", "chain", 9, "2" * 64, 1.0, 2.0), "manifest.json", "3" * 64),
         "file": SnapshotFile(FileLocation("/x.db"), 1, "4" * 64, "5" * 64, 9, "3.6", (), auth=False),
+        "first_member": FirstMember("a", ()),
         "reversion": Reversion("shop", "", 9),
         "undeletion": Undeletion("shop", (), None, (), (), ()),
     }

@@ -50,7 +50,7 @@ def list_plan_actions(plan: Plan) -> list[PlanSection]:
     match plan.chosen.runbook:
         case "restore":
             heading = "at the new site" if any(node_plan.site for node_plan in node_plans) else "since the backup"
-            sections = [PlanSection(heading, plan.changes), describe_restored_hosts(plan)]
+            sections = [PlanSection(heading, plan.changes), describe_restored_hosts(plan), quorum]
         case "replace-member":
             sections = [describe_replacement(plan), quorum]
         case "undelete":
@@ -291,6 +291,8 @@ def estimate_plan_time(plan: Plan) -> str:
     if not (estimate := plan.estimate):
         return f"{total} (a guess)"
     size, link = format_size(estimate.size_bytes), estimate.link
+    if plan.chosen.first_member and plan.chosen.source:
+        return f"{total} (for {size}, which stay on the nodes)"
     if link.bytes_s:
         return f"{total} (for {size}, with {describe_link(link)})"
     return f"{total} (a guess for {size}: the rate of the link is not measured)"
