@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
 
-from activities.cluster.outage_survey import build_file_reader
+from activities.cluster.outage_survey import build_database_reader
 from activities.cluster.queries import PARALLEL, read_secret, try_asking
 from activities.cluster.tunnels import Tunnels, tunnel_or_connect
 from activities.engine.audited import AuditedHosts
@@ -172,7 +172,7 @@ class ClusterDiscovery:
         return met
 
     def _read_members(self, node: Node, met: VisitedNode, db: str) -> StoredMembers | None:
-        found = try_asking(read_stored_members, build_file_reader(self.hosts, node, db))
+        found = try_asking(read_stored_members, build_database_reader(self.hosts, node, db))
         return None if isinstance(found, NoAnswer) else replace(found, members=name_members(met, found.members))
 
     def _ask_member(self, node: Node, met: VisitedNode, opened: ClientCredential | None) -> VisitedNode:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
+from activities.cluster.link_watch import LinkWaits, LinkWatch
 from activities.cluster.queries import ask_all
 from activities.links import MeasuredLinks
 from quorate.errors import QuorateError
@@ -18,11 +19,15 @@ class LinkSurveyor:
     links: MeasuredLinks
     measure_rate: Callable[[Sequence[Node]], float]
     measure_round_trip: Callable[[Node], None]
+    ping: Callable[[Node], bool] = lambda _node: True
 
     def start_round_trips(self, nodes: Sequence[Node]) -> None:
         """Connect to the nodes whose round trip is unknown, and do not wait for that."""
         unknown = {each.name: each for each in nodes if not self.links.get_link(each.host).round_trip_s}
         ask_all(unknown, lambda name: self.measure_round_trip(unknown[name]), within_s=0)
+
+    def build_watch(self, nodes: Sequence[Node]) -> LinkWatch:
+        return LinkWatch(self.links, self.ping, nodes, LinkWaits())
 
     def measure_link(self, nodes: Sequence[Node]) -> Link:
         hosts = [each.host for each in nodes]

@@ -19,6 +19,7 @@ from quorate.cluster.connectivity import (
 from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.state import ClusterState, OutageDetails
 from quorate.database.last_revision import ReadAt, build_file_part_command, find_last_revision, is_database_empty
+from quorate.database.page_prefetch import build_prefetch_command, find_file_part, parse_file_parts
 from quorate.database.wal import (
     LogPosition,
     build_last_segment_command,
@@ -88,10 +89,8 @@ class OutageSurveyor:
 
     def _read_disk(self, seen: ClusterState, name: str, log: str) -> MemberDisk:
         node, data_dir = self._build_node(name), self.cluster.etcd.data_dir
-        database = cache(build_file_reader(self.hosts, node, f"{data_dir}/member/snap/db"))
-        position = try_asking(
-            lambda: read_data_position(self.hosts, node, log=log, database=database, is_distant=self.is_distant)
-        )
+        database = build_database_reader(self.hosts, node, f"{data_dir}/member/snap/db")
+        position = try_asking(lambda: read_data_position(self.hosts, node, log=log, database=database))
         may_be_blank = (
             not seen.has_quorum and name not in seen.answering and seen.reachable[name].has_database(data_dir)
         )
@@ -139,21 +138,28 @@ class OutageSurveyor:
         }
 
 
-def build_file_reader(hosts: RemoteNodes, node: Node, path: str) -> ReadAt:
+def build_database_reader(hosts: RemoteNodes, node: Node, path: str) -> ReadAt:
+    """Read parts of a database on a node. The first read also fetches the pages that usually follow."""
+
+    @cache
+    def fetch_parts() -> dict[int, bytes]:
+        return parse_file_parts(b"".join(hosts.read(node, build_prefetch_command(path))))
+
+    @cache
     def read_part(offset: int, size_bytes: int) -> bytes:
+        if (part := find_file_part(fetch_parts(), offset, size_bytes)) is not None:
+            return part
         return b"".join(hosts.read(node, replace(build_file_part_command(path, offset, size_bytes), is_secret=True)))
 
     return read_part
 
 
-def read_data_position(
-    hosts: RemoteNodes, node: Node, *, log: str, database: ReadAt, is_distant: bool
-) -> LogPosition:
+def read_data_position(hosts: RemoteNodes, node: Node, *, log: str, database: ReadAt) -> LogPosition:
     """Read the end of a log, with the highest possible revision: the database's plus one for each later entry."""
     with AttemptThreads(1) as pool:
         search = pool.submit(try_asking, find_last_revision, database)
         try:
-            ends = read_log_ends(b"".join(hosts.read(node, build_log_ends_command(log)))) if is_distant else None
+            ends = read_log_ends(b"".join(hosts.read(node, build_log_ends_command(log))))
             position = ends or read_log_position(
                 decompress_any(hosts.read(node, build_last_segment_command(log)), f"the log of {node.name}")
             )

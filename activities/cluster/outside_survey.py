@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from functools import cache, partial
+from functools import partial
 
-from activities.cluster.outage_survey import build_file_reader
+from activities.cluster.outage_survey import build_database_reader
 from activities.cluster.queries import ask_all
 from activities.streams.pipeline import run_both
 from quorate.backup.catalogue import Manifest
@@ -82,7 +82,7 @@ class OutsideSurveyor:
 
         def read_list(where: str) -> MemberList:
             name, directory = databases[where]
-            read = cache(build_file_reader(self.hosts, self._node(name), f"{directory}/snap/db"))
+            read = build_database_reader(self.hosts, self._node(name), f"{directory}/snap/db")
             return MemberList(where, read_members(read), find_last_revision(read).revision)
 
         return (each for each in ask_all(databases, read_list).values() if isinstance(each, MemberList))

@@ -14,7 +14,8 @@ from urllib.parse import urlsplit
 from activities.cluster.image_trial import add_image_problems
 from activities.cluster.leave_survey import add_leave_gate
 from activities.cluster.link_survey import LinkSurveyor
-from activities.cluster.outage_survey import build_file_reader, read_data_position
+from activities.cluster.link_watch import repeat_after_drop
+from activities.cluster.outage_survey import build_database_reader, read_data_position
 from activities.cluster.outside_survey import OutsideSurveyor, add_outside_members
 from activities.cluster.queries import ask_all
 from activities.cluster.snapshot_files import SnapshotFiles, check_snapshot_file
@@ -116,13 +117,25 @@ class RestoreSurveyor(ClusterSurveyor):
     fold_directory: Path = DEFAULT_FOLD_DIRECTORY  # for the encrypted copy of data whose keys a plan reads
     plan_other_cluster: "Callable[[RestoreSurveyor, OperationRequest[RestoreOptions]], Plan] | None" = None
     link_surveyor: LinkSurveyor | None = None
+    forget_silent_stores: Callable[[], None] = lambda: None  # lets a store that has timed out be asked again
     files: SnapshotFiles | None = None  # only a command reads snapshot files, with the rights of its user
 
     def plan(self, request: OperationRequest[RestoreOptions]) -> Plan:
-        """Survey the cluster, then plan a restore. Commands and workers use the same code.
+        """Survey the cluster, then plan a restore. Commands and workers use the same code."""
+        if not self.link_surveyor:
+            return self._survey_and_plan(request)
+        gone = list_given_up(request.options)
+        members = (each for each in request.settings.members if each.host and each.name not in gone)
+        nodes = [build_node(request.cluster, request.settings, each) for each in members]
+        return repeat_after_drop(
+            partial(self._survey_and_plan, request),
+            partial(self.link_surveyor.build_watch, nodes),
+            self.report_progress,
+            self.forget_silent_stores,
+        )
 
-        Members that an operation has removed are left out, even if the inventory still lists them.
-        """
+    def _survey_and_plan(self, request: OperationRequest[RestoreOptions]) -> Plan:
+        """Members that an operation has removed are left out, even if the inventory still lists them."""
         if self.plan_other_cluster and request.options.get_other_cluster(request.cluster):
             plan = self.plan_other_cluster(self, request)
             if not request.settings.kubernetes:
@@ -173,7 +186,7 @@ class RestoreSurveyor(ClusterSurveyor):
             )
         source = FileSource(file)
         if not request.options.file_location:
-            seen = self._try_opening_backup(request, self._reload_manifest(request, seen))
+            seen = self._check_backup(request, seen)
             backup = find_backup(seen.manifests, request.options.snapshot, request.cluster, ())
             require_same_snapshot(file, backup, seen)
             source = FileSource(file, backup)
@@ -218,8 +231,7 @@ class RestoreSurveyor(ClusterSurveyor):
         """
         seen = self.survey(request.cluster, request.settings, request.store)
         seen = self.add_stored_moment(request.cluster, request.settings, request.store, seen)
-        seen = self._try_opening_backup(request, self._reload_manifest(request, seen))
-        return self.add_forwarding(request.cluster, request.settings, self._try_firewalls(request, seen))
+        return self._try_nodes(request, self._check_backup(request, seen))
 
     def _plan_surveyed(
         self, request: OperationRequest[RestoreOptions], seen: ClusterState, file: SnapshotFile | None
@@ -243,7 +255,7 @@ class RestoreSurveyor(ClusterSurveyor):
             seen = self._add_kept_positions(request, seen)
         if request.options.without:
             seen = self._add_url_mentions(request, seen)
-        seen, tried = run_both(partial(self._add_source, request, seen), partial(self._try_firewalls, request, seen))
+        seen, tried = run_both(partial(self._add_source, request, seen), partial(self._try_nodes, request, seen))
         now = datetime.now(UTC)
         failures = () if seen.has_quorum else tuple(self.read_failed_restores(request.cluster, now.timestamp()))
         case = DiagnosisContext(request.cluster, request.settings, seen, now, failed_restores=failures)
@@ -251,8 +263,12 @@ class RestoreSurveyor(ClusterSurveyor):
         if survivor and survivor not in request.options.without and not request.options.with_old_token:
             request = replace(request, options=request.options.pin_member(survivor))
             seen = self._add_source(request, tried)
-        seen = replace(seen, nodes=tried.nodes)
-        seen = self._add_node_checks(request, seen)
+        checks = replace(
+            seen.restore,
+            refused_forwarding=tried.restore.refused_forwarding,
+            unreachable_members=tried.restore.unreachable_members,
+        )
+        seen = self._add_node_checks(request, replace(seen, nodes=tried.nodes, restore=checks))
         seen = self.add_write_times(request.cluster, seen)
         context = build_restore_context(request, seen, file=file_source)
         self._require_temporary_etcd(context)
@@ -291,6 +307,7 @@ class RestoreSurveyor(ClusterSurveyor):
     def rehearse_gates(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> tuple[Gate, ...]:
         """Plan as if the quorum were lost and a backup existed, and return the gates that refuse."""
         require_no_other_servers(request.settings)
+        seen = self.add_forwarding(request.cluster, request.settings, seen)
         seen = replace(self._add_node_checks(request, seen), reads={})
         context = build_restore_context(request, seen, assume_backup(request.settings, seen))
         checks = replace(seen.restore, bootstrap=survey_start(self, context, self.fold_directory))
@@ -299,9 +316,8 @@ class RestoreSurveyor(ClusterSurveyor):
         return list_restore_gates(context.settings, context.seen, context.origin)
 
     def _add_node_checks(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
-        """Add what every source needs: a way to each member, its version and ports, and the kubeconfig."""
-        seen = self.add_forwarding(request.cluster, request.settings, self._add_installed_versions(request, seen))
-        seen = self._add_k0s_ports(request, seen)
+        """Add what every source needs: the version and the ports of each member, and the kubeconfig."""
+        seen = self._add_k0s_ports(request, self._add_installed_versions(request, seen))
         if request.settings.distribution:
             seen = replace(
                 seen, restore=replace(seen.restore, etcd_program=self._check_etcd_program(request.settings))
@@ -329,7 +345,7 @@ class RestoreSurveyor(ClusterSurveyor):
         latest = find_latest_moment(log, index, seen.backups.foldable, {*seen.related(), found.manifest.cluster_id})
         seen = replace(seen, writes=replace(seen.writes, latest_moment=latest))
         named = replace(request, options=replace(request.options, snapshot=found.manifest.id))
-        seen = self._try_opening_backup(named, self._reload_manifest(named, seen))
+        seen = self._check_backup(named, seen)
         found = replace(found, manifest=find_backup(seen.manifests, found.manifest.id, request.cluster, ()))
         needs_fold = found.moment.revision > found.manifest.revision
         checks = replace(
@@ -373,7 +389,22 @@ class RestoreSurveyor(ClusterSurveyor):
         is_file = request.options.file_location or (request.shown and request.shown.file)
         if request.options.from_member or request.options.from_kept or is_file:
             return seen
-        return self._try_opening_backup(request, self._reload_manifest(request, seen))
+        return self._check_backup(request, seen)
+
+    def _check_backup(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
+        """Read the present manifest of the chosen backup, and try to open its snapshot meanwhile."""
+        present, opened = run_both(
+            partial(self._reload_manifest, request, seen), partial(self._try_opening_backup, request, seen)
+        )
+        return opened if present is seen else self._try_opening_backup(request, present)
+
+    def _try_nodes(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
+        """Try the firewall rule and the way to each member at the same time."""
+        tried, forwarded = run_both(
+            partial(self._try_firewalls, request, seen),
+            partial(self.add_forwarding, request.cluster, request.settings, seen),
+        )
+        return replace(forwarded, nodes=tried.nodes)
 
     def _try_firewalls(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
         """Mark the nodes on which the rule against clients would keep etcd from starting."""
@@ -471,7 +502,7 @@ class RestoreSurveyor(ClusterSurveyor):
     def _survey_until_settled(self, request: OperationRequest[RestoreOptions]) -> ClusterState:
         """Survey again while a kubelet, a majority, or the source member is starting."""
         until = time.monotonic() + self.timeouts.settle_s
-        gone = {*request.options.without, *parse_power_claims(request.options.powered_off)}
+        gone = list_given_up(request.options)
         while True:
             seen = self.survey(request.cluster, request.settings, request.store, gone)
             awaited = [each for each in request.settings.members if each.name == request.options.from_member]
@@ -546,14 +577,11 @@ class RestoreSurveyor(ClusterSurveyor):
         if names := ", ".join(name for name in kept if seen.reachable[name].is_sudo_logged):
             raise build_sudo_log_refusal(names)  # only the logs tell whose data this is
         databases = {
-            name: build_file_reader(self.hosts, nodes[name], f"{kept[name].member}/snap/db") for name in kept
+            name: build_database_reader(self.hosts, nodes[name], f"{kept[name].member}/snap/db") for name in kept
         }
-        is_distant = self.links.find_farthest(each.host for each in nodes.values()).is_distant
         disks = ask_all(
             kept,
-            lambda name: read_data_position(
-                self.hosts, nodes[name], log=kept[name].wal, database=databases[name], is_distant=is_distant
-            ),
+            lambda name: read_data_position(self.hosts, nodes[name], log=kept[name].wal, database=databases[name]),
         )
         return replace(seen, outage=replace(seen.outage, disks=disks, is_kept=True))
 
@@ -568,6 +596,11 @@ class RestoreSurveyor(ClusterSurveyor):
             for name, node in seen.reachable.items()
         }
         return replace(seen, nodes={**seen.nodes, **listed})
+
+
+def list_given_up(options: RestoreOptions) -> set[str]:
+    """List the nodes for which nobody has to wait."""
+    return {*options.without, *parse_power_claims(options.powered_off)}
 
 
 def explain_archived(store: ObjectStore, key: str) -> str:

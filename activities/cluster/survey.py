@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from threading import Lock, Timer
 from typing import Any, Protocol, Self
 from urllib.parse import urlsplit
@@ -20,6 +21,7 @@ from activities.continuous.moment_search import find_latest_moment, find_suspect
 from activities.continuous.moment_snapshot import open_log_for_reading
 from activities.engine.store_group import ask_stores
 from activities.links import MeasuredLinks
+from activities.streams.pipeline import run_both
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.manifest_signature import find_signature_problem
 from quorate.backup.merged_index import merge_distrust, merge_indexes
@@ -73,6 +75,7 @@ ELECTION_S = 5.0  # an election timeout of one to two seconds, and a second vote
 POLL_S = 0.2
 LATE_S = 10.0  # after that a waiting user is told which part is slow
 STORE_NAME = "the store"
+RECORD_READERS = 8
 
 
 def no_revision_clock(_cluster: str, _since: float) -> dict[str, int]:
@@ -271,11 +274,16 @@ class ClusterSurveyor:
             seen = self._wait_for_election(cluster, seen)
         seen = self._renew_outdated_answers(cluster, seen)
         link = self.links.find_farthest(each.host for each in cluster.members if each.host)
-        outage = OutageSurveyor(self.hosts, name, cluster, self.limits.outage_s, link.is_distant).survey(seen)
+        outage, early = run_both(
+            partial(OutageSurveyor(self.hosts, name, cluster, self.limits.outage_s, link.is_distant).survey, seen),
+            lambda: seen if seen.has_quorum else self.add_stored_moment(name, cluster, store, seen),
+        )
         seen = self.add_restore_tools(name, cluster, store, replace(seen, outage=outage))
         if seen.has_quorum and not find_impostor_evidence(seen):
             self.keep_write_stop(name, None)
             return seen
+        if early.related() == seen.related():  # the disks may name another cluster, which has other moments
+            seen = replace(seen, writes=early.writes)
         # Also without continuous backup: `init` leaves that off for a cluster that has lost its data.
         return self.add_write_times(name, self.add_stored_moment(name, cluster, store, seen))
 
@@ -516,15 +524,17 @@ class ClusterSurveyor:
                 lineages = self._read_lineages(open_store(settings), name) if cached.restores else ()
                 return StoreContents(cached, untrusted, lineages)
         store = open_store(settings)
-        index = cache.compare_with_store(store)
-        untrusted = self._find_untrusted(cache, index, cluster)
-        return StoreContents(ComparedIndex(index, 0.0), untrusted, self._read_lineages(store, name))
+        index, lineages = run_both(
+            partial(cache.compare_with_store, store), partial(self._read_lineages, store, name)
+        )
+        return StoreContents(ComparedIndex(index, 0.0), self._find_untrusted(cache, index, cluster), lineages)
 
     def _read_lineages(self, store: ObjectStore, name: str) -> tuple[Lineage, ...]:
         def name_record(key: str) -> None:
             self.report_progress(f"the record {show_on_one_line(key)} in the store is damaged and is ignored")
 
-        return load_lineages(store, name, name_record)
+        with ThreadPoolExecutor(RECORD_READERS, "records") as pool:
+            return load_lineages(store, name, name_record, pool.map)
 
     def _find_untrusted(self, cache: CachedBackupIndex, index: BackupIndex, cluster: Cluster) -> Mapping[str, str]:
         trust = self.find_signers(cluster).backup_keys

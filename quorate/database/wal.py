@@ -84,7 +84,7 @@ def build_log_owner_command(directory: str) -> Command:
 
 
 def build_log_ends_command(directory: str) -> Command:
-    """Print only the beginning and the last records of the newest file, for a distant node."""
+    """Print only the beginning and the last records of the newest file."""
     return Command(
         ("sh", "-c", FIND_LAST_FILE + PRINT_ENDS, directory),
         prints_much=True,

@@ -1,7 +1,7 @@
 """Operation records: request, plan and outcome, in the state directory and in the store."""
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cache
 from typing import Any, TypeVar
@@ -52,15 +52,20 @@ def encode_result(result: OperationResult) -> str:
 
 
 def load_lineages(
-    store: ObjectStore, cluster: str, on_damaged: Callable[[str], None] = lambda _key: None
+    store: ObjectStore,
+    cluster: str,
+    on_damaged: Callable[[str], None] = lambda _key: None,
+    map_keys: Callable[..., Iterable[Any]] = map,
 ) -> tuple[Lineage, ...]:
     """Read every restore on record in the store as a link from an old cluster id to a new one.
 
-    A damaged record is skipped, so that it prevents no restore. `on_damaged` receives its key.
+    A damaged record is skipped, so that it prevents no restore. `on_damaged` receives its key. `map_keys` may read
+    several records at a time.
     """
     links = []
-    for key in filter(is_restore_outcome, (each.key for each in store.ls(f"{cluster}/operations/restore-"))):
-        if (record := read_record(store, key)) == {}:
+    keys = [each.key for each in store.ls(f"{cluster}/operations/restore-") if is_restore_outcome(each.key)]
+    for key, record in zip(keys, map_keys(lambda key: read_record(store, key), keys), strict=True):
+        if record == {}:
             continue
         try:
             links.append(_build_lineage(get_type_adapter(OperationResult).validate_python(record)))

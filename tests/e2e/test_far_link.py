@@ -100,6 +100,17 @@ def test_transfer_that_a_drop_has_broken_continues_where_it_was(bare):
 
 
 @pytest.mark.long
+def test_restore_that_is_planned_during_a_drop_is_not_refused(bare):
+    bare.backup()
+    before = digest(bare.lab)
+    with move_away(bare, LINKS["region"]):
+        wreck(bare.lab, "quorum-loss")
+        drop_link(bare.lab)
+        result = bare.restore("--from-member", bare.lab.nodes[-1].name)
+    assert (result["outcome"], digest(bare.lab).sha256) == ("restored", before.sha256)
+
+
+@pytest.mark.long
 def test_backup_of_50_mib_reaches_the_store_at_8_mbit(bare):
     etcd = connect_etcd(bare.lab, bare.lab.etcd.endpoints[0])
     for number in range(50):  # random values do not shrink in a backup

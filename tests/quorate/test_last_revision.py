@@ -11,6 +11,7 @@ from quorate.database.last_revision import (
     find_last_revision,
     is_database_empty,
 )
+from quorate.database.page_prefetch import build_prefetch_command, find_file_part, parse_file_parts
 from quorate.errors import Corrupt
 from tests.fakes.database import Element, database, key
 
@@ -68,3 +69,39 @@ def test_node_prints_requested_part_of_file(tmp_path: Path) -> None:
 )
 def test_database_is_empty_only_if_it_never_held_a_key(data: bytes, is_empty: bool) -> None:
     assert is_database_empty(lambda offset, size: data[offset : offset + size]) is is_empty
+
+
+def prefetch_parts(file: Path, data: bytes) -> dict[int, bytes]:
+    file.write_bytes(data)
+    return parse_file_parts(subprocess.check_output(build_prefetch_command(str(file)).argv, timeout=20))
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        database(leaves(50)),
+        database(leaves(50), meta_apart=True),
+        database(leaves(50), page_bytes=16384),
+        database([[(key(2), b"x" * 200_000)], [(key(3), b"y" * 200_000), (key(4), b"")]]),
+    ],
+    ids=["plain", "meta apart", "large pages", "overflow"],
+)
+def test_one_command_fetches_every_page_that_leads_to_the_last_revision(tmp_path: Path, data: bytes) -> None:
+    parts = prefetch_parts(tmp_path / "a name with spaces", data)
+    assert find_last_revision(lambda offset, size: find_file_part(parts, offset, size) or b"") == read_from(data)
+
+
+@pytest.mark.parametrize("damage", [b"\0", b"\1\0", b"\xff", b"\2\0\7"])
+@pytest.mark.parametrize("intact_bytes", [0, 8192])
+def test_prefetch_of_a_damaged_database_has_only_bytes_of_the_file(
+    tmp_path: Path, damage: bytes, intact_bytes: int
+) -> None:
+    sound = database(leaves(50))
+    data = (sound[:intact_bytes] + damage * len(sound))[: len(sound)]
+    parts = prefetch_parts(tmp_path / "db", data)
+    assert parts == {offset: data[offset : offset + len(part)] for offset, part in parts.items()}
+    assert bool(parts) == bool(intact_bytes)
+
+
+def test_prefetch_that_is_cut_short_is_not_used() -> None:
+    assert (parse_file_parts(b"0 2\nab8 2\ncd"), parse_file_parts(b"0 2\nab8 2\nc")) == ({0: b"ab", 8: b"cd"}, {})

@@ -123,7 +123,8 @@ class Wiring(StoreWiring):
 
     @cached_property
     def link_surveyor(self) -> LinkSurveyor:
-        return LinkSurveyor(self.links, partial(measure_rate, self.hosts), self.hosts.measure_round_trip)
+        hosts = self.hosts
+        return LinkSurveyor(self.links, partial(measure_rate, hosts), hosts.measure_round_trip, hosts.ping)
 
     @cached_property
     def etcds(self) -> ForwardedEtcds:
@@ -263,6 +264,7 @@ class Wiring(StoreWiring):
             report_progress=self.report_progress,
             links=self.links,
             link_surveyor=self.link_surveyor,
+            forget_silent_stores=self.joined_stores.hung_at.clear,
             read_own_key=self.read_own_key,
             read_samples=self.revision_samples.since,
             read_write_stop=self.write_stops.read,
@@ -421,6 +423,7 @@ class Wiring(StoreWiring):
             self.surveyor,
             stores=stores,
             separate_stores=stores,
+            forget_silent_stores=stores.hung_at.clear,
             timeouts=OPERATION_TIMEOUTS,
             report_progress=report_progress,
         )

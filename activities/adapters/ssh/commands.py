@@ -82,6 +82,8 @@ class SshHosts(SshConnections):
             packing = replace(command, argv=argv, prints_much=False, limit_bytes=command.output_bytes_max)
             yield from limit(decompress_any(self.read(node, packing), f"the data from {node.name}"))
             return
+        with map_ssh_errors(node):
+            self.transport(node, "bulk")  # first, so that this login runs beside that for commands
         marks, quote = OutputMarkers(), self._quoting(node)
         is_guarded = command.is_secret and sudo_log.must_avoid_sudo_log(node)
         awaits_receipt = node.ssh.sudo and (node.ssh.allow_sudo_log or command.output_bytes_max >= STREAM_BYTES_MAX)

@@ -17,7 +17,7 @@ from paramiko.ssh_exception import IncompatiblePeer
 from activities.adapters.ssh.forwarding import FORBIDDEN
 from activities.adapters.ssh.host_keys import check_host_key, prefer_pinned_types, read_pins
 from activities.adapters.ssh.identity import open_keys
-from activities.adapters.ssh.keepalive import request_answer
+from activities.adapters.ssh.keepalive import KEEPALIVE, request_answer
 from activities.adapters.ssh.login import log_in
 from activities.adapters.ssh.proxy import ProxySocket
 from activities.adapters.ssh.sessions import SshConnection
@@ -149,6 +149,18 @@ class SshConnections:
             transport = self.transport(node, "commands")
             for _ in range(0 if transport.link.round_trip_s else 2):
                 self.open_session(node, "commands").close()
+
+    def ping(self, node: Node) -> bool:
+        """Wait for an answer of sshd, without a command. False after a time-out, or if the connection breaks."""
+        try:
+            with map_ssh_errors(node):
+                transport = self.transport(node, "survey")
+                transport.global_request(KEEPALIVE)
+                return transport.is_active()
+        except Unreachable as error:
+            if error.late or isinstance(error.__cause__, TimeoutError):
+                return False
+            raise
 
     def is_logged_in(self, node: Node) -> bool:
         """Tell whether a login has succeeded and its connection is still open. Nothing is sent."""
