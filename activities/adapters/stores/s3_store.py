@@ -38,7 +38,6 @@ MARK_METADATA = "quorate-put"  # object metadata with the id of a put
 NO_SUCH_UPLOAD = "NoSuchUpload"
 REFUSAL_KEPT_S = 60.0  # after this time, a right that was added counts
 READ_BYTES = 1 << 20
-FIRST_READ_BYTES = 1 << 17  # a plan needs no more, and a new connection takes several round trips for a MiB
 
 
 LOCK_MODES: "dict[LockMode, ObjectLockRetentionModeType]" = {"compliance": "COMPLIANCE", "governance": "GOVERNANCE"}
@@ -341,7 +340,7 @@ class S3Store:
     def _body(self, body: Any, size_bytes: int, what: str) -> Iterator[bytes]:
         got = 0
         with self._map_errors(what), body:
-            while chunk := body.read(READ_BYTES if got else FIRST_READ_BYTES):
+            for chunk in body.iter_chunks(READ_BYTES):
                 got += len(chunk)
                 yield chunk
         if got != size_bytes:
