@@ -1,5 +1,6 @@
 """The course of every runbook that changes nodes: plan, wait for approval, carry out, compare, seal the record."""
 
+import asyncio
 from dataclasses import replace
 from typing import ClassVar
 
@@ -32,6 +33,7 @@ with workflow.unsafe.imports_passed_through():
     from workflows.plan_execution import PlanExecution, build_operation_error
 
 WAITS_OF_A_SURVEY = 4  # one after another: login, inspection, members, details
+RECORD_BESIDE_PATCH = "without a quorum, the plan is recorded beside the first steps"
 
 
 class PlannedOperation(PlanExecution):
@@ -51,6 +53,7 @@ class PlannedOperation(PlanExecution):
         self.is_taken_over = bool(request.adopted)
         self.comparison = BeforeAndAfter()
         self.store_refusal = ""  # why the store has not taken the plan
+        self.plan_record: asyncio.Task[None] | None = None
 
     def use_request(self, request: OperationRequest) -> None:
         """Replace the request by the one that the daemon has admitted."""
@@ -72,6 +75,7 @@ class PlannedOperation(PlanExecution):
 
     async def run_and_seal(self, request: OperationRequest) -> OperationResult:
         result = await self.plan_and_carry_out(request)
+        await self.wait_for_plan_record()
         self.phase = "done"
         await self.decision_log.write_decisions()
         if self.plan and result.outcome != Outcome.REFUSED:
@@ -90,7 +94,11 @@ class PlannedOperation(PlanExecution):
             self.plan = plan = await self.make_plan()
         except ActivityError as error:
             return self.build_refusal(build_operation_error(request.cluster, error))
-        await self.write_record("ledger.write", "plan.json", encode_plan(plan))
+        record = self.write_record("ledger.write", "plan.json", encode_plan(plan))
+        if self.is_recovery and not plan.had_quorum and workflow.patched(RECORD_BESIDE_PATCH):
+            self.plan_record = asyncio.create_task(record)  # a distant or silent store does not prolong the outage
+        else:
+            await record
         if plan.refusals:
             message = "; ".join(f"{gate.id}: {gate.evidence}" for gate in plan.refusals)
             return self.build_refusal(OperationError("refused", message, exit_code=4))
@@ -103,7 +111,12 @@ class PlannedOperation(PlanExecution):
             await self.comparison.wait_for_look()
         started_at = workflow.time()
         outcome = await self.run_steps(self.plan, self.plan.chosen.steps)
+        await self.wait_for_plan_record()
         return self.build_result(self.plan, outcome, started_at)
+
+    async def wait_for_plan_record(self) -> None:
+        if self.plan_record:
+            await self.plan_record
 
     async def add_comparison(self, plan: Plan, result: OperationResult) -> OperationResult:
         """Add what is worse than before. After an undo nothing may be, whatever the plan has announced."""
