@@ -17,15 +17,21 @@ import zstandard
 from temporalio.testing import ActivityEnvironment
 
 from activities.adapters.local.audit_files import FileJournals
-from activities.restore.node_activities import NodeActivities
+from activities.restore.first_member import FirstMemberActivities
+from activities.restore.node_activities import NodeActivities, build_restored
+from quorate.cluster.data_source import IN_PLACE, MemberSource
 from quorate.converge import ActRun, ActsDone, Heartbeat
 from quorate.engine.approved_plan import Step
+from quorate.engine.first_member import FirstMember, WaitingNode
 from quorate.engine.plan import Plan
 from quorate.engine.step_input import NodeStepInput
+from quorate.node.data.own_database import OwnDatabase
 from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.firewall.block_removed import BlockedAddresses
 from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Node, Ticket
+from quorate.restore.join_recovery import build_fence
 from quorate.runbooks import freeze, replace_member, thaw, tidy
 from quorate.runbooks.restore import (
     BLOCK_STEP,
@@ -37,14 +43,17 @@ from quorate.runbooks.restore import (
     UNEQUIP_STEP,
     UNLIST_STEP,
 )
+from quorate.runbooks.restore_first_member import BUILD_STEP, order_steps
 from quorate.text.released_strings import reword_step_title
 from tests.fakes.machine import FakeHosts, Machine
 from tests.support.demo_cluster import COMPRESSED_SNAPSHOT, LIVE
 from tests.support.demo_plans import (
     API_SERVER_UNIT_FILE,
     ETCD_IMAGE,
+    JOINING_ETCD,
     REMOVED_MEMBER_URL,
     STORED_TOOL,
+    TEMPORARY_ETCD,
     TOOL_PROGRAM,
     plan,
     plan_after_abort,
@@ -95,6 +104,15 @@ KEPT_DATA = f"{LIVE}.before-restore-01M7ZK75000000000000000000"
 
 
 MEMBER_DATA_HEADING = "From a member that does not run"
+
+
+OPEN_FILE_HEADING = "Prove that the member's database outlives its etcd"
+
+
+SET_ASIDE_HEADING = "Set the old data aside on the nodes that wait"
+
+
+LEAVE_OUT_HEADING = "Leave a node out"
 
 
 VARIANT_PAGES = {
@@ -154,9 +172,9 @@ class RecordingHost:
 
 
 def format_typed(act: Command) -> str:
-    """With what it reads from standard input in front."""
+    """On one line, with what it reads from standard input in front."""
     if not act.stdin:
-        return str(act)
+        return str(act).replace("\n", "; ")
     return "".join(("printf '%s\\n' ", " ".join(f"'{line}'" for line in act.stdin.splitlines()), f" | {act}"))
 
 
@@ -185,8 +203,11 @@ class StepRunner:
             task = self.plan.build_step_inputs(step, self.turn, "ann")[0]
         else:
             task = self.plan.build_undo_inputs(step, self.turn, "ann", kept=self.is_committed)[0]
-        if isinstance(task, NodeStepInput):
-            ActivityEnvironment().run(getattr(self.nodes, verb.partition(".")[2]), task)
+        if isinstance(task, NodeStepInput) and task.share.member == "a":
+            owner = (
+                FirstMemberActivities(self.nodes.services, self.nodes) if verb == "nodes.leave_out" else self.nodes
+            )
+            ActivityEnvironment().run(getattr(owner, verb.partition(".")[2]), task)
         return self.recording_hosts.lines[before:]
 
     def undo(self, count: int) -> list[str]:
@@ -211,7 +232,45 @@ def make_restore_blocks() -> dict[str, list[str]]:
         by_heading[STORED_TOOL_HEADING] = run_tool_from_store(Path(root) / "in-store")
         by_heading[UNDO_HEADING] = StepRunner(Path(root) / "undone").undo(COMMIT_INDEX)
         by_heading[ROLLBACK_HEADING] = StepRunner(Path(root) / "rolled-back").undo(ADMIT_INDEX)
+        by_heading |= run_first_member(Path(root) / "first") | run_waiting_node(Path(root) / "waiting")
     return {title: lines for title, lines in by_heading.items() if lines}
+
+
+def plan_one_member_first(first: str) -> Plan:
+    """The first member has the data, and the others join it."""
+    whole = plan()
+    blocked = BlockedAddresses((), (2379, 2380), "etcd.service")
+    order = FirstMember(first, tuple(WaitingNode(name, JOINING_ETCD, blocked, ()) for name in "abc" if name != first))
+    steps = order_steps(RESTORE_STEPS, order, whole.chosen.shares, is_in_place=True)
+    source = MemberSource(first, IN_PLACE, TEMPORARY_ETCD)
+    return replace(whole, chosen=replace(whole.chosen, source=source, steps=steps, first_member=order))
+
+
+def run_first_member(root: Path) -> dict[str, list[str]]:
+    """What only the survivor's node runs. An in-memory machine has no pages to read, so the decider is asked."""
+    runner = StepRunner(root, plan=plan_one_member_first("a"))
+    lines = {step.key: runner.run(step, step.verb) for step in map(runner.plan.get_step, ("claim", "bar"))}
+    (task,) = runner.plan.build_step_inputs(runner.plan.get_step("stage"), runner.turn, "ann")
+    assert isinstance(task, NodeStepInput)
+    seen = runner.recording_hosts.survey(task.share.node, task.data_dir.look())
+    database = OwnDatabase(task.share.database, task.snapshot.size_bytes, task.data_dir)
+    return {
+        OPEN_FILE_HEADING: lines["bar"][:1],
+        get_step_title(BUILD_STEP): [format_typed(act) for act in database.build_restore(build_restored(task), seen)],
+    }
+
+
+def run_waiting_node(root: Path) -> dict[str, list[str]]:
+    """What is typed on a node that joins b, and whose promotion a person skips."""
+    runner = StepRunner(root, plan=plan_one_member_first("b"))
+    keys = ("claim", "bar", "fence-api", "fence", "swap", "join:a", "swap:a", "start:a")
+    lines = {step.key: runner.run(step, step.verb) for step in map(runner.plan.get_step, keys)}
+    fence = build_fence(runner.plan, runner.plan.get_step("promote:a"), (runner.turn, "ann")).step
+    return {
+        SET_ASIDE_HEADING: lines["swap"],
+        "Put the data in place": lines["swap:a"],
+        LEAVE_OUT_HEADING: runner.run(fence, fence.verb),
+    }
 
 
 def run_member_snapshot(root: Path) -> list[str]:

@@ -69,6 +69,7 @@ def test_every_workflow_has_a_runbook_page_and_vice_versa() -> None:
         "admission",
         "linear",
         "plan-execution",
+        "first-member",
         "plan-query",
         "rehearsal-query",
         "rolling-operation",

@@ -47,7 +47,7 @@ def restore(
     """Restore from a backup, a snapshot file, a moment or a member.
 
     Quorate shows the plan and asks before it changes anything. The present data is kept on the nodes. If a step fails
-    before etcd starts, everything is undone.
+    before etcd starts, everything is undone. Without a quorum, one member may serve first while the others join it.
 
     `--snapshot ./snapshot.db` restores a file of `etcdctl snapshot save`, K3s or RKE2, and `--snapshot MEMBER:/PATH`
     one that lies on a node. After you confirm, Quorate imports the file into the store.

@@ -33,7 +33,7 @@ ETCD_UNIT_OVERRIDE = "/etc/systemd/system/etcd.service.d/fail.conf"
 # The lines that the README keeps of two screens.
 INCIDENT_LINES = {
     "overview-broken": ("",),
-    "restore": ("^done ", " is restored "),
+    "restore": ("^done ", " serves again ", " is restored "),
 }
 
 

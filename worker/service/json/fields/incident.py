@@ -133,7 +133,12 @@ RESTORE = JsonObject(
     ),
     includes=(CHANGE_RESULT,),
     fields=(
-        Field("snapshot", "string", "The backup that was restored. For a snapshot file, it is the id of its import."),
+        Field(
+            "snapshot",
+            "string",
+            "The backup that was restored. For a snapshot file, it is the id of its import. If a member has served "
+            "first with its own data, it is `CLUSTER/member:NAME`, which names no backup.",
+        ),
         Field("revision", "integer", "The revision of the restored data."),
         Field(
             "moment",
@@ -160,8 +165,8 @@ RESTORE = JsonObject(
         Field(
             "next",
             "string",
-            "The command that takes a new backup. The field is present only after a restore from the data of a "
-            "member.",
+            "The command that is left to run, such as a new backup, or `replace-member` after a skipped join. The "
+            "field is absent if there is none.",
         ),
         Field(
             "outage_s",
