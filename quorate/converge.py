@@ -82,14 +82,23 @@ class ConvergeResult(Generic[S]):
 
 
 def converge(
-    at: ConvergeTarget[S, A], decide: Decide[S, A], deadline_s: float, clock: Clock, tick: Heartbeat
+    at: ConvergeTarget[S, A],
+    decide: Decide[S, A],
+    deadline_s: float,
+    clock: Clock,
+    tick: Heartbeat,
+    *,
+    seen: S | None = None,
 ) -> ConvergeResult[S]:
-    """Run the remaining acts until none is left. An act that ran and is still needed afterwards has failed."""
+    """Run the remaining acts until none is left. An act that ran and is still needed afterwards has failed.
+
+    A caller that has looked already passes `seen`, which saves a round trip.
+    """
     started = clock.time()
     began = acted = clock.monotonic()
     ran: list[ActRun] = []
     tried: RemainingActs[A] = ()
-    seen = at.look()
+    seen = at.look() if seen is None else seen
     while left := decide(seen, clock.monotonic() - acted):
         if left == tried or clock.monotonic() - began >= deadline_s:
             raise DidNotConverge(f"after {clock.monotonic() - began:.0f} s: {describe_remaining(left, ran)}")

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from temporalio import activity
 
 from activities.attempt import show_transfer
-from activities.continuous.moment_snapshot import open_snapshot
+from activities.continuous.moment_snapshot import FoldedSnapshot, open_snapshot
 from activities.engine.services import Services
 from activities.restore.early_staging import send_while_read
 from activities.restore.node_activities import build_node_ticket
@@ -104,6 +104,7 @@ class MomentActivities:
             stored_bytes=stored.size_bytes,
             stored_sha256=stored.sha256,
             keys=dict(folded.keys),
+            is_examined=isinstance(snapshot, FoldedSnapshot) or planned.is_examined,
         )
 
     def _open_store(self, task: ClusterStepInput, ticket: Ticket) -> ObjectStore:

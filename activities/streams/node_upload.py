@@ -45,8 +45,9 @@ def send_file(host: RemoteNode, seen: NodeState, file: IncomingFile, source: Fil
         else:
             rest = skip_bytes(kept_bytes, decompress_zstd(chunks, source.name) if source.is_zstd else chunks)
             unpack, chunks = pack_for_node(show_transfer("written", rest, file.size_bytes, kept_bytes), host, seen)
-        first = next(chunks, b"")  # the node would wait while the beginning is skipped
-        send_to_node(host, file.receive(unpack, kept_bytes), chain((first,), chunks), source.name, tick)
+        if kept_bytes:  # the node would wait while the beginning is skipped
+            chunks = chain((next(chunks, b""),), chunks)
+        send_to_node(host, file.receive(unpack, kept_bytes), chunks, source.name, tick)
     if kept_bytes and source.check and host.do((source.check,), tick).ran[0].exit:
         require_success(host.do((Command(("rm", "-f", file.path)),), tick))
         raise Unreachable(f"the node had a wrong beginning of {source.name}, which was removed")

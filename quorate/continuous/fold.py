@@ -117,7 +117,7 @@ class Fold:
         return records
 
     def count_keys(self, prefix: bytes = b"") -> int:
-        return sum(key.startswith(prefix) for key in self.list_keys())
+        return sum(key.startswith(prefix) for key in self.list_keys()) if prefix else len(self._live)
 
     def _list_rows(self) -> Iterator[KeyRow]:
         return merge(self._live, self._tombstones, key=ENTRY_OF) if self._tombstones else iter(self._live)

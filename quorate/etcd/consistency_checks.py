@@ -4,6 +4,7 @@ import json
 from collections.abc import Mapping
 
 from quorate.etcd.members import EtcdStatus, HashKV, compute_cluster_id
+from quorate.node.data.staged_digest import is_checksum
 
 
 def find_wrong_identity(seen: Mapping[str, EtcdStatus], ids: Mapping[str, str]) -> str:
@@ -44,9 +45,9 @@ def find_hash_mismatch(hashes: Mapping[str, HashKV]) -> str:
 def find_content_mismatch(staged: Mapping[str, str]) -> str:
     """List what each node has staged if it is not the same on all, else "".
 
-    Values are the output of `snapshot status`.
+    Values are the output of `snapshot status`, or of `cksum`.
     """
-    found = {name: describe_snapshot_status(said) for name, said in staged.items()}
+    found = {name: said if is_checksum(said) else describe_snapshot_status(said) for name, said in staged.items()}
     if len(set(found.values())) == 1 and "" not in found.values():
         return ""
     return ", ".join(f"{name} {each or 'nothing'}" for name, each in sorted(found.items()))

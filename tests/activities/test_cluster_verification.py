@@ -10,7 +10,7 @@ from temporalio.testing import ActivityEnvironment
 from activities.restore.cluster_verification import ClusterActivities
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
-from quorate.errors import DidNotConverge, Failed, NotForwarded, Refusal, Unreachable
+from quorate.errors import Corrupt, DidNotConverge, Failed, NotForwarded, Refusal, Unreachable
 from quorate.etcd.members import HashKV, compute_cluster_id, compute_member_id
 from quorate.node.data.data_directory import DataDir, NodeClaim
 from quorate.node.supervision.distribution_unit import K3sUnit
@@ -92,6 +92,20 @@ class RestoredCluster:
             home = NodeClaim(share.node.lock_dir, share.node.cluster, "restore-1").home
             machine.files[DataDir(share.data_dir, "restore-1", home).digest] = STATUS
         return ActivityEnvironment().run(self.members.same, self.task("compare"))
+
+
+@pytest.mark.parametrize("last_content", ["records", "other records"])
+def test_nodes_with_different_checksums_are_compared_by_content(last_content: str) -> None:
+    restored_cluster = RestoredCluster(mark=0)
+    task = restored_cluster.task("compare")
+    for number, (share, content) in enumerate(zip(task.shares, ("records", "records", last_content), strict=True)):
+        data, files = share.get_data_dir(task.operation), restored_cluster.machines[share.member].files
+        files[data.digest], files[f"{data.member}/snap/db"] = f"{number} 4096", content
+    if last_content == "records":
+        assert '"hash"' in ActivityEnvironment().run(restored_cluster.members.same, task).facts["staged"]
+    else:
+        with pytest.raises(Corrupt, match="the nodes staged different content"):
+            ActivityEnvironment().run(restored_cluster.members.same, task)
 
 
 def test_members_are_verified_directly_without_ssh_forwarding() -> None:

@@ -472,7 +472,8 @@ def shell(machine: Machine, argv: tuple[str, ...], stdin: str) -> int:
         source, target = argv[3:] if '"$0" "$1.part"' in script else argv[:2:-1]
         machine.files[target] = machine.files[source]
     if "snapshot status" in script:
-        machine.files[argv[6]] = '{"hash":%d}' % crc32(machine.files[argv[5]].encode())
+        digest = "%d 4096" if "cksum" in script else '{"hash":%d,"revision":41,"totalKey":20}'
+        machine.files[argv[6]] = digest % crc32(machine.files[argv[5]].encode())
     if script.startswith("stat -c %i "):
         machine.files[argv[4]] = "\n".join(inode(machine, path) for path in argv[5:])
     if "sha256sum" in script:

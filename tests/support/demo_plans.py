@@ -56,6 +56,7 @@ def snapshot_ref(stored: bytes = COMPRESSED_SNAPSHOT) -> SnapshotRef:
         stored_sha256=hashlib.sha256(stored).hexdigest(),
         etcd_version="3.6.14",
         keys={"": 20},
+        is_examined=True,
     )
 
 

@@ -1,0 +1,34 @@
+"""The digest of a staged database, by which the nodes are compared: a checksum of its bytes, or its status.
+
+`snapshot status` decodes every record, which takes eight times as long as a checksum. Quorate has done that already
+for an examined snapshot, and the restore tool proves by the sha256 that it has got the same bytes.
+"""
+
+import re
+from collections.abc import Mapping
+
+from quorate.remote.command import Command
+
+# `snapshot status` copies every value, in one thread. With Go's defaults, collecting the copies costs the most.
+_STATUS = 'GOMAXPROCS=1 GOGC=200 "$1" snapshot status "$2" --write-out=json'
+# Before coreutils 9, `cksum` is slower than the status. It then has no `-a` either.
+_CHECKSUM = 'cksum -a crc < "$2" 2>/dev/null'
+_CHECKSUM_OUTPUT = re.compile(r"[0-9]+ [0-9]+\s*")
+
+
+def build_digest_command(tool: str, database: str, digest: str, *, is_examined: bool) -> Command:
+    """Write the digest of a database to a file. A failed command leaves an earlier digest as it is."""
+    measure = f"{_CHECKSUM} || {_STATUS}" if is_examined else _STATUS
+    script = f'd=$({measure}) && echo "$d" > "$3"'
+    return Command(("sh", "-c", script, "status", tool, database, digest))
+
+
+def is_checksum(digest: str) -> bool:
+    return bool(_CHECKSUM_OUTPUT.fullmatch(digest))
+
+
+def list_undecided_nodes(digests: Mapping[str, str]) -> tuple[str, ...]:
+    """List the nodes whose status is needed too. Equal bytes prove equal content, but other bytes prove nothing."""
+    if len(set(digests.values())) == 1:
+        return ()
+    return tuple(name for name, digest in digests.items() if is_checksum(digest))
