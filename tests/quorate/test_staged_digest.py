@@ -17,18 +17,20 @@ def write_digest(folder: Path, *, is_examined: bool, **programs: str) -> int:
     for name, script in {"etcdutl": f"echo '{STATUS}'", **programs}.items():
         (folder / name).write_text(f"#!/bin/sh\n{script}\n")
         (folder / name).chmod(0o755)
-    (folder / "db").write_bytes(b"pages")
+    (folder / "db").write_bytes(os.urandom(2 * 4096) + b"pages")
     command = build_digest_command("etcdutl", "db", "digest", is_examined=is_examined)
     environment = {"PATH": f"{folder}:{os.environ['PATH']}"}
     return subprocess.run(command.argv, cwd=folder, env=environment, check=False).returncode
 
 
-def test_examined_snapshot_gets_a_checksum(tmp_path: Path) -> None:
+def test_examined_snapshot_gets_a_checksum_without_its_meta_pages(tmp_path: Path) -> None:
     if subprocess.run(["cksum", "-a", "crc", os.devnull], check=False, capture_output=True).returncode:
         pytest.skip("this machine has a cksum from before coreutils 9")
     assert write_digest(tmp_path, is_examined=True, etcdutl="exit 1") == 0
     digest = (tmp_path / "digest").read_text()
     assert (is_checksum(digest), digest.split()[1]) == (True, "5")
+    assert write_digest(tmp_path, is_examined=True, etcdutl="exit 1") == 0
+    assert (tmp_path / "digest").read_text() == digest
 
 
 def test_node_with_an_old_cksum_reads_the_status(tmp_path: Path) -> None:

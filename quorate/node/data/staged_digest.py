@@ -11,8 +11,9 @@ from quorate.remote.command import Command
 
 # `snapshot status` copies every value, in one thread. With Go's defaults, collecting the copies costs the most.
 _STATUS = 'GOMAXPROCS=1 GOGC=200 "$1" snapshot status "$2" --write-out=json'
+# `dd` skips the two meta pages: they count the commits of the restore tool, which also commits by a timer.
 # Before coreutils 9, `cksum` is slower than the status. It then has no `-a` either.
-_CHECKSUM = 'cksum -a crc < "$2" 2>/dev/null'
+_CHECKSUM = '{ dd bs=8192 skip=1 count=0 && cksum -a crc; } < "$2" 2>/dev/null'
 _CHECKSUM_OUTPUT = re.compile(r"[0-9]+ [0-9]+\s*")
 
 
