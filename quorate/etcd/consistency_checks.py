@@ -1,10 +1,12 @@
 """Check that a restored cluster is the planned one; healthy members alone do not prove that."""
 
 import json
+import re
 from collections.abc import Mapping
 
 from quorate.etcd.members import EtcdStatus, HashKV, compute_cluster_id
-from quorate.node.data.staged_digest import is_checksum
+
+_CHECKSUM_OUTPUT = re.compile(r"[0-9]+ [0-9]+\s*")
 
 
 def find_wrong_identity(seen: Mapping[str, EtcdStatus], ids: Mapping[str, str]) -> str:
@@ -51,6 +53,10 @@ def find_content_mismatch(staged: Mapping[str, str]) -> str:
     if len(set(found.values())) == 1 and "" not in found.values():
         return ""
     return ", ".join(f"{name} {each or 'nothing'}" for name, each in sorted(found.items()))
+
+
+def is_checksum(digest: str) -> bool:
+    return bool(_CHECKSUM_OUTPUT.fullmatch(digest))
 
 
 def describe_snapshot_status(status: str) -> str:

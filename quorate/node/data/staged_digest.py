@@ -4,9 +4,9 @@
 for an examined snapshot, and the restore tool proves by the sha256 that it has got the same bytes.
 """
 
-import re
 from collections.abc import Mapping
 
+from quorate.etcd.consistency_checks import is_checksum
 from quorate.remote.command import Command
 
 # `snapshot status` copies every value, in one thread. With Go's defaults, collecting the copies costs the most.
@@ -14,7 +14,6 @@ _STATUS = 'GOMAXPROCS=1 GOGC=200 "$1" snapshot status "$2" --write-out=json'
 # `dd` skips the two meta pages: they count the commits of the restore tool, which also commits by a timer.
 # Before coreutils 9, `cksum` is slower than the status. It then has no `-a` either.
 _CHECKSUM = '{ dd bs=8192 skip=1 count=0 && cksum -a crc; } < "$2" 2>/dev/null'
-_CHECKSUM_OUTPUT = re.compile(r"[0-9]+ [0-9]+\s*")
 
 
 def build_digest_command(tool: str, database: str, digest: str, *, is_examined: bool) -> Command:
@@ -22,10 +21,6 @@ def build_digest_command(tool: str, database: str, digest: str, *, is_examined: 
     measure = f"{_CHECKSUM} || {_STATUS}" if is_examined else _STATUS
     script = f'd=$({measure}) && echo "$d" > "$3"'
     return Command(("sh", "-c", script, "status", tool, database, digest))
-
-
-def is_checksum(digest: str) -> bool:
-    return bool(_CHECKSUM_OUTPUT.fullmatch(digest))
 
 
 def list_undecided_nodes(digests: Mapping[str, str]) -> tuple[str, ...]:
