@@ -16,7 +16,7 @@ from activities.engine.services import Services
 from activities.restore.node_activities import build_node_ticket
 from activities.streams.pipeline import run_both
 from quorate.advice import advise
-from quorate.converge import Receipt
+from quorate.converge import Receipt, require_success
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import EtcdVerification, StagedData
@@ -32,6 +32,7 @@ from quorate.etcd.members import EtcdStatus, HashKV, compute_member_id
 from quorate.etcd.membership import order_leader_last
 from quorate.etcd.own_keys import build_canary_key
 from quorate.kubernetes.admission_fence import BINDING_KEY
+from quorate.node.data.staged_digest import build_digest_command, list_undecided_nodes
 from quorate.ports import EtcdClient
 from quorate.remote.command import Ticket
 from quorate.restore.canary_writes import find_overtaken_mark
@@ -57,6 +58,7 @@ class ClusterActivities:
         with AttemptThreads(len(task.shares)) as pool:
             digests = pool.map(partial(self._read_digest, build_node_ticket(task)), task.shares)
         staged = {node_plan.node.name: digest for node_plan, digest in zip(task.shares, digests, strict=True)}
+        staged |= run_for_each(list_undecided_nodes(staged), partial(self._read_status_digest, task))
         if wrong := find_content_mismatch(staged):
             raise Corrupt(f"the nodes staged different content: {wrong}; nothing was stopped")
         if task.mark and (late := find_overtaken_mark(task.mark, self._highest(task))):
@@ -76,6 +78,15 @@ class ClusterActivities:
         data = node_plan.get_data_dir(ticket.operation)
         seen = self.services.hosts.at(node_plan.node, data.look(), ticket).look()
         return seen.texts.get(data.digest, "")
+
+    def _read_status_digest(self, task: ClusterStepInput, name: str) -> str:
+        """Replace the checksum of a node's staged database by its status."""
+        node_plan = next(each for each in task.shares if each.node.name == name)
+        data, tool = node_plan.get_data_dir(task.operation), node_plan.get_restore_tool_path(task.operation)
+        host = self.services.hosts.at(node_plan.node, data.look(), build_node_ticket(task))
+        command = build_digest_command(tool, f"{data.member}/snap/db", data.digest, is_examined=False)
+        done = require_success(host.do((command,), self.services.tick))
+        return (done.seen or host.look()).texts.get(data.digest, "")
 
     def _highest(self, task: ClusterStepInput) -> int:
         """Return the highest revision that any member reports."""
@@ -132,12 +143,15 @@ class ClusterVerification:
             served = pool.submit(try_asking, self._any().linearizable_revision)
             seen = self.members.until(self.deadline, lambda: run_for_each(self.etcds, self._read_status))
         require_condition("this is not the restored cluster", find_wrong_identity(seen, ids))
-        uncounted = self._check_keys(served.result())
         armed = any(etcd.alarms for etcd in seen.values())
         disarmed = self._any().disarm() if armed else ()
-        if self.task.mark:
-            self._pass_mark()
-        writes = run_for_each(self.etcds, self._write)
+        with AttemptThreads(1, "keys") as pool:
+            counting = pool.submit(self._check_keys, self._choose_count_revision(served.result()))
+            if self.task.mark:
+                counting.result()  # the mark compacts the counted revision
+                self._pass_mark()
+            writes = run_for_each(self.etcds, self._write)
+        uncounted = counting.result()
         (first, written), last_writer = min(writes.values()), max(writes, key=writes.__getitem__)
         require_condition("the revision is too low", find_wrong_revision(self.task.lowest_revision, first))
         # Every member has applied its own write, and so the first one.
@@ -162,12 +176,11 @@ class ClusterVerification:
         """Tell whether a control plane has started together with etcd, and writes during these checks."""
         return any(node_plan.etcd.runs_control_plane for node_plan in self.task.shares)
 
-    def _check_keys(self, served: int | NoAnswer) -> str:
+    def _check_keys(self, restored: int) -> str:
         """Compare the numbers of keys with the snapshot's. Return why they cannot be counted any more, or "".
 
         An API server compacts the restored revision some minutes after its start, so during a long hold.
         """
-        restored = self._choose_count_revision(served)
         try:
             keys = run_for_each(self.task.snapshot.keys, lambda prefix: self._count(prefix, restored))
         except Failed as error:

@@ -149,9 +149,12 @@ class NodeActivities:
         if task.data_dir.needs_snapshot(seen, task.snapshot.size_bytes):
             self._send(task, host, seen)
         restored = build_restored(task)
-        done = self._loop(
-            task, host, lambda seen, _: task.operation_files.write(seen) or task.data_dir.stage(restored, seen)
-        )
+
+        def stage(now: NodeState, _waited_s: float) -> RemainingActs[Command]:
+            arrival = task.data_dir.name_snapshot(now, task.snapshot.size_bytes)
+            return merge_acts([arrival, task.operation_files.write(now), task.data_dir.stage(restored, now)])
+
+        done = self._loop(task, host, stage, seen)
         self._settle(task.data_dir.folders, host, done)
         facts = StagedData(done.seen.texts.get(task.data_dir.digest, "")).encode()
         return Receipt(done.receipt.ran, started, self.services.clock.monotonic() - began, facts)
@@ -436,10 +439,10 @@ class NodeActivities:
         return require_success(host.do(left, self.services.tick)).ran if left else ()
 
     def _loop(
-        self, task: NodeStepInput, host: RemoteNode, decide: Decide[NodeState, Command]
+        self, task: NodeStepInput, host: RemoteNode, decide: Decide[NodeState, Command], seen: NodeState | None = None
     ) -> ConvergeResult[NodeState]:
         patience_s = host.link.extend_wait(task.patience_s, SURVEY_ROUND_TRIPS)
-        return converge(host, decide, patience_s, self.services.clock, self.services.tick)
+        return converge(host, decide, patience_s, self.services.clock, self.services.tick, seen=seen)
 
     def _host(self, task: NodeStepInput, look: Probe) -> RemoteNode:
         return self.services.hosts.at(task.share.node, look, build_node_ticket(task))
@@ -496,7 +499,6 @@ class NodeActivities:
         damage = DamageCheck(store, self.services.cipher, snapshot.key, snapshot.recipients, snapshot.identities)
         with damage.watch_errors():
             send_file(host, seen, file, source, self.services.tick)
-        host.do((task.data_dir.arrived(file.path),), self.services.tick)
 
     def _clear(self, stored: Iterator[bytes], snapshot: SnapshotRef) -> Iterator[bytes]:
         """Verify the stored bytes, and decrypt them if necessary."""
@@ -559,6 +561,7 @@ def build_restored(task: NodeStepInput) -> RestoreCommand:
         db=DirectoryOwnership(node_plan.owner, node_plan.mode),
         wal=DirectoryOwnership(node_plan.wal_owner, node_plan.wal_mode) if data.wal else None,
         additions=() if data.mounted else node_plan.etcd.build_staging_commands(data.live, data.part),
+        is_examined=task.snapshot.is_examined,
     )
 
 

@@ -27,6 +27,7 @@ from quorate.node.firewall.client_firewall import ClientFirewall
 from quorate.node.firewall.peer_firewall import PeerFirewall
 from quorate.node.join.member_join import JoiningEtcd
 from quorate.node.join.member_rejoin import JoinFile
+from quorate.node.programs.restore_tool import ImagePrograms, UploadedTool
 from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.node.tls.leaf_renewal import AuthorityKey, LeafRenewal
 from quorate.remote.command import Node
@@ -82,6 +83,7 @@ class SnapshotRef:
     recipients: Added[tuple[str, ...]] = ()  # age recipients it is encrypted for
     identities: Added[tuple[str, ...]] = ()  # references to the age identities that decrypt it
     is_time_guessed: NotApproved[bool] = False  # `created_at` is empty, or only the modification time of a file
+    is_examined: NotApproved[bool] = False  # Quorate has checked every page, and understood every record
 
     def __bool__(self) -> bool:
         return bool(self.id)
@@ -158,6 +160,12 @@ class NodePlan:
         home = NodeClaim(self.node.lock_dir, self.node.cluster, operation).home
         live = f"{self.data_dir}/member" if self.mounted else self.data_dir
         return DataDir(live, operation, home, mounted=self.mounted, wal_dir=self.wal_dir)
+
+    def get_restore_tool_path(self, operation: str) -> str:
+        home = self.get_data_dir(operation).home
+        if self.pushed:
+            return UploadedTool(self.pushed, home).path
+        return ImagePrograms(self.image, self.programs, home).tool or self.tool
 
 
 @dataclass(frozen=True, slots=True)

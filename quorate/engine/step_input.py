@@ -128,7 +128,7 @@ class NodeStepInput:
 
     @property
     def restore_tool_path(self) -> str:
-        return self.uploaded_tool.path if self.uploaded_tool else self.image_programs.tool or self.share.tool
+        return self.share.get_restore_tool_path(self.operation)
 
     @property
     def missing_files(self) -> MissingFiles:

@@ -637,7 +637,7 @@ def extend_step_times(steps: tuple[Step, ...], aim: RestoreContext) -> Iterator[
     for step in steps:
         if step.key == "verify" and needs_canary_writes(aim):
             yield replace(step, patience_s=step.patience_s + CANARY_S)
-        elif step.verb == "nodes.replay":
+        elif step.verb in {"nodes.replay", "nodes.same"}:
             yield replace(step, patience_s=max(step.patience_s, aim.origin.size_bytes // GIB * COPY_S_PER_GIB))
         else:
             yield step
@@ -719,6 +719,7 @@ def build_snapshot_ref(manifest: Manifest, identities: tuple[str, ...]) -> Snaps
         recipients=manifest.recipients,
         identities=identities if manifest.encryption else (),
         is_time_guessed=manifest.is_time_guessed,
+        is_examined=bool(manifest.pages and manifest.live),
     )
 
 

@@ -14,13 +14,12 @@ from quorate.node.data.free_space import (
     require_free_space,
 )
 from quorate.node.data.incoming_file import IncomingFile
+from quorate.node.data.staged_digest import build_digest_command
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.remote.command import Command, build_rename_command, build_write_commands
 from quorate.remote.disk_sync import add_early_sync, build_tree_sync, get_parent
 
 CACHE_WARM_UP_S = 10
-# `snapshot status` copies every value, in one thread. With Go's defaults, collecting the copies costs the most.
-STATUS_SETTINGS = "GOMAXPROCS=1 GOGC=200"
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +95,7 @@ class RestoreCommand:
     db: DirectoryOwnership
     wal: DirectoryOwnership | None = None  # if the WAL has its own directory
     additions: tuple[Command, ...] = ()  # they add a distribution's own files to the built data directory
+    is_examined: bool = False  # Quorate has checked every page and record of the snapshot
 
     def argv(self, snapshot: str, target: str, wal: str) -> tuple[str, ...]:
         bump = ("--bump-revision", str(self.bump), "--mark-compacted") if self.bump else ()
@@ -191,7 +191,7 @@ class DataDir:
 
     @property
     def digest(self) -> str:
-        """File with the restore tool's status of the staged database: hash, revision, number of keys."""
+        """File with the checksum of the staged database, or with the restore tool's status of it."""
         return f"{self.home}/staged-g{self.generation}.json"
 
     @property
@@ -243,6 +243,10 @@ class DataDir:
     def arrived(self, arriving: str) -> Command:
         return Command(("mv", "-T", arriving, self.snapshot), given=(arriving, f"!{self.staged}"))
 
+    def name_snapshot(self, seen: NodeState, size_bytes: int) -> tuple[Command, ...]:
+        """Give the snapshot its final name after a complete transfer. `seen` may be from before the transfer."""
+        return (self.arrived(self.get_incoming(size_bytes).path),) if self.needs_snapshot(seen, size_bytes) else ()
+
     def stage(self, restored: RestoreCommand, seen: NodeState) -> RemainingActs[Command]:
         """Check the snapshot, restore it beside the live data, sync it, and give it its final name last."""
         if all(seen.has(self.digest, *(each.staged for each in self.swapped))):
@@ -283,9 +287,10 @@ class DataDir:
         return self.wal_dir.replace(self.live, self.db.built, 1)
 
     def _finish(self, restored: RestoreCommand, seen: NodeState) -> tuple[Command, ...]:
-        status = f'{STATUS_SETTINGS} "$1" snapshot status "$2" --write-out=json > "$3"'
-        argv = ("sh", "-c", status, "status", restored.tool, self.built_database, self.digest)
-        finish = self.finished(restored.db, restored.wal, seen, (Command(argv, given=(self.part,)),))
+        digest = build_digest_command(
+            restored.tool, self.built_database, self.digest, is_examined=restored.is_examined
+        )
+        finish = self.finished(restored.db, restored.wal, seen, (digest,))
         return *restored.additions, *finish
 
     def finished(
