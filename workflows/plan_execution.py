@@ -288,7 +288,7 @@ class PlanExecution:
                 step_input,
                 result_type=Receipt,
                 summary=f"{key} {place}",
-                **timeouts.build_step_options(step.patience_s),
+                **timeouts.build_step_options(max(step.patience_s, step_input.patience_s)),
             )
         except ActivityError as error:
             failure = build_operation_error(place, error)

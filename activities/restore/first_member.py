@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from functools import partial
 
 from activities.attempt import AttemptThreads
-from activities.cluster.outage_survey import build_file_reader
+from activities.cluster.outage_survey import build_database_reader
 from activities.cluster.queries import try_asking
 from activities.engine.services import Services
 from activities.restore.cluster_verification import run_for_each
@@ -155,7 +155,7 @@ class FirstMemberActivities:
 
     def _read_index(self, task: NodeStepInput, database: str) -> int:
         try:
-            return read_consistent_index(build_file_reader(self.services.hosts.hosts, task.share.node, database))
+            return read_consistent_index(build_database_reader(self.services.hosts.hosts, task.share.node, database))
         except Corrupt as error:
             raise Corrupt(f"{task.share.node.name}: the data in {database} is damaged: {error}") from error
 

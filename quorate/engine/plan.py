@@ -20,6 +20,8 @@ from quorate.etcd.members import EtcdTarget
 from quorate.link import Link
 from quorate.text.released_strings import parse_loss_extent
 
+READ_S_PER_GIB = 300.0  # on a slow disk
+
 
 class HoldChoice(StrEnum):
     """What a person may choose at a hold."""
@@ -390,6 +392,8 @@ class Plan:
         )
 
     def _build_cluster_input(self, step: Step, turn: int, actor: str) -> ClusterStepInput:
+        # A comparison may have to read the whole database. The step has no time for that, so that digests stay.
+        reading_s = READ_S_PER_GIB * (self.snapshot.size_bytes >> 30) if step.verb == "nodes.same" else 0.0
         present = (*self.list_voters(step), step.member)
         is_for_all = not self.chosen.first_member or step.verb == "members.read_logs"
         if self.chosen.first_member and step.verb.startswith("kubernetes."):
@@ -404,7 +408,7 @@ class Plan:
             snapshot=self.snapshot,
             token=self.token,
             bump=self.chosen.bump,
-            patience_s=step.patience_s,
+            patience_s=max(step.patience_s, reading_s),
             kubeconfig=self.chosen.kubeconfig,
             api_urls=self.list_api_urls(step),
             mark=self.mark,

@@ -1,9 +1,12 @@
 """Check that a restored cluster is the planned one; healthy members alone do not prove that."""
 
 import json
+import re
 from collections.abc import Mapping
 
 from quorate.etcd.members import EtcdStatus, HashKV, compute_cluster_id
+
+_CHECKSUM_OUTPUT = re.compile(r"[0-9]+ [0-9]+\s*")
 
 
 def find_wrong_identity(seen: Mapping[str, EtcdStatus], ids: Mapping[str, str]) -> str:
@@ -44,12 +47,16 @@ def find_hash_mismatch(hashes: Mapping[str, HashKV]) -> str:
 def find_content_mismatch(staged: Mapping[str, str]) -> str:
     """List what each node has staged if it is not the same on all, else "".
 
-    Values are the output of `snapshot status`.
+    Values are the output of `snapshot status`, or of `cksum`.
     """
-    found = {name: describe_snapshot_status(said) for name, said in staged.items()}
+    found = {name: said if is_checksum(said) else describe_snapshot_status(said) for name, said in staged.items()}
     if len(set(found.values())) == 1 and "" not in found.values():
         return ""
     return ", ".join(f"{name} {each or 'nothing'}" for name, each in sorted(found.items()))
+
+
+def is_checksum(digest: str) -> bool:
+    return bool(_CHECKSUM_OUTPUT.fullmatch(digest))
 
 
 def describe_snapshot_status(status: str) -> str:

@@ -723,6 +723,7 @@ def build_snapshot_ref(manifest: Manifest, identities: tuple[str, ...]) -> Snaps
         recipients=manifest.recipients,
         identities=identities if manifest.encryption else (),
         is_time_guessed=manifest.is_time_guessed,
+        is_examined=bool(manifest.pages and manifest.live),
     )
 
 

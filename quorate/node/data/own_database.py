@@ -6,8 +6,9 @@ from dataclasses import dataclass
 
 from quorate.converge import ActRun, RemainingActs, Wait
 from quorate.errors import Corrupt
-from quorate.node.data.data_directory import STATUS_SETTINGS, DataDir, RestoreCommand
+from quorate.node.data.data_directory import DataDir, RestoreCommand
 from quorate.node.data.free_space import build_space_check, compute_staging_bytes
+from quorate.node.data.staged_digest import STATUS_SETTINGS
 from quorate.node.facts.probe import NodeState
 from quorate.node.supervision.log_errors import RESOURCE_MESSAGES
 from quorate.node.supervision.process_kind import ProcessKind

@@ -163,7 +163,10 @@ def list_operation_remarks(result: "OperationResult") -> Iterator[Fact]:
 
 def describe_degraded_backup(result: "OperationResult") -> Iterator[Fact]:
     if is_restore(result.operation) and result.next == str(advise("backup", result.snapshot.partition("/")[0])):
-        yield "backup", "Take a new one: the copy that this restore has stored counts as degraded."
+        if any(each.id == "logs" for each in result.steps) and "/member:" in result.snapshot:
+            yield "backup", "No backup of the restored cluster is known to have ended. One may still run."
+        else:
+            yield "backup", "Take a new one: the copy that this restore has stored counts as degraded."
 
 
 def describe_previous_id(result: "OperationResult") -> str:
