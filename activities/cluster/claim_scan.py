@@ -4,6 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from activities.cluster.queries import PARALLEL, try_asking
+from quorate.engine.first_member import format_skip_file
 from quorate.errors import CommandFailed, Unreachable
 from quorate.inventory.models import Cluster
 from quorate.node.data.data_directory import NodeClaim
@@ -49,7 +50,13 @@ class ClaimScan:
                 {member: pool.submit(self._text, nodes[member], f"{home}/{file}") for member in claims}
                 for file in (PLAN_FILE, TAKEN_FILE)
             )
+            skips = [
+                pool.submit(self._text, nodes[member], f"{home}/{format_skip_file(other)}")
+                for member in claims
+                for other in nodes.keys() - {member}
+            ]
             return NodeTraces(
+                skipped=tuple(sorted({each.result() for each in skips} & nodes.keys())),
                 claims=claims,
                 plan=require_same_text(
                     drop_empty_texts({member: each.result() for member, each in plans.items()}), PLAN_FILE

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import cache
 
 from activities.attempt import get_attempt
-from activities.cluster.outage_survey import build_file_reader
+from activities.cluster.outage_survey import build_database_reader
 from activities.cluster.queries import ask_all
 from activities.continuous.fold_file import open_database_copy
 from activities.engine.services import Services
@@ -45,7 +45,7 @@ def find_newest_database(services: Services, task: ClusterStepInput) -> KeptData
         node_plan = task.get_node_plan(name)
         kept = node_plan.get_data_dir(task.operation).kept
         path = f"{kept}/snap/db" if node_plan.mounted else f"{kept}/member/snap/db"
-        read = cache(build_file_reader(services.hosts.hosts, node_plan.node, path))
+        read = cache(build_database_reader(services.hosts.hosts, node_plan.node, path))
         size_bytes = read_meta_page(read(0, START_BYTES)).db_bytes
         return KeptDatabase(node_plan.node, path, find_last_revision(read).revision, size_bytes)
 

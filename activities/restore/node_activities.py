@@ -408,9 +408,9 @@ class NodeActivities:
             ran += self._end(host, trial)
             if failed:
                 why = find_exit_reason((*failed.tail.splitlines(), *journal.splitlines()))
+                effect = "" if task.is_waiting else "; nothing was stopped or removed"
                 raise DidNotConverge(
-                    f"a new member could not join with the flags and files of {joining.joiner.process}: {why}; "
-                    "nothing was stopped or removed"
+                    f"a new member could not join with the flags and files of {joining.joiner.process}: {why}{effect}"
                 )
         return Receipt(ran, started, self.services.clock.monotonic() - began)
 

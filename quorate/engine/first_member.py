@@ -40,3 +40,8 @@ class LastAnswer:
     revision: int
     applied_index: int
     keys: int | None = None  # their number at that revision; None if they were not counted
+
+
+def format_skip_file(member: str) -> str:
+    """Name the file that tells an adoption of a skipped join. It holds the member's name."""
+    return f"skipped-{member}"

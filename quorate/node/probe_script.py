@@ -115,6 +115,7 @@ printf 'directory\t%s\t%s\t%s\n' {quoted} "$d" "$m"
 {_STAT} -- "$d" "$d/member" 2>/dev/null
 for k in "$d".before-* "$d".quorate-* "$d/member".before-* "$d/member".quorate-*; do
   [ -d "$k" ] && printf 'kept\t%s\t%s\n' "$k" "$(du -sB1 -- "$k" | cut -f1)"
+  case $k in *.before-restore-*) [ -e "$k" ] && printf 'set-aside\t1\n' ;; esac
 done"""
 
 

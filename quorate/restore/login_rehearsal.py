@@ -18,7 +18,8 @@ from quorate.node.programs.temporary_etcd import build_temporary_etcd
 def needs_login(settings: Cluster, origin: RestoreOrigin) -> bool:
     """Tell whether the login has to be tested on staged data.
 
-    For a member's own data it is not needed: taking the snapshot required a login already.
+    For a member's own data it is not needed: taking the snapshot requires a login. A plan that takes none adds
+    the test itself.
     """
     return not isinstance(origin, MemberHoldings) and bool(settings.etcd.auth or origin.auth)
 

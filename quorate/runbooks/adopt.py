@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from pydantic import ValidationError
 
 from quorate.advice import advise
-from quorate.engine.approved_plan import SnapshotRef, Step
+from quorate.engine.approved_plan import SnapshotRef
 from quorate.engine.operation import AdoptedOperation, StepRecord
 from quorate.engine.operation_records import encode_plan, get_type_adapter
 from quorate.engine.plan import Plan
@@ -48,6 +48,7 @@ class NodeTraces:
     claims: Mapping[str, ClaimRecord]
     plan: str
     taken: str = ""
+    skipped: tuple[str, ...] = ()  # the members whose join a person has skipped, by the file of any node
 
 
 def parse_claim(text: str) -> ClaimRecord | None:
@@ -114,25 +115,13 @@ def find_adoption_point(found: NodeTraces, cluster: str) -> AdoptedOperation:
     step = steps[latest.step]
     undoing = latest.verb == step.undo != step.verb
     return AdoptedOperation(
-        plan=replace(plan, left_out=list_skipped_members(plan, step, found.claims)),
+        plan=replace(plan, left_out=found.skipped),
         step=step.key,
         verb=latest.verb,
         undoing=undoing,
         unstarted=undoing and (latest.unstarted or step.keeps),  # data that etcd was started on is never discarded
         turn=(latest.turn // TURNS_PER_ADOPTION + 1) * TURNS_PER_ADOPTION,
     )
-
-
-def list_skipped_members(plan: Plan, at: Step, claims: Mapping[str, ClaimRecord]) -> tuple[str, ...]:
-    """List the members whose join is over, although their nodes show no later step. The last step ends all claims."""
-    keys, first = [step.key for step in plan.chosen.steps], plan.chosen.first_member
-    if first is None or at.key == keys[-1]:
-        return ()
-
-    def has_joined(name: str) -> bool:
-        return name in claims and claims[name].step in keys[keys.index(f"promote:{name}") :]
-
-    return tuple(name for name in plan.list_voters(at)[1:] if not has_joined(name))
 
 
 def read_left_plan(found: NodeTraces, operation: str) -> Plan:

@@ -217,12 +217,14 @@ def list_held_servers(settings: Cluster, seen: ClusterState) -> tuple[str, ...]:
 
 
 def is_awaiting_data(settings: Cluster, seen: ClusterState, name: str) -> bool:
-    """Tell whether a static pod or a distribution's server is barred and has no data, as on a new disk.
+    """Tell whether etcd is barred and has no data, as on a new disk, or on a node that has not joined a restore.
 
     The member is not frozen: after a thaw its etcd would start an empty cluster.
     """
     node, etcd, process = seen.reachable.get(name), settings.etcd, get_etcd_process(settings)
-    if node is None or not (process.is_run_by_kubelet or process.distribution) or node.has_database(etcd.data_dir):
+    if node is None or node.has_database(etcd.data_dir):
+        return False
+    if not (process.is_run_by_kubelet or process.distribution or node.has_set_aside):
         return False
     return build_supervised_process("etcd", etcd, (), node, quorum=True).before == FROZEN_STATE
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import pairwise
 
-from quorate.cluster.data_source import IN_PLACE, MemberSource
+from quorate.cluster.data_source import IN_PLACE, STAGED, MemberSource
 from quorate.database.wal import LogPosition
 from quorate.engine.approved_plan import NodePlan, Step
 from quorate.engine.first_member import FirstMember, LastAnswer, WaitingNode
@@ -28,6 +28,7 @@ from quorate.runbooks.replace_member import REPLACE_STEPS, START_MEMBER_API_STEP
 from quorate.runbooks.restore import (
     EQUIP_STEP,
     MEMBER_SNAPSHOT_STEPS,
+    REHEARSAL_STEPS,
     STOP_SOURCE_STEP,
     UNEQUIP_STEP,
     RestoreContext,
@@ -85,10 +86,17 @@ def plan_first_member(plan: Plan, aim: RestoreContext) -> Plan | None:
         for each in plan.chosen.shares
     )
     steps = order_steps(plan.chosen.steps, order, node_plans, is_in_place=bool(source))
+    rehearsal = plan.chosen.rehearsal
+    if source and settings.etcd.auth:  # no snapshot is taken that would try the password
+        rehearsal = MemberSource(first.name, STAGED, scratch)
+        for step in REHEARSAL_STEPS:
+            steps = insert_before("swap", step, steps)
     status = seen.answering.get(first.name) if source else None
     return replace(
         plan,
-        chosen=replace(plan.chosen, source=source, shares=node_plans, steps=steps, first_member=order),
+        chosen=replace(
+            plan.chosen, source=source, shares=node_plans, steps=steps, rehearsal=rehearsal, first_member=order
+        ),
         size_bytes=aim.origin.size_bytes,
         log_positions={name: each for name, each in seen.log_positions.items() if isinstance(each, LogPosition)},
         last_answer=LastAnswer(status.revision, status.raft_applied) if status else None,

@@ -188,6 +188,7 @@ class NodeState:
     dials: dict[str, str] = field(default_factory=dict)  # open | refused | silent | unreachable | untried
     directories: dict[str, DirectoryState] = field(default_factory=dict)
     kept: dict[str, int] = field(default_factory=dict)  # size in bytes of copies that earlier operations keep
+    has_set_aside: bool = False  # a restore has kept the node's data, or has noted that it had none
     mentions: frozenset[TextSearch] = frozenset()  # those found, of the texts searched for
     images: frozenset[str] = frozenset()  # in containerd; a survey reads them if there are static pods
     image_problem: str = ""  # why etcd's image yields no program; only `doctor` and the plan of a restore try that
@@ -244,6 +245,7 @@ def parse_probe_output(output: str) -> NodeState:
         architecture=only.get("architecture", ""),
         claim=only.get("claim", ""),
         is_sudo_logged=bool(only.get("sudo-log")),
+        has_set_aside="set-aside" in only,
         cpus=int(only.get("cpus", "0") or 0),
         memory_bytes=1024 * int(only.get("memory", "0") or 0),
         habits=diagnostics.parse_cron_backups(rows),
