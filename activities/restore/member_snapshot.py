@@ -84,9 +84,12 @@ class MemberSnapshotActivities:
                 etcd.look()
                 etcd.hash_kv(0)  # the only request of a verification that requires root
         except LoginRefused as error:
+            data = (
+                f"the data of {task.source.member}" if task.source else f"the snapshot of {task.snapshot.created_at}"
+            )
+            effect = "" if task.source else "; nothing was stopped"
             raise Refusal(
-                f"the snapshot of {task.snapshot.created_at} refuses our login, so the restored cluster could "
-                f"not be verified: {error}; nothing was stopped",
+                f"{data} refuses our login, so the restored cluster could not be verified: {error}{effect}",
                 next=advise(
                     "config validate", comment="after you set the user and password of that time in etcd.auth"
                 ),
