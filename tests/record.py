@@ -32,6 +32,7 @@ from tests.support.daemon_workers import run_daemon_workers, scheduled_settings
 from tests.support.demo_cluster import LIVE
 from tests.support.drill_workflow import SANDBOX_RESTORE, DrillActivities, drill_request
 from tests.support.endings import ON_FENCED_MACHINES, ON_MACHINES, WITH_WORKERS, Ending, ended
+from tests.support.first_member_on_fakes import ONE_FIRST, FirstMemberOnFakes
 from tests.support.moment_on_fakes import plan_moment
 from tests.support.operations_on_fakes import OperationsOnFakes
 from tests.support.prove_workflow import API_SERVER_REQUEST, ProveActivities
@@ -250,11 +251,12 @@ async def main(directory: Path, *names: str) -> None:
         dev_server_existing_path=str(TEMPORAL.path("temporal")), data_converter=pydantic_data_converter
     )
     async with environment:
-        for name, ending in {**ENDINGS, **FENCED, **DUE}.items():
+        for name, ending in {**ENDINGS, **ONE_FIRST, **FENCED, **DUE}.items():
             if names and name not in names:
                 continue
             with tempfile.TemporaryDirectory() as root:
-                fakes = (OperationsOnFakes if name in FENCED else RestoreOnFakes)(environment.client, Path(root))
+                kind = OperationsOnFakes if name in FENCED else RestoreOnFakes
+                fakes = (FirstMemberOnFakes if name in ONE_FIRST else kind)(environment.client, Path(root))
                 async with nullcontext() if name in DUE else fakes.worker():
                     handle = await ending(fakes)
                     await ended(handle)

@@ -7,6 +7,7 @@ from itertools import pairwise
 from quorate.advice import advise
 from quorate.audit import DECISION_STEP, GENESIS_HASH
 from quorate.backup.catalogue import Manifest, format_cluster_id
+from quorate.backup.member_data_id import is_member_data
 from quorate.continuous.moment_text import describe_moment_in_utc
 from quorate.engine.plan import HoldChoice
 from quorate.engine.recovery_times import (
@@ -312,7 +313,7 @@ def list_provenance(evidence: ReportInput) -> Iterator[ReportFact]:
         yield ReportFact("Manifest", evidence.provenance.signature or "its signature was not checked")
         yield ReportFact("Lock", evidence.provenance.lock or "none in this store")
         yield from (ReportFact("Later", each) for each in evidence.provenance.standing)
-    elif evidence.plan and evidence.plan.snapshot.id:
+    elif evidence.plan and evidence.plan.snapshot.id and not is_member_data(evidence.plan.snapshot.id):
         chosen = evidence.plan.snapshot
         yield ReportFact("Snapshot", chosen.id)
         yield ReportFact("sha256", chosen.sha256)
@@ -322,7 +323,7 @@ def list_provenance(evidence: ReportInput) -> Iterator[ReportFact]:
         taken = "at an unknown time" if chosen.is_time_guessed else chosen.created_at
         yield ReportFact("Taken", f"{taken}, of cluster id {format_cluster_id(chosen.cluster_id)}")
         yield ReportFact("Encrypted for", ", ".join(chosen.recipients) or "not encrypted")
-    elif name := str(evidence.outcome.get("snapshot") or ""):
+    elif (name := str(evidence.outcome.get("snapshot") or "")) and not is_member_data(name):
         yield ReportFact("Snapshot", name)
         for key in ("sha256", "revision", "size_bytes", "stored_sha256"):
             if evidence.outcome.get(key):

@@ -1,13 +1,16 @@
 """A quorum that is lost while one disk is sound: what that member holds comes back, not only the last backup."""
 
+import json
+
 import pytest
 
 from deploy.lab.lab import digest, load, node_exec, wreck
 from tests.support.e2e.etcd_keys import find_highest_revision, get_key, put_key
-from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
+from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers, run_on_node
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
+HEALTHY = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
 
 
 def stop_everywhere(product: QuorateCli, *nodes: int) -> None:
@@ -25,6 +28,22 @@ def put_works(product: QuorateCli, key: str) -> bool:
     return True
 
 
+def list_step_ids(answer: dict) -> set[str]:
+    return {step["id"] for step in answer["steps"]}
+
+
+def check_record_of_restore(product: QuorateCli, result: dict, survivor: str) -> None:
+    """The data was never in the store, so the record names the member. Every node has kept data to tidy."""
+    report = json.loads(product.run("report", result["operation"], "-f", "json").stdout)["document"]
+    assert report["verdict"]["judgement"].startswith("PASSED"), report["verdict"]
+    assert [each for each in report["checks"] if not each["passed"]] == []
+    assert (report["provenance"], f"member:{survivor} is the data on" in report["unproven"]) == ([], True)
+    kept = [each["place"] for each in report["resources"] if each["kind"] == "kept data"]
+    assert sorted(kept) == [node.name for node in product.lab.nodes]
+    assert all(each["destroyed"] for each in report["resources"] if not each["kind"].startswith("kept"))
+    assert product.json("audit", "verify", result["operation"])["sealed"]
+
+
 def test_restore_from_answering_member_recovers_every_write(bare: QuorateCli) -> None:
     load(bare.lab, 4)
     put_key(bare, "after-the-backup")
@@ -36,15 +55,28 @@ def test_restore_from_answering_member_recovers_every_write(bare: QuorateCli) ->
     assert digest(bare.lab) == before
     assert get_key(bare, "after-the-backup") == "x"
     assert (result["differences"], result["compared_revision"]) == ([], highest)
-    assert "list" not in [step["id"] for step in result["steps"]]
+    assert not list_step_ids(result) & {"take", "list"}
+    assert list_step_ids(result) >= {f"promote:{node.name}" for node in bare.lab.nodes if node.name != survivor}
     assert result["served_revision"] > highest
-    listed = bare.json("snapshots", "show", result["snapshot"])
-    assert f"taken from {survivor} alone by {result['operation']}" in str(listed)
+    wait_until(lambda: bare.json("snapshots", "ls")["snapshots"][0]["revision"] >= result["served_revision"])
     assert bare.json("inspect", bare.cluster)["findings"] == []
+    assert [list_leftovers(bare, node) for node in bare.lab.nodes] == [[], [], []]
+    check_record_of_restore(bare, result, survivor)
+    kept = bare.json("plan", "restore", bare.cluster, "--from-kept", result["operation"], *HEALTHY)
+    assert (kept["from_member"], list_step_ids(kept) >= {"replay", "take"}) == (survivor, True)
 
 
-def test_restore_from_killed_member_replays_its_log(bare: QuorateCli) -> None:
-    """Its database lacks the newest writes; etcd replays them on a copy, of which nothing is left."""
+def test_restore_from_member_of_a_serving_cluster_stores_its_snapshot(bare: QuorateCli) -> None:
+    name, before = bare.lab.nodes[0].name, digest(bare.lab)
+    result = bare.restore("--from-member", name, *HEALTHY)
+    assert (result["outcome"], digest(bare.lab)) == ("restored", before)
+    assert list_step_ids(result) >= {"take", "compare", "list"}
+    listed = bare.json("snapshots", "show", result["snapshot"])
+    assert f"taken from {name} alone by {result['operation']}" in str(listed)
+
+
+def test_restore_from_killed_member_has_the_writes_of_its_log(bare: QuorateCli) -> None:
+    """If its database lacks the newest writes, etcd replays them on a copy, of which nothing is left."""
     name = bare.lab.nodes[2].name
     for number in range(3):
         put_key(bare, f"/late/{number}")
@@ -52,8 +84,6 @@ def test_restore_from_killed_member_replays_its_log(bare: QuorateCli) -> None:
     stop_everywhere(bare, 0, 1, 2)
     for node in (0, 1):
         run_on_node(bare.lab, "rm -rf /var/lib/etcd/default/*", node)
-    plan = bare.json("plan", "restore", bare.cluster, "--from-member", name)
-    assert "replay" in [step["id"] for step in plan["steps"]]
     result = bare.restore("--from-member", name)
     assert result["outcome"] == "restored"
     assert digest(bare.lab) == before
@@ -94,6 +124,7 @@ def test_restore_from_member_without_log_needs_override(bare: QuorateCli) -> Non
     override = ("--override-gate", "wal-not-replayed", "--reason", "nothing else is left")
     result = bare.restore("--from-member", name, *override)
     assert (result["outcome"], digest(bare.lab)) == ("restored", before)
+    assert list_step_ids(result) >= {"replay", "take"}
     assert run_on_node(bare.lab, "ls -d /var/lib/etcd/default.*-copy* 2>/dev/null || true", 2) == ""
 
 

@@ -65,7 +65,7 @@ def test_next_lines_complete_interrupted_restore(incident: Incident, stopped: st
     product, source = incident.product, incident.product.lab.nodes[2]
     wreck(product.lab, "quorum-loss")
     with product.begin_restore("--from-member", source.name) as waiting:
-        with slow_restore_tool(product, product.lab.nodes[1]):
+        with slow_restore_tool(product, source):
             operation = wait_for_operation(product, waiting)
             wait_until(lambda: is_staging(product, operation))
             if stopped == "command":
@@ -73,7 +73,7 @@ def test_next_lines_complete_interrupted_restore(incident: Incident, stopped: st
                 waiting.communicate()
             else:
                 product.json("cancel", operation)
-        run_checked(product.lab, product.lab.nodes[1], "mv", f"{TOOL_PATH}.real", TOOL_PATH)
+        run_checked(product.lab, source, "mv", f"{TOOL_PATH}.real", TOOL_PATH)
         waiting.communicate()
     trail = follow_advice_to_its_end(product)
     assert (trail[-1].command, trail[-1].exit_code) == ("quorate", 0), format_session(trail)

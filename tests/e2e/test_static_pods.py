@@ -63,7 +63,7 @@ def test_static_pod_cluster_is_restored_with_unchanged_manifests(kubeadm: Quorat
     assert left(kubeadm.lab) == ""
 
 
-def test_frozen_static_pod_member_is_replayed_with_its_image(kubeadm: QuorateCli) -> None:
+def test_frozen_static_pod_member_is_restored_with_the_programs_of_its_image(kubeadm: QuorateCli) -> None:
     """The others are gone; nothing of its pod runs, and no program of etcd lies on the node."""
     made = kubeadm.lab
     load(made, 8)
@@ -73,7 +73,7 @@ def test_frozen_static_pod_member_is_replayed_with_its_image(kubeadm: QuorateCli
     assert kubeadm.json("freeze", made.name, "--confirm", made.name)["outcome"] == "frozen"
     plan = kubeadm.json("plan", "restore", made.name, "--from-member", survivor)
     copied = {each["member"]: each["copied"] for each in plan["hosts"]}
-    assert copied == {node.name: ["etcdutl", *(["etcd"] if node.name == survivor else [])] for node in made.nodes}
+    assert copied == {node.name: [*(["etcdutl"] if node.name == survivor else []), "etcd"] for node in made.nodes}
     result = kubeadm.restore("--from-member", survivor)
     assert (result["outcome"], digest(made)) == ("restored", before)
     assert kubeadm.json("inspect", made.name)["findings"] == []

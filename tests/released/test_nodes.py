@@ -2,7 +2,9 @@
 
 import asyncio
 import io
+import json
 import tarfile
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +24,9 @@ from quorate.runbooks.adopt import (
 )
 from tests.factory import LIVE
 from tests.fences import Fences
-from tests.support.released import VERSIONS, mark_middle_versions, sample, unpack_nodes
+from tests.support.recorded_plans import find_plan
+from tests.support.released import RELEASED, VERSIONS, mark_middle_versions, read_json, sample, unpack_nodes
+from tests.support.restore_on_fakes import healthy_machine
 from tests.world import held, resolve
 
 OPERATIONS = [(version, kind) for version in VERSIONS for kind in sample(version, "nodes")["operations"]]
@@ -88,4 +92,27 @@ async def test_a_restore_that_is_taken_over_comes_to_its_end(
         await resolve(handle, (await held(handle)).number, HoldChoice.RETRY)
         result = await asyncio.wait_for(handle.result(), 120)
     assert result.outcome == Outcome.RESTORED, result.error
+    assert all("the backup's bytes" in live for live in world.live.values())
+
+
+@pytest.mark.server
+async def test_restore_from_a_member_without_a_quorum_ends_by_the_steps_of_its_plan(
+    temporal: WorkflowEnvironment, tmp_path: Path
+) -> None:
+    """A new plan would start one member first."""
+    events = json.loads(read_json(RELEASED / "0.5.0/histories/restore/from-member.json.gz"))["events"]
+    plan, world = replace(find_plan(events), had_quorum=False), Fences(temporal.client, tmp_path)
+    for name in world.machines:
+        world.machines[name] = healthy_machine(name)
+        world.machines[name].units["etcd.service"].state = "inactive"
+    found = AdoptedOperation(plan=plan, step="claim", verb="nodes.claim", undoing=False, unstarted=False, turn=1000)
+    async with world.worker():
+        handle = await world.start("restore", operation=plan.operation, adopted=found)
+        await resolve(handle, (await held(handle)).number, HoldChoice.RETRY)
+        result = await asyncio.wait_for(handle.result(), 120)
+    assert result.outcome == Outcome.RESTORED, result.error
+    assert list(dict.fromkeys(each.id for each in result.steps)) == [
+        "adopt",
+        *(each.key for each in plan.chosen.steps),
+    ]
     assert all("the backup's bytes" in live for live in world.live.values())

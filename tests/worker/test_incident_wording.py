@@ -59,7 +59,7 @@ def test_no_differences_after_lost_quorum_does_not_promise_that_nothing_was_lost
     outage_s: float, warns: bool
 ) -> None:
     text = render_result_details(replace(RESTORED, differences=(), outage_s=outage_s), HERE.style)
-    assert "none between the restored keys and those of the newest member" in text
+    assert "none between the restored keys and the newest former data" in text
     assert ("They may be lost." in text) == warns
 
 
@@ -68,6 +68,11 @@ def test_result_of_restore_from_member_ends_with_the_backup_command(capsys: pyte
     text = capsys.readouterr().out
     assert "the copy that this restore has stored counts as degraded" in text
     assert text.endswith("next: quorate backup demo\n")
+
+
+def test_result_of_restore_in_place_names_no_stored_copy() -> None:
+    text = render_result_details(replace(RESTORED, snapshot="demo/member:a", next="quorate backup demo"), HERE.style)
+    assert ("No backup of the restored cluster is verified yet" in text, "degraded" in text) == (True, False)
 
 
 def test_overview_explains_degraded_backup_and_offers_a_new_one_if_nothing_runs(tmp_path: Path) -> None:

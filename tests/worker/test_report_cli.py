@@ -10,11 +10,13 @@ from pathlib import Path
 import pytest
 
 from activities.adapters.local.sqlite_revision_clock import SqliteRevisionSamples
+from quorate.engine.operation_records import encode_plan
 from quorate.engine.recovery_times import DrillVerdict
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.operation_ids import format_operation_id, parse_operation_time
 from quorate.report.input import DRILL_RESULT_ADAPTER
 from tests.support.in_process_cli import Capture, InProcessCli
+from tests.support.lost_quorum import LostQuorum
 from tests.support.sample_reports import (
     GOLDEN,
     OTHER_KEY,
@@ -239,3 +241,14 @@ def test_report_help_lists_subcommands_and_formats(cli: InProcessCli) -> None:
     assert code == 0
     for word in ("verify", "trend", "[OPERATION] [-f html|json|md] [-o FILE]"):
         assert word in out
+
+
+def test_report_of_data_that_has_stayed_on_its_node_describes_no_stored_snapshot(cli: InProcessCli) -> None:
+    record = cli.root / "state" / "operations" / RESTORE
+    plan, outcome = LostQuorum(operation=RESTORE).plan_one_first(), json.loads((record / "outcome.json").read_text())
+    for name in ("plan.json", "plan-again.json"):
+        (record / name).write_text(encode_plan(plan))
+    (record / "outcome.json").write_text(json.dumps({**outcome, "snapshot": plan.snapshot.id}))
+    report = json.loads(cli("report", RESTORE, "-f", "json")[1])["document"]
+    assert report["provenance"] == []
+    assert report["unproven"] == "demo/member:a is the data on that member's node; no snapshot of it was stored"

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from quorate.backup.catalogue import Manifest
 from quorate.backup.manifest_signature import find_signature_problem
+from quorate.backup.member_data_id import is_member_data
 from quorate.engine.plan import Plan
 from quorate.errors import NotApproved, QuorateError
 from quorate.etcd.data_loss import LossAccount, account_loss
@@ -89,6 +90,8 @@ def find_provenance(wiring: Wiring, record: OperationRecord, plan: Plan | None, 
     name = str((record.outcome or {}).get("snapshot") or (plan.snapshot.id if plan else ""))
     if "/" not in name:
         return SnapshotProvenance()
+    if is_member_data(name):
+        return SnapshotProvenance(why_not=f"{name} is the data on that member's node; no snapshot of it was stored")
     try:
         return read_stored_provenance(wiring, cluster, name)
     except QuorateError as error:

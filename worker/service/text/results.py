@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from quorate.advice import advise
+from quorate.backup.member_data_id import is_member_data
 from quorate.text.quantities import format_seconds, format_size, round_outwards
 from quorate.text.released_strings import APPROVED, mark_decision, parse_decisions
 from worker.service.records.results import get_operation_kind, is_restore
@@ -162,7 +163,11 @@ def list_operation_remarks(result: "OperationResult") -> Iterator[Fact]:
 
 
 def describe_degraded_backup(result: "OperationResult") -> Iterator[Fact]:
-    if is_restore(result.operation) and result.next == str(advise("backup", result.snapshot.partition("/")[0])):
+    if not is_restore(result.operation) or result.next != str(advise("backup", result.snapshot.partition("/")[0])):
+        return
+    if is_member_data(result.snapshot):
+        yield "backup", "No backup of the restored cluster is verified yet."
+    else:
         yield "backup", "Take a new one: the copy that this restore has stored counts as degraded."
 
 
