@@ -84,6 +84,8 @@ class MemberSnapshotActivities:
                 etcd.look()
                 etcd.hash_kv(0)  # the only request of a verification that requires root
         except LoginRefused as error:
+            if task.source:
+                raise LoginRefused(f"{error}; {LOGIN_REMEDY}") from error
             raise Refusal(
                 f"the snapshot of {task.snapshot.created_at} refuses our login, so the restored cluster could "
                 f"not be verified: {error}; nothing was stopped",

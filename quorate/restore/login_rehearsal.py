@@ -18,7 +18,7 @@ from quorate.node.programs.temporary_etcd import build_temporary_etcd
 def needs_login(settings: Cluster, origin: RestoreOrigin) -> bool:
     """Tell whether the login has to be tested on staged data.
 
-    For a member's own data it is not needed: taking the snapshot required a login already.
+    The snapshot of a member needs a login already. A restore that takes none adds the test by itself.
     """
     return not isinstance(origin, MemberHoldings) and bool(settings.etcd.auth or origin.auth)
 

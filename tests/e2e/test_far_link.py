@@ -15,12 +15,13 @@ from deploy.lab.s3 import connect_store
 from deploy.lab.spec import LINKS, Link
 from tests.support.e2e.etcd_keys import get_key, put_key
 from tests.support.e2e.inventory_edits import temporary_cluster_fields, temporary_fields
-from tests.support.e2e.quorate_cli import list_leftovers
+from tests.support.e2e.quorate_cli import list_leftovers, run_on_node
 from tests.support.e2e.running_operations import wait_for_operation, wait_for_result
 from tests.support.far_link import run_far_link
 
 pytestmark = [pytest.mark.lab, pytest.mark.skipif(os.geteuid() != 0, reason="a link needs root")]
 HEALTHY = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
+WITHOUT_LOG = ("--override-gate", "wal-not-replayed", "--reason", "it is a test")
 
 
 @contextmanager
@@ -58,15 +59,34 @@ def test_restore_at_300_ms_lets_the_clients_in_again(bare):
 
 
 @pytest.mark.long
-def test_data_of_a_survivor_reaches_each_node_once_and_the_store_afterwards(bare):
+def test_data_of_a_survivor_crosses_the_link_only_in_the_backup_afterwards(bare):
+    load(bare.lab, 40)
+    stored_bytes, before = bare.backup()["stored_bytes"], digest(bare.lab)
+    with move_away(bare, LINKS["far"]):
+        wreck(bare.lab, "quorum-loss")
+        start = read_carried_bytes(bare.lab)
+        with bare.begin_restore("--from-member", bare.lab.nodes[-1].name) as run:
+            operation = wait_for_operation(bare, run)
+            assert poll_until(lambda: any(each.get("step") == "verify" for each in bare.trail(operation)), 120, 0.1)
+            served = read_carried_bytes(bare.lab)
+            _, result = wait_for_result(run)
+        assert bare.backup()["outcome"] == "verified"  # it waits for the one that the restore has started
+    assert (result["outcome"], result["findings"], digest(bare.lab).sha256) == ("restored", [], before.sha256)
+    assert max(served.sent - start.sent, served.received - start.received) < stored_bytes / 2
+    assert not list_all_leftovers(bare)
+
+
+@pytest.mark.long
+def test_data_of_a_survivor_without_a_log_reaches_each_node_once_and_the_store_afterwards(bare):
     load(bare.lab, 40)
     stored_bytes, before = bare.backup()["stored_bytes"], digest(bare.lab)
     fields = {"ssh": {"forward": True}, "objectives": {"rto": "20s"}}
     with temporary_cluster_fields(bare, **fields), move_away(bare, LINKS["far"]):
         assert "which misses the RTO" in bare.run("doctor", "-o", "json").stdout  # it also measures the rate
         wreck(bare.lab, "quorum-loss")
+        run_on_node(bare.lab, "systemctl stop etcd; rm -r /var/lib/etcd/default/member/wal", 2)
         start = read_carried_bytes(bare.lab)
-        result = bare.restore("--from-member", bare.lab.nodes[-1].name)
+        result = bare.restore("--from-member", bare.lab.nodes[-1].name, *WITHOUT_LOG)
         end = read_carried_bytes(bare.lab)
     assert (result["outcome"], result["findings"], result["steps"][-1]["id"]) == ("restored", [], "upload")
     assert digest(bare.lab).sha256 == before.sha256

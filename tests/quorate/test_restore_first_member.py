@@ -160,6 +160,15 @@ class TestOrder:
         assert list_nodes(plan, "start-api") == "ac"
         assert plan.list_api_urls(plan.get_step("ready")) == ("https://10.0.0.1:6443", "https://10.0.0.3:6443")
 
+    def test_password_is_tried_on_the_built_data_before_the_swap(self, lost: LostQuorum) -> None:
+        settings = WHOLE.cluster("demo")
+        etcd = settings.etcd.model_validate(
+            {"data_dir": LIVE, "auth": {"user": "root", "password": "file:/password"}}
+        )
+        plan = lost.plan_one_first(settings=settings.model_copy(update={"etcd": etcd}))
+        assert list_keys(plan)[5:11] == ["stage", "logs", "rehearse", "log-in", "strike", "swap"]
+        assert (list_nodes(plan, "rehearse"), plan.list_hold_choices(plan.get_step("log-in"))) == ("a", ())
+
     def test_only_a_lost_node_is_blocked(self, lost: LostQuorum) -> None:
         state = replace(lost.survey(), nodes={**lost.survey().nodes, "c": SILENCE})
         plan = lost.plan_one_first(state, without=("c",))

@@ -65,6 +65,7 @@ def is_typed_by_hand(line: str) -> bool:
 def test_every_workflow_has_a_runbook_page_and_vice_versa() -> None:
     helpers = {
         "planned-operation",
+        "first-member",
         "before-and-after",
         "admission",
         "linear",
