@@ -6,6 +6,7 @@ from urllib.parse import urlsplit
 
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, find_backup
+from quorate.backup.member_data_id import format_member_data_id
 from quorate.cluster import control_plane
 from quorate.cluster.data_source import (
     AssumedBackup,
@@ -583,7 +584,7 @@ def find_restore_source(
 def build_member_snapshot_ref(request: OperationRequest[RestoreOptions], holdings: MemberHoldings) -> SnapshotRef:
     """Build a placeholder for a snapshot that does not exist yet. It holds no measured values."""
     return SnapshotRef(
-        id=f"{request.cluster}/member:{holdings.member}",
+        id=format_member_data_id(request.cluster, holdings.member),
         key="",
         revision=0,
         cluster_id=holdings.cluster_id,
