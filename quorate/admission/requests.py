@@ -200,7 +200,8 @@ def read_compared_fields(request: AnyRequest) -> dict[str, object]:
         fields["members"] = {(each.name, each.host, each.peer_urls, each.client_urls) for each in settings.members}
         fields["backup.recipients"] = set(settings.backup.recipients)
         fields["approval"] = settings.approval
-        if request.backup:
+        is_restore = isinstance(request, OperationRequest) and isinstance(request.options, RestoreOptions)
+        if request.backup and not is_restore:  # a restore's backup takes the daemon's copies, and blocks no recovery
             fields["backup.copies"] = list_places(request.backup.copies.values())
     elif isinstance(request, BackupRequest):
         hosts = {each.name: each.host for each in request.nodes}
