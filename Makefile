@@ -16,6 +16,7 @@ FAULTS ?= 1
 LABS ?= 1
 WITH ?= none
 LOST ?=
+SURVIVOR ?=
 PART ?= 1/1
 AREA ?=
 TURN ?=
@@ -85,9 +86,9 @@ test-long: setup tools  ## the further examples: PART=2/8 runs an eighth, FILES=
 test-turn: setup tools  ## 10 minutes of the long tests, other ones with each commit or TURN=; none that would end after WITHIN_S=3600
 	@$(SUITE) --within-s $(WITHIN_S) $(if $(TURN),--turn $(TURN))
 
-robustness: setup  ## operations with a fault or two each, judged by the cluster alone: RUNS=20 SEED=1 LABS=1 ONLY= (machines, or one fault) AT= FAULTS=1 WITH=none (or systemd, k3s) LOST= LINK= RECORD=
+robustness: setup  ## operations with a fault or two each, judged by the cluster alone: RUNS=20 SEED=1 LABS=1 ONLY= (machines, or one fault) AT= FAULTS=1 WITH=none (or systemd, k3s) LOST= SURVIVOR= LINK= RECORD=
 	@$(BIN)/python -m tests.tools.robustness --runs $(RUNS) --seed $(SEED) --labs $(LABS) --faults $(FAULTS) --control-plane $(WITH) \
-		$(if $(ONLY),--only $(ONLY)) $(if $(AT),--at $(AT)) $(if $(LOST),--lost) $(WITH_LINK) $(WITH_RESULT)
+		$(if $(ONLY),--only $(ONLY)) $(if $(AT),--at $(AT)) $(if $(LOST),--lost) $(if $(SURVIVOR),--survivor) $(WITH_LINK) $(WITH_RESULT)
 
 year: setup  ## 18 operations and faults in a row, three incidents and four faults of machines, each judged by the cluster alone: ON=kubeadm (or systemd, uutils, kubespray, cfssl, k3s) SEED=1 ONLY= (machines) SEQUENCE= LINK= RECORD=
 	@$(BIN)/python -m tests.tools.year --lab $(ON) --seed $(SEED) $(if $(ONLY),--only $(ONLY)) $(if $(SEQUENCE),--sequence $(SEQUENCE)) $(WITH_LINK) $(WITH_RESULT)
@@ -105,8 +106,8 @@ lab-down: setup  ## remove it: LAB=demo
 demo: setup  ## a real cluster is backed up, wrecked, restored and proven; CONSOLE=1 leaves its console open
 	@$(BIN)/python -m deploy.demo
 
-bench: setup  ## the figures of docs/reference/performance.md, beside a shell script; with LINK=, those of that link; RECORD=1 records them
-	@$(BIN)/python -m tests.tools.bench $(WITH_LINK) $(if $(RECORD),--record)
+bench: setup  ## the figures of docs/reference/performance.md, beside a shell script; with LINK=, those of that link; ONLY=lost-quorum, or another part; RECORD=1 records them
+	@$(BIN)/python -m tests.tools.bench $(if $(ONLY),--only $(ONLY)) $(WITH_LINK) $(if $(RECORD),--record)
 
 screens: setup  ## type commands on a lab, and rewrite the screens in README.md and docs/
 	@$(BIN)/python -m docs.tools.screens

@@ -22,12 +22,20 @@ from docs.tools.tables.figures import (
     format_sources,
 )
 from quorate.schedule.due_runs import compute_schedule_offset_s
-from tests.tools.bench.__main__ import build_parser, list_part_options, list_runs, list_shape_options, list_shapes
-from tests.tools.bench.backup_and_restore import Figures, Mended, Restored
+from tests.tools.bench.__main__ import (
+    build_parser,
+    choose_records,
+    list_part_options,
+    list_runs,
+    list_shape_options,
+    list_shapes,
+)
+from tests.tools.bench.backup_and_restore import Figures, Restored, Shape
 from tests.tools.bench.backup_impact import CACHED, UNCACHED, Timing, list_backup_rows
 from tests.tools.bench.command import Quorate
 from tests.tools.bench.commands import list_command_rows
 from tests.tools.bench.distance import list_link_rows
+from tests.tools.bench.lost_quorum import FROM_BACKUP, FROM_MOMENT, Recovery, list_peer_rows, list_survivor_rows
 from tests.tools.bench.missed_backups import match_backups
 from tests.tools.bench.open_pages import WatchedRestore, compare_outages
 from tests.tools.bench.recording import RESULTS, name_result, read_records, record_outcome, write_records
@@ -137,6 +145,27 @@ def test_whole_benchmark_records_the_first_choice_of_every_figure():
     assert wanted - list_recorded_names("", "--link region", "--link far") == set()
 
 
+def list_lost_quorum_rows(run):
+    shape, rounds = Shape(choose_records(run.only, run), run.control_plane or "none"), [Recovery(*[777] * 5)]
+    if run.only == "from-survivor":
+        return list(list_survivor_rows(rounds, rounds, shape, run.link))
+    what = FROM_BACKUP if run.only == "from-backup" else FROM_MOMENT
+    return list(list_peer_rows(what, rounds, rounds, shape, run.link))
+
+
+def test_runs_of_a_lost_quorum_judge_every_target_and_each_estimate():
+    runs = list_runs(build_parser().parse_args(["--only", "lost-quorum"]))
+    assert [[row.limit for row in list_lost_quorum_rows(run)] for run in runs] == [
+        [2, 2.5, 2],
+        [1, 2],
+        [1.4, 2],
+        [1.5, 2],
+        [1, None, 2],
+        [25, 2, 2],
+        [0.5, 2],
+    ]
+
+
 def test_new_records_of_labs_and_links_have_the_rows_that_the_pages_select(tmp_path):
     shutil.copytree(RESULTS, tmp_path, dirs_exist_ok=True)
     asked, restored = build_parser().parse_args([]), Restored(777, 777, 777, 777, "")
@@ -144,7 +173,6 @@ def test_new_records_of_labs_and_links_have_the_rows_that_the_pages_select(tmp_p
     for shape in list_shapes(asked):
         figures = Figures(shape, 777, 1, 1, waits=waits, restore=restored, usual_restore=restored)
         figures.lost_s = figures.usual_lost_s = 777
-        figures.survivor = figures.forced_survivor = Mended(777, 777)
         record_rows(tmp_path, list_rows(figures), list_shape_options(shape, asked))
     distant = SimpleNamespace(get_median=lambda _: 777, lab=SimpleNamespace(nodes="abc"), figures={"memory": [1]})
     rounds = dict.fromkeys((CACHED, UNCACHED), ((Timing(777, 777),) * 2,))
@@ -154,8 +182,11 @@ def test_new_records_of_labs_and_links_have_the_rows_that_the_pages_select(tmp_p
             if run.only in ("backup", "link"):
                 rows = list_link_rows(distant, run.link) if run.only == "link" else backup_rows
                 record_rows(tmp_path, rows, list_part_options(run.only, run))
+            elif run.only.startswith("from-"):
+                record_rows(tmp_path, list_lost_quorum_rows(run), list_part_options(run.only, run))
     tables = (build_readme_tables(tmp_path)["figures"], build_performance_tables(tmp_path)["links"])
-    assert [line for table in tables for line in table.splitlines()[2:7] if "| 777 s |" not in line] == []
+    lines = [line for table in tables for line in table.partition("\n\n")[0].splitlines()[2:]]
+    assert (len(lines), [line for line in lines if "| 777 s |" not in line]) == (11, [])
 
 
 def test_table_of_commands_has_a_column_for_each_recorded_size(tmp_path):

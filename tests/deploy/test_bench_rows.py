@@ -3,9 +3,10 @@
 import pytest
 
 from tests.tools.bench.__main__ import ALL, build_parser, count_rounds, find_usage_error, list_shapes
-from tests.tools.bench.backup_and_restore import Figures, Restored, Shape
+from tests.tools.bench.backup_and_restore import Figures, Restored, Shape, find_step_end
 from tests.tools.bench.backup_impact import IDLE, UNCACHED, Timing, list_backup_rows, list_look_rows
 from tests.tools.bench.commands import HUGE_RECORDS, list_command_rows
+from tests.tools.bench.lost_quorum import count_bytes_until
 from tests.tools.bench.prober import Probes
 from tests.tools.bench.rows import HEAD, Row, compare_times, format_table, list_rows
 from tests.tools.bench.step_times import act_spans, describe_moments
@@ -118,6 +119,16 @@ def test_bench_subtracts_own_starts_only_without_kubelet(control_plane, remainde
         Shape(400_000, control_plane), restore=ours, usual_restore=script, etcd_start_s=2.0, api_start_s=1.0
     )
     assert [row.seen for row in list_rows(figures) if "without" in row.what] == remainders_s
+
+
+def test_bench_counts_bytes_on_the_link_until_a_count_surely_includes_the_write():
+    assert count_bytes_until([(0, 100), (5.1, 110), (5.3, 120), (9, 9000)], 5.0) == 20
+
+
+@pytest.mark.parametrize(("keys", "end"), [(("verify", "agree"), 11), (("verify",), 1)])
+def test_bench_takes_the_agreement_of_joined_members_for_all_members(keys, end):
+    steps = [{"id": key, "started": 10 * at, "duration_s": 1} for at, key in enumerate(keys)]
+    assert find_step_end({"steps": steps}, "agree", "verify") == end
 
 
 def test_bench_takes_three_rounds_of_each_usual_shape():

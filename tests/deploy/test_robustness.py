@@ -2,18 +2,20 @@
 
 import json
 import random
+from collections import Counter
 from dataclasses import replace
 from itertools import product
 from types import SimpleNamespace
 
 import pytest
 
+from tests.tools.robustness.__main__ import build_parser, draw_cases
 from tests.tools.robustness.acknowledged import hash_value, value_of
 from tests.tools.robustness.checker import BEFORE, FAILED, HELD, NEW, Verdict, judge_ending
 from tests.tools.robustness.fault_injection import Blow
-from tests.tools.robustness.faults import ARRIVED, FAULTS, Fault
+from tests.tools.robustness.faults import ARRIVED, FAULTS, SURVIVOR_FAULTS, Fault
 from tests.tools.robustness.lab_reader import node_reading, verify_output
-from tests.tools.robustness.moments import NOTING, OF_SHAPE, STEPS, Moment, Trail
+from tests.tools.robustness.moments import NOTING, OF_SHAPE, STEPS, Moment, Trail, list_survivor_steps
 from tests.tools.robustness.product import parse_result
 from tests.tools.robustness.readings import (
     LIVE,
@@ -30,7 +32,7 @@ from tests.tools.robustness.readings import (
 )
 from tests.tools.robustness.run import Ran
 from tests.tools.robustness.run_report import HEAD, build_entry, format_run, format_summary, judge_series, list_errors
-from tests.tools.robustness.seeded_cases import Strike, draw_case, list_cases
+from tests.tools.robustness.seeded_cases import Strike, draw_case, draw_survivor_case, list_cases
 
 OP = "restore-01M"
 KEPT = f"{LIVE}.before-{OP}"
@@ -320,7 +322,7 @@ def test_robustness_case_is_determined_by_seed():
         assert drawn == draw_case(seed, drawn.name)
         assert drawn.name != "none"
         assert not only.moment.step or only.moment.step in only.fault.steps
-    assert {draw_case(seed).name for seed in range(200)} == set(FAULTS) - {"none"}
+    assert {draw_case(seed).name for seed in range(200)} == set(FAULTS) - {"none", "kill-first", "kill-joiner"}
 
 
 def test_robustness_case_with_two_faults_is_repeatable():
@@ -569,3 +571,112 @@ def test_robustness_run_that_fails_without_its_fault_fails_the_series():
 def test_robustness_faults_cover_every_restore_step():
     drawn = {draw_case(seed).strikes[0].moment.step for seed in random.Random(1).sample(range(5000), 1000)}
     assert set(STEPS) <= drawn
+
+
+def draw_asked(words: str) -> list:
+    return list(draw_cases(build_parser().parse_args(words.split()), 1))
+
+
+def test_robustness_series_restores_a_survivor_in_half_of_its_runs():
+    cases = [each for each in draw_asked("--runs 30") if each.survivor is not None]
+    assert Counter(each.strikes[0].fault.name for each in cases) == dict.fromkeys(SURVIVOR_FAULTS, 3)
+    for case in cases:
+        asked = build_parser().parse_args(case.command.split()[3:])
+        assert list(draw_cases(asked, asked.seed)) == [case]
+
+
+@pytest.mark.parametrize("fault", ["kill-daemon", "fill-disk", "cut"])
+def test_robustness_strikes_at_each_step_of_a_survivor(fault):
+    cases = [each for each in draw_asked(f"--runs 1 --only {fault} --at each") if each.survivor is not None]
+    assert [each.at for each in cases if each.at.startswith("in:")] == [
+        f"in:{step}" for step in list_survivor_steps("none")
+    ]
+
+
+def test_robustness_plans_no_fault_at_the_list_of_keys_without_a_quorum():
+    moments = {each.at for each in draw_asked("--runs 1 --only cut --at each --lost")}
+    assert ("in:differ" in moments, "in:list" in moments) == (True, False)
+
+
+def test_robustness_kills_the_first_member_or_the_one_that_joins():
+    for seed in range(30):
+        first, third = (draw_survivor_case(seed, fault, "in:join:3") for fault in ("kill-first", "kill-joiner"))
+        assert first.strikes[0].node == first.survivor
+        assert third.strikes[0].node == max({0, 1, 2} - {third.survivor})
+
+
+def test_robustness_moment_of_a_join_follows_the_order_of_the_plan(tmp_path):
+    (audit := tmp_path / OP / "audit").mkdir(parents=True)
+    steps = [{"key": key} for key in ("admit", "add:c", "join:c", "add:a", "join:a")]
+    (tmp_path / OP / "plan.json").write_text(
+        json.dumps({"chosen": {"first_member": {"member": "b"}, "steps": steps}})
+    )
+    records = (("add:c", "add"), ("join:c", "systemd-run"))
+    lines = (json.dumps({"event": "intent", "step": step, "argv": [word]}) + "\n" for step, word in records)
+    (audit / "1.jsonl").write_text("".join(lines))
+    moments = product(("in", "after"), ("add:2", "join:2", "add:3", "list"))
+    reached = [each for each in moments if Trail(tmp_path, frozenset()).reached(Moment(*each, 0), 3)]
+    assert reached == [("in", "add:2"), ("in", "join:2"), ("after", "add:2")]
+
+
+SURVIVED = with_node(
+    replace(
+        RESTORED,
+        before=replace(STOOD, nodes=nodes({}) | {"a": STOOD.nodes["a"]}),
+        survivor="a",
+        lost_at=10,
+    ),
+    "a",
+    unchanged=(KEPT,),
+)
+WAITING = NodeReading({KEPT: 3}, "inactive", 0, ("00-quorate-fence.conf",))
+FIRST_ALONE = replace(
+    RESTORED.after.members["a"], members=RESTORED.after.members["a"].members[:1], keys=holding(EARLY, SINCE[0])
+)
+HELD_AT_JOIN = replace(
+    SURVIVED,
+    after=Reading(SURVIVED.after.nodes | {"b": WAITING, "c": WAITING}, {"a": FIRST_ALONE}, {"b": "", "c": ""}),
+    writes=(EARLY, LATE, SINCE[0]),
+    ended=40,
+    told=Told(
+        "held",
+        where=(
+            f"a: the previous data is in {KEPT}, the restored data in {LIVE}",
+            f"b, c: the previous data is in {KEPT}, and the member has not joined",
+        ),
+    ),
+)
+TWO_VOTERS = {
+    name: replace(each, members=each.members[:2]) for name, each in RESTORED.after.members.items() if name != "c"
+}
+SKIPPED = replace(
+    SURVIVED,
+    after=Reading(SURVIVED.after.nodes | {"c": WAITING}, TWO_VOTERS, {"c": "refused"}),
+    told=Told("restored", recorded="restored", left_out=("c",)),
+)
+
+
+@pytest.mark.parametrize(("seen", "end"), [(SURVIVED, NEW), (HELD_AT_JOIN, HELD), (SKIPPED, NEW)])
+def test_robustness_check_accepts_the_ends_of_a_restore_from_a_survivor(seen, end):
+    assert judge_ending(seen) == Verdict(end)
+
+
+LEARNERS = tuple(replace(each, is_learner=each.name == "c") for each in RESTORED.after.members["a"].members)
+
+
+@pytest.mark.parametrize(
+    ("seen", "message"),
+    [
+        (with_node(SURVIVED, "a", unchanged=()), f"a: the files in {KEPT} are not those that its etcd has left"),
+        (replace(SURVIVED, snapshot_revision=110), "a: missing: /w/late"),
+        (replace(SURVIVED, lost_at=2.5), "the old cluster id has acknowledged /w/late after its quorum was lost"),
+        (with_member(SURVIVED, "a", members=LEARNERS), "a lists members that do not vote: c"),
+        (with_node(HELD_AT_JOIN, "b", bars=()), "b has not joined, and is not fenced"),
+        (with_node(SKIPPED, "c", unit="activating"), "c has not joined, and is not fenced"),
+        (with_member(HELD_AT_JOIN, "a", keys=holding(EARLY)), "a: missing: /w/since-a"),
+        (with_member(HELD_AT_JOIN, "a", members=LEARNERS), "b is said not to have joined, but it votes"),
+        (replace(SKIPPED, replacement="replace-member-1"), "c serves no client"),
+    ],
+)
+def test_robustness_check_finds_broken_promise_of_a_restore_from_a_survivor(seen, message):
+    assert message in wrong(seen)

@@ -11,11 +11,13 @@ from deploy.lab.load import encode_base64
 from deploy.lab.process import poll_until
 from deploy.lab.ready import etcd_identity
 from tests.tools.robustness.__main__ import prepare_lab, remove_lab
-from tests.tools.robustness.checker import BEFORE, FAILED, NEW
+from tests.tools.robustness.checker import BEFORE, FAILED, NEW, Verdict
+from tests.tools.robustness.moments import list_survivor_steps
+from tests.tools.robustness.readings import LIVE
 from tests.tools.robustness.restore import Restore, World
-from tests.tools.robustness.run import run_case, run_restore
+from tests.tools.robustness.run import run_case, run_restore, serves_after, tidy_world
 from tests.tools.robustness.run_report import format_run, list_errors
-from tests.tools.robustness.seeded_cases import draw_case, list_cases
+from tests.tools.robustness.seeded_cases import draw_case, draw_survivor_case, list_cases
 from tests.tools.robustness.writers import delete_earlier_writes, run_writers
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
@@ -46,6 +48,19 @@ def test_restore_survives_fault_at_rename_or_command(world: World, fault: str, a
     ran = run_case(world, next(list_cases(4, 1, fault, at)))
     assert ran.wrong == (), "\n".join([format_run(ran), *list_errors(ran)])
     assert (ran.struck, ran.ends, ran.spent) == (True, (NEW,), False)
+
+
+def test_robustness_tool_knows_the_steps_of_a_survivor_and_finds_a_write_to_its_files(world: World) -> None:
+    delete_earlier_writes(world.lab)
+    with run_writers(world.lab, "survivor") as writers:
+        restore, _ = run_restore(world, draw_survivor_case(1, "none"), writers)
+        assert serves_after(restore)
+    assert (tuple(restore.trail.list_steps()), restore.verdict()) == (list_survivor_steps("none"), Verdict(NEW))
+    node_exec(
+        world.lab, restore.survivor, ["sh", "-c", f"echo >> {LIVE}.before-{restore.trail.operation}/member/snap/db"]
+    )
+    assert [wrong for wrong in restore.verdict().wrong if "are not those that its etcd has left" in wrong]
+    assert tidy_world(world)
 
 
 @pytest.fixture(scope="module")

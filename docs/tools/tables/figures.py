@@ -6,8 +6,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from docs.tools.tables.markdown import REFERENCE, ROOT, format_table
+from tests.tools.bench import lost_quorum
 from tests.tools.bench.recording import RESULTS, Hardware, Record, list_failed_versions, read_records
-from tests.tools.bench.rows import Row
+from tests.tools.bench.rows import ESTIMATE, Row
 
 BENCH_COMMAND = "python -m tests.tools.bench "  # the page names it once, and then only its options
 
@@ -46,6 +47,10 @@ def choose_lost(label: str, what: str, result: str, former: Figure | None = None
     return choose(label, what, result, f"{result}-only-lost", former=former)
 
 
+def join_choices(*choices: Choice) -> Choice:
+    return Choice(tuple(figure for each in choices for figure in each.figures))
+
+
 SMALL, LARGE = "bench-records-40000", "bench-records-400000"
 KUBEADM, SYSTEMD = f"{LARGE}-control-plane-static-pods", f"{LARGE}-control-plane-systemd"
 SMALL_BACKUPS, LARGE_BACKUPS = "bench-only-backup-records-40000", "bench-only-backup-records-400000"
@@ -53,6 +58,12 @@ LOOKS, TEN_BACKUPS = "bench-only-looks-records-400000", "bench-only-kubeadm-back
 REGION, FAR, EDGE = "bench-link-region", "bench-link-far", "bench-link-edge"
 REGION_BACKUPS, FAR_BACKUPS = (f"{each}-only-backup-records-100000" for each in (REGION, FAR))
 REGION_LOST, FAR_LOST = (f"{each}-only-link-records-100000" for each in (REGION, FAR))
+SURVIVOR_LOST, BACKUP_LOST, MOMENT_LOST = (
+    f"bench-only-from-{source}-records-400000" for source in ("survivor", "backup", "moment")
+)
+SMALL_BACKUP_LOST = "bench-only-from-backup-records-40000"
+KUBEADM_SURVIVOR = "bench-control-plane-static-pods-only-from-survivor-records-400000"
+FAR_SURVIVOR, FAR_BACKUP_LOST = (f"{FAR}-only-from-{source}-records-400000" for source in ("survivor", "backup"))
 COMMANDS_BY_SIZE = {
     "40,000 records": "bench-only-commands-records-40000",
     "400,000 records": "bench-only-commands-records-400000",
@@ -67,7 +78,6 @@ CACHED_WRITE, UNCACHED_WRITE = (
     f"longest write during a backup, database {each} the page cache" for each in ("in", "not in")
 )
 LOOK_WRITE = "longest write during {}, against an idle cluster"
-SURVIVOR = "quorum lost: from a survivor to {}, against --force-new-cluster"
 MEMORY = "the daemon's memory, at most"
 LOST = "quorum lost: from the command to verified etcd"
 LINK_LOST = "lost quorum, from a backup, to the first write"
@@ -87,12 +97,22 @@ LARGE_BACKUP = choose("backup, 400,000 records", CACHED_BACKUP, LARGE_BACKUPS)
 FAR_BACKUP = choose_backup(
     "backup, 100,000 records, 300 ms away", FAR_BACKUPS, Figure("backup, 100 MiB, 300 ms away", FAR, LINK_BACKUP)
 )
-SMALL_LOST = choose_lost("lost quorum, 40,000 records", LOST, SMALL, Figure("lost quorum, 100 MiB", MIB_100, LOST))
-FAR_LOST_QUORUM = choose(
-    "lost quorum, 100,000 records, 300 ms away",
-    LINK_LOST,
-    FAR_LOST,
-    former=Figure("lost quorum, 100 MiB, 300 ms away", FAR, LINK_LOST),
+SMALL_LOST = join_choices(
+    choose("lost quorum, from a backup, 40,000 records", lost_quorum.FROM_BACKUP, SMALL_BACKUP_LOST),
+    choose_lost("lost quorum, 40,000 records", LOST, SMALL, Figure("lost quorum, 100 MiB", MIB_100, LOST)),
+)
+LARGE_LOST = join_choices(
+    choose("lost quorum, from a backup, 400,000 records", lost_quorum.FROM_BACKUP, BACKUP_LOST),
+    choose_lost("lost quorum, 400,000 records", LOST, LARGE, Figure("lost quorum, 700 MiB", MIB_700, LOST)),
+)
+FAR_LOST_QUORUM = join_choices(
+    choose("lost quorum, from a backup, 400,000 records, 300 ms away", lost_quorum.FROM_BACKUP, FAR_BACKUP_LOST),
+    choose(
+        "lost quorum, 100,000 records, 300 ms away",
+        LINK_LOST,
+        FAR_LOST,
+        former=Figure("lost quorum, 100 MiB, 300 ms away", FAR, LINK_LOST),
+    ),
 )
 KUBEADM_OUTAGE = choose(
     "outage of the API, 400,000 records, kubeadm",
@@ -118,11 +138,21 @@ COMPARISONS: dict[str, Sequence[Figure | Choice]] = {
             Figure("backup, 700 MiB", MIB_700, BACKUP),
         ),
         SMALL_LOST,
-        choose_lost("lost quorum, 400,000 records", LOST, LARGE, Figure("lost quorum, 700 MiB", MIB_700, LOST)),
+        LARGE_LOST,
         *(
-            choose_lost(f"from a survivor to {end}, {size} records", SURVIVOR.format(end), result)
-            for size, result in (("40,000", SMALL), ("400,000", LARGE))
-            for end in ("the first write", "all members")
+            choose(
+                f"from a survivor to {end}, {records:,} records",
+                lost_quorum.FORCED.format(end),
+                f"bench-only-from-survivor-records-{records}",
+                f"bench-records-{records}-only-lost",
+            )
+            for records in (40_000, 400_000)
+            for end in (lost_quorum.FIRST_WRITE, lost_quorum.ALL_MEMBERS)
+        ),
+        choose(
+            "from a survivor to the first write through the API, 400,000 records, kubeadm",
+            lost_quorum.FORCED.format(lost_quorum.FIRST_API_WRITE),
+            KUBEADM_SURVIVOR,
         ),
         choose(
             "outage of etcd, 400,000 records",
@@ -195,6 +225,28 @@ VALUES: dict[str, Sequence[Figure | Choice]] = {
         Figure("600 ms, 50 writes a second", f"{EDGE}-rate-50-only-log-delay", LOG_DELAY),
     ),
     "operations": (
+        choose(
+            "lost quorum, from a survivor to the first write, 400,000 records, 300 ms away",
+            lost_quorum.DISTANT_SURVIVOR,
+            FAR_SURVIVOR,
+        ),
+        choose("bytes on the link before that write", lost_quorum.LINK_BYTES, FAR_SURVIVOR),
+        choose(
+            "lost quorum, from a moment after 80,000 writes, against its backup of 400,000 records",
+            lost_quorum.FROM_MOMENT,
+            MOMENT_LOST,
+        ),
+        *(
+            choose(f"a restore and its plan's estimate, the longer against the shorter: {case}", ESTIMATE, result)
+            for case, result in (
+                ("survivor", SURVIVOR_LOST),
+                ("survivor, kubeadm", KUBEADM_SURVIVOR),
+                ("survivor, 300 ms away", FAR_SURVIVOR),
+                ("backup", BACKUP_LOST),
+                ("backup, 300 ms away", FAR_BACKUP_LOST),
+                ("moment", MOMENT_LOST),
+            )
+        ),
         *(
             choose(
                 f"undelete {objects:,} objects from {records:,} records",
@@ -304,7 +356,10 @@ RUNS_WITH_FAULTS = (
     "year-link-far",
     "soak",
 )
-README_FIGURES = (SMALL_LOST, FAR_LOST_QUORUM, KUBEADM_OUTAGE, LARGE_BACKUP, FAR_BACKUP)
+README_SURVIVOR = choose(
+    "lost quorum, from a survivor, 400,000 records", lost_quorum.FORCED.format(lost_quorum.FIRST_WRITE), SURVIVOR_LOST
+)
+README_FIGURES = (README_SURVIVOR, SMALL_LOST, FAR_LOST_QUORUM, KUBEADM_OUTAGE, LARGE_BACKUP, FAR_BACKUP)
 NOT_MEASURED = "not measured"
 
 

@@ -36,6 +36,7 @@ from tests.tools.bench import (
     heartbeats,
     k3s,
     kubeadm_backups,
+    lost_quorum,
     lost_site,
     maintenance,
     member_sandbox,
@@ -71,16 +72,28 @@ ALL = (
 SIZES = tuple(Shape(records, members=1) for records in (LARGE_RECORDS, commands.HUGE_RECORDS))
 ONLY = ("restore", "latency", "memory", "ssh", "lost")  # of one lab
 ROUNDS, LARGE_ROUNDS, ON_LINK = 5, 3, ("link", "log-delay")
+LOST_PARTS = FROM_SURVIVOR, FROM_BACKUP, _ = ("from-survivor", "from-backup", "from-moment")
 # The parts whose lab has records, with the number that they have by default.
 RECORDS_BY_PART = {
     **dict.fromkeys(("undelete", "k3s", "lost-site", "open-pages"), SMALL_RECORDS),
     **dict.fromkeys(("backup", "looks", "commands", "kubeadm-backups"), LARGE_RECORDS),
     **dict.fromkeys(("on-member", "extract", "moment", "undelete-many"), LARGE_RECORDS),
+    **dict.fromkeys(LOST_PARTS, LARGE_RECORDS),
     "link": backup_impact.FAR_RECORDS,
 }
+# All rows of a lost quorum. `--only lost-quorum` selects them, and a run of everything ends with them.
+LOST_QUORUM = "lost-quorum"
+LOST_RUNS = (
+    *(f"--only {name}" for name in LOST_PARTS),
+    f"--only from-backup --records {SMALL_RECORDS}",
+    "--only from-survivor --control-plane static-pods",
+    "--only from-survivor --link far",
+    "--only from-backup --link far",
+)
 # A run of everything repeats these parts with other sizes.
 FURTHER_RUNS = (
     f"--only backup --records {SMALL_RECORDS}",
+    f"--only from-survivor --records {SMALL_RECORDS}",
     f"--only backup --mib {JUDGED_MIB}",
     f"--only commands --records {SMALL_RECORDS}",
     f"--only commands --records {commands.HUGE_RECORDS} --members 1",
@@ -96,6 +109,8 @@ FOR_ANY_INSTALLATION = (
     "latency",
     "memory",
     "lost",
+    FROM_SURVIVOR,
+    FROM_BACKUP,
 )
 BY_NAME_ONLY = (*ON_LINK, "round-trips", "thousand-hours", *(f"thousand-{name}" for name in thousand_views.VIEWS))
 ONE_RUN = (
@@ -112,6 +127,7 @@ ONE_RUN = (
 )
 FIXED_RUNS = {**dict.fromkeys(ONE_RUN, 1), "catalogue": catalogue.TIMES, "wave": wave.RESTORES, "flag-gaps": 3}
 SHORT_MINUTES = 10
+MAY_HAVE_LINK = ("backup", FROM_SURVIVOR, FROM_BACKUP, *ON_LINK)
 NEEDED = ("ssh", "scp", "zstd")
 
 
@@ -141,28 +157,39 @@ def main() -> int:
 
 
 def find_usage_error(asked: argparse.Namespace) -> str:
-    if asked.link and asked.only not in ("", "backup", *ON_LINK):
-        return f"--link goes with --only backup, {' or '.join(ON_LINK)}"
-    if asked.only in ON_LINK and not asked.link:
-        return f"--only {asked.only} needs --link"
-    if asked.mib and asked.only in RECORDS_BY_PART and asked.only != "backup":
-        return f"--only {asked.only} takes --records, and not --mib"
-    if asked.installation and not (asked.installation / ".venv/bin/quorate").is_file():
-        return f"{asked.installation} has no .venv/bin/quorate: run `make setup` there"
-    if asked.installation and not (asked.only in FOR_ANY_INSTALLATION or (asked.records and not asked.only)):
-        return f"--installation goes with --records alone, or with --only {', '.join(FOR_ANY_INSTALLATION)}"
-    return ""
+    only, installation = asked.only, asked.installation
+    errors = (
+        (asked.link and only not in ("", *MAY_HAVE_LINK), f"--link goes with --only {', '.join(MAY_HAVE_LINK)}"),
+        (only in ON_LINK and not asked.link, f"--only {only} needs --link"),
+        (asked.mib and only in RECORDS_BY_PART and only != "backup", f"--only {only} takes --records, and not --mib"),
+        (only in LOST_PARTS and asked.members != 3, f"--only {only} has three members"),
+        (
+            only == LOST_QUORUM and (asked.records or asked.mib or asked.control_plane),
+            f"--only {only} has its own sizes and control planes",
+        ),
+        (
+            installation and not (installation / ".venv/bin/quorate").is_file(),
+            f"{installation} has no .venv/bin/quorate: run `make setup` there",
+        ),
+        (
+            installation and not (only in FOR_ANY_INSTALLATION or (asked.records and not only)),
+            f"--installation goes with --records alone, or with --only {', '.join(FOR_ANY_INSTALLATION)}",
+        ),
+    )
+    return next((message for is_wrong, message in errors if is_wrong), "")
 
 
 def list_runs(asked: argparse.Namespace) -> list[argparse.Namespace]:
     """Divide the command into runs, of which each measures one part, or the shapes."""
     if asked.link and not asked.only:
         words = ["--only backup", "--only link"]
+    elif asked.only == LOST_QUORUM:
+        words = list(LOST_RUNS)
     elif asked.only or asked.records or asked.mib or asked.control_plane:
         return [asked]
     else:
-        parts = (f"--only {name}" for name in separate_measurements(asked) if name not in BY_NAME_ONLY)
-        words = [*parts, *FURTHER_RUNS, ""]
+        parts = (name for name in separate_measurements(asked) if name not in (*BY_NAME_ONLY, *LOST_PARTS))
+        words = [*(f"--only {name}" for name in parts), *FURTHER_RUNS, "", *LOST_RUNS]
     return [build_parser().parse_args(each.split(), argparse.Namespace(**vars(asked))) for each in words]
 
 
@@ -185,7 +212,8 @@ def choose_records(name: str, asked: argparse.Namespace) -> int:
     """Return the number of records in the lab of a part; 0 if it has none."""
     if asked.mib or name not in RECORDS_BY_PART:
         return 0
-    return int(asked.records[0]) if asked.records else RECORDS_BY_PART["link" if asked.link else name]
+    usual = RECORDS_BY_PART["link" if asked.link and name == "backup" else name]
+    return int(asked.records[0]) if asked.records else usual
 
 
 def separate_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, Measurement]]:
@@ -207,6 +235,18 @@ def separate_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, Mea
         "kubeadm-backups": (
             f"backups under kubeadm, {size}",
             partial(kubeadm_backups.measure_kubeadm_backups, shape=shape),
+        ),
+        FROM_SURVIVOR: (
+            f"a lost quorum, from a survivor, {shape}{away}",
+            partial(lost_quorum.measure_from_survivor, shape=shape, link=asked.link, times=times),
+        ),
+        FROM_BACKUP: (
+            f"a lost quorum, from a backup, {shape}{away}",
+            partial(lost_quorum.measure_from_backup, shape=shape, link=asked.link, times=times),
+        ),
+        "from-moment": (
+            f"a lost quorum, from a moment, {shape}",
+            partial(lost_quorum.measure_from_moment, shape=shape, times=times),
         ),
         "link": (f"the link {asked.link}, {size}", partial(distance.measure_link, sizes=sizes)),
         "log-delay": (f"the change log on the link {asked.link}", partial(distance.measure_log_delay, sizes=sizes)),
@@ -279,7 +319,7 @@ def build_parser() -> argparse.ArgumentParser:
     top.add_argument("--installation", type=Path, help="measure the Quorate of this other clone, from its .venv")
     top.add_argument("--record", action="store_true", help="write each part's result into tests/tools/bench/results/")
     parts = separate_measurements(top.parse_args([], argparse.Namespace(only="")))
-    top.add_argument("--only", choices=(*ONLY, *parts), default="")
+    top.add_argument("--only", choices=(*ONLY, LOST_QUORUM, *parts), default="")
     return top
 
 
@@ -303,7 +343,7 @@ def count_rounds(shape: Shape, only: str) -> int:
 def count_part_runs(name: str, asked: argparse.Namespace) -> int:
     if name == "commands" and choose_records(name, asked) > LARGE_RECORDS:
         return int(asked.times or 1)
-    has_three = name in ("backup", "looks", "commands", "link", "round-trips")
+    has_three = name in ("backup", "looks", "commands", "link", "round-trips", *LOST_PARTS)
     return FIXED_RUNS.get(name) or asked.times or (LARGE_ROUNDS if has_three else ROUNDS)
 
 

@@ -9,9 +9,7 @@ other.
 - The outage of the API is the longest time in which the prober cannot write through any API server. The field
   `api_outage_s` of a result is larger, because it includes the start of the controllers.
 - After a lost quorum, Quorate's time ends when etcd is verified. The script's time includes the stop and the start of
-  a control plane, so their ratio means something only for etcd alone.
-- From a survivor, Quorate is compared with `--force-new-cluster` and learners, on etcd alone. Both times run from the
-  command: until the first write of a client, and until all members serve.
+  a control plane, so their ratio means something only for etcd alone. `lost_quorum.py` measures the first write.
 - Memory is the resident memory of the daemon's process, read 20 times a second during the first backup on each lab.
 """
 
@@ -22,7 +20,7 @@ import shutil
 import statistics
 import tempfile
 import time
-from dataclasses import astuple, dataclass, field
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -73,25 +71,10 @@ class Shape:
         return f"{size}, {KINDS[self.control_plane][0]}{alone}"
 
     @property
-    def has_forced_peer(self) -> bool:
-        return self.control_plane == "none" and self.members > 1
-
-    @property
     def spec(self) -> LabSpec:
         name = f"bench-{self.mib or self.records}{KINDS[self.control_plane][1]}"
         quota_mib = max(QUOTA_MIB, self.records * QUOTA_A_RECORD_BYTES // MIB)
         return LabSpec(name, self.members, "3.6", self.control_plane, quota_mib=quota_mib)
-
-
-@dataclass(frozen=True, slots=True)
-class Mended:
-    """A lost quorum that was mended with the data of the survivor, in seconds from the command."""
-
-    first_write_s: float
-    all_members_s: float
-
-    def __str__(self) -> str:
-        return f"first write after {self.first_write_s:.1f} s, all members after {self.all_members_s:.1f} s"
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,8 +112,6 @@ class Figures:
     ssh_ms: tuple[float, float] | None = None
     lost_s: float | None = None  # quorum was lost: from the command to verified etcd
     usual_lost_s: float | None = None
-    survivor: Mended | None = None
-    forced_survivor: Mended | None = None
     notes: list[str] = field(default_factory=list)
 
 
@@ -166,14 +147,10 @@ def measure_round(lab: Lab, quorate: Quorate, figures: Figures, only: str, work:
         say(f"bench: writes: {'; '.join(f'{when}: {each}' for when, each in figures.waits.items())}")
     if only in ("", "lost"):
         measure_quorum_loss(lab, quorate, figures, say)
-    if only in ("", "lost") and figures.shape.has_forced_peer:
-        figures.survivor = mend_with_quorate(lab, quorate, figures.shape, work, say)
     if only in ("", "restore"):
         measure_restores(lab, quorate, figures, work / f"round-{time.monotonic_ns()}", say)
     if only in ("", "lost"):
         usually_lost(lab, figures, work, say)
-    if only in ("", "lost") and figures.shape.has_forced_peer:
-        figures.forced_survivor = mend_with_force(lab, figures.shape, work, say)
 
 
 def merge_rounds(rounds: list[Figures]) -> Figures:
@@ -184,9 +161,6 @@ def merge_rounds(rounds: list[Figures]) -> Figures:
     whole.waits = typical_waits([each.waits for each in rounds])
     for name in ("restore", "usual_restore"):
         setattr(whole, name, typical_restore([getattr(each, name) for each in rounds]))
-    for name in ("survivor", "forced_survivor"):
-        if mended := [astuple(getattr(each, name)) for each in rounds if getattr(each, name)]:
-            setattr(whole, name, Mended(*map(statistics.median, zip(*mended, strict=True))))
     return whole
 
 
@@ -256,7 +230,8 @@ def measure_quorum_loss(lab: Lab, quorate: Quorate, figures: Figures, say: Say) 
     wreck(lab, "quorum-loss")
     began = time.time()
     result = quorate.read("restore", lab.name, "--confirm", lab.name)
-    figures.lost_s = find_verified_moment(result) - began
+    figures.lost_s = find_step_end(result, "verify") - began
+    quorate.wait_for_operations()
     require_all_keys(lab, figures.shape)
     say(f"bench: quorum lost: verified etcd {figures.lost_s:.1f} s after the command; {describe_steps(result)}")
 
@@ -268,33 +243,10 @@ def usually_lost(lab: Lab, figures: Figures, work: Path, say: Say) -> None:
     say(f"bench: quorum lost: the script took {figures.usual_lost_s:.1f} s ({describe_stages(said)})")
 
 
-def mend_with_quorate(lab: Lab, quorate: Quorate, shape: Shape, work: Path, say: Say) -> Mended:
-    with run_prober(lab, work / "survivor") as probes:
-        wreck(lab, "quorum-loss")
-        began = time.time()
-        result = quorate.read("restore", lab.name, "--from-member", lab.nodes[-1].name, "--confirm", lab.name)
-        first_write_s = probes.first_after(began)
-        mended = Mended(first_write_s, max(first_write_s, find_verified_moment(result) - began))
-    require_all_keys(lab, shape)
-    say(f"bench: from a survivor: {mended}; {describe_steps(result)}")
-    return mended
-
-
-def mend_with_force(lab: Lab, shape: Shape, work: Path, say: Say) -> Mended:
-    with run_prober(lab, work / "survivor") as probes:
-        wreck(lab, "quorum-loss")
-        began = time.time()
-        took_s, output = run_script(lab, "force_new_cluster", work)
-        mended = Mended(probes.first_after(began), took_s)
-    run_script(lab, "restart_survivor", work)
-    require_all_keys(lab, shape)
-    say(f"bench: --force-new-cluster: {mended} ({describe_stages(output)})")
-    return mended
-
-
-def find_verified_moment(result: dict[str, Any]) -> float:
-    verified = next(step for step in result["steps"] if step["id"] == "verify")
-    return float(verified["started"] + verified["duration_s"])
+def find_step_end(result: dict[str, Any], *keys: str) -> float:
+    """Return the end of the first of these steps that the operation has."""
+    step = next(step for key in keys for step in result["steps"] if step["id"] == key)
+    return float(step["started"] + step["duration_s"])
 
 
 def describe_steps(result: dict[str, Any]) -> str:

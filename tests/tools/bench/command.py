@@ -11,11 +11,13 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from deploy.demo.narration import StoryError
+from deploy.lab.process import poll_until
 
 PROGRAM = Path(sys.executable).with_name("quorate")
 TREE = Path(__file__).parents[3]  # a copy of the tree measures its own code
 INSTALLATION = "BENCH_INSTALLATION"  # a variable with another clone, in which `make setup` has run
 ACCEPT = ("--accept", "the benchmark also restores by hand")
+BACKUP_S = 1800  # also over a link
 
 
 def get_measured_tree() -> Path:
@@ -50,6 +52,15 @@ class Quorate:
     def back_up(self, cluster: str) -> dict[str, Any]:
         """Take a backup that counts, also after a restore without Quorate has set the revision back."""
         return self.read("backup", cluster, *ACCEPT, fine=(0, 3))
+
+    def wait_for_operations(self) -> None:
+        """Wait for the backup that a restore has started beside its joins. It can outlast the command."""
+
+        def is_idle() -> bool:
+            return not any("waits_for" in each for each in self.read("operations", "ls")["operations"])
+
+        if not poll_until(is_idle, BACKUP_S, 1):
+            raise StoryError(f"an operation is still open after {BACKUP_S} s")
 
     def down(self) -> None:
         subprocess.run([get_measured_program(), "down"], env=self.environment, check=False, capture_output=True)

@@ -8,7 +8,6 @@ The round trips of an outage are its growth with the delay: a healthy cluster is
 
 from __future__ import annotations
 
-import json
 import statistics
 import time
 from collections import defaultdict
@@ -37,8 +36,8 @@ from tests.tools.bench.follower_site import FollowerSite, wait_for_chains
 from tests.tools.bench.memory import sample_memory
 from tests.tools.bench.own_lab import own_lab
 from tests.tools.bench.prober import run_prober
-from tests.tools.bench.rows import Row, compare_times
-from tests.tools.bench.step_times import describe_step_times
+from tests.tools.bench.rows import Row, compare_estimate, compare_times
+from tests.tools.bench.step_times import describe_step_times, read_estimate_s
 from tests.tools.bench.usual import describe_stages, run_script
 
 if TYPE_CHECKING:
@@ -53,7 +52,7 @@ if TYPE_CHECKING:
 SOURCES = ("backup", "survivor")
 LOST_RATIOS = {"region": 0.8}
 ABOVE_FLOOR = {"region": (1.0, 12.0), "far": (1.3, 30.0)}  # a factor, and seconds
-ESTIMATE_FACTOR, MEMORY_MIB, ROUND_TRIPS = 2.0, 300.0, 15
+MEMORY_MIB, ROUND_TRIPS = 300.0, 15
 SHORT_LINK, LONG_LINK = Link(0.08, 100), Link(0.6, 100)
 
 
@@ -104,11 +103,8 @@ class DistantLab:
             details = f"{planning_s:.1f} s until the first step; {describe_steps(result)}"
             self.note_time(f"from a {source}", probes.first_after(began), details)
         require_all_keys(self.lab, self.shape)
-        plan = json.loads((self.lab.folder / "state/operations" / result["operation"] / "plan.json").read_text())
-        guesses = [each["expected_s"] for each in plan["chosen"]["steps"]]  # all that a release before 0.5.0 has
-        self.figures[f"{source} estimate"].append(
-            sum(plan["estimate"]["step_s"].values() if "estimate" in plan else guesses)
-        )
+        self.quorate.wait_for_operations()
+        self.figures[f"{source} estimate"].append(read_estimate_s(self.lab, result["operation"]))
         self.figures[f"{source} duration"].append(result["duration_s"])
 
     def measure_usual_recovery(self, source: str) -> None:
@@ -148,9 +144,7 @@ def list_link_rows(distant: DistantLab, link: str) -> Iterator[Row]:
             f"lost quorum, from a {source}, to the first write", LOST_RATIOS.get(link), own_s, usual_s
         )
         yield Row("the same, against the floor", limit_s, " s", own_s, f"floor {floor_s:.1f} s")
-        times = median(f"{source} estimate"), median(f"{source} duration")
-        detail = "{:.0f} s for {:.0f} s".format(*times)
-        yield Row("the error of its plan's estimate", ESTIMATE_FACTOR, " x", max(times) / min(times), detail)
+        yield compare_estimate(median(f"{source} estimate"), median(f"{source} duration"))
     yield Row("the daemon's memory, at most", MEMORY_MIB, " MiB", max(distant.figures["memory"]))
 
 

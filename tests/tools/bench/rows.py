@@ -18,6 +18,7 @@ REST_S, REST_API_S = 1.5, 4.5
 WRITTEN_MIB = 1.0  # no temporary file; what it does is on record
 MEMORY_MIB = 64.0 * 1000**2 / 1024**2  # 64 MB
 SSH_MS = 5.0
+ESTIMATE, ESTIMATE_FACTOR = "the error of its plan's estimate", 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,10 +49,6 @@ def list_rows(figures: Figures) -> Iterator[Row]:
     if figures.lost_s and figures.usual_lost_s:
         what = "quorum lost: from the command to verified etcd"
         yield compare_times(what, get_limit(figures, LOST_RATIO), figures.lost_s, figures.usual_lost_s)
-    if (ours := figures.survivor) and (peer := figures.forced_survivor):
-        what = "quorum lost: from a survivor to {}, against --force-new-cluster"
-        yield compare_times(what.format("the first write"), None, ours.first_write_s, peer.first_write_s)
-        yield compare_times(what.format("all members"), None, ours.all_members_s, peer.all_members_s)
     if figures.ssh_ms:
         p50, p99 = figures.ssh_ms
         yield Row("SSH command round trip, p50", SSH_MS, " ms", p50, f"p99 {p99:.2f} ms")
@@ -104,6 +101,11 @@ def get_limit(figures: Figures, ratio: float) -> float | None:
 
 def compare_times(what: str, ratio: float | None, ours_s: float, script_s: float) -> Row:
     return Row(what, ratio, " x", ours_s / script_s, f"{ours_s:.2f} s", f"{script_s:.2f} s")
+
+
+def compare_estimate(estimate_s: float, duration_s: float) -> Row:
+    factor = max(estimate_s, duration_s) / min(estimate_s, duration_s)
+    return Row(ESTIMATE, ESTIMATE_FACTOR, " x", factor, f"{estimate_s:.0f} s for {duration_s:.0f} s")
 
 
 def format_table(lines: list[tuple[str, ...]]) -> str:

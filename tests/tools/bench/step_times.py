@@ -22,6 +22,12 @@ def describe_step_times(lab: Lab, operation: str) -> str:
     )
 
 
+def read_estimate_s(lab: Lab, operation: str) -> float:
+    plan = json.loads((lab.folder / "state" / "operations" / operation / "plan.json").read_text())
+    guesses = [each["expected_s"] for each in plan["chosen"]["steps"]]  # all that a release before 0.5.0 has
+    return float(sum(plan["estimate"]["step_s"].values() if plan.get("estimate") else guesses))
+
+
 def list_chains(lab: Lab, operation: str) -> list[Path]:
     return sorted((lab.folder / "state" / "operations" / operation / "audit").glob("*.jsonl"))
 

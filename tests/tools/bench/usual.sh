@@ -4,8 +4,8 @@
 #   usual.sh far_backup   the same over a link: the node packs, so that only compressed data crosses it
 #   usual.sh restore   fetch, decrypt, unpack on all nodes, stop, move aside, restore, start, wait for health
 #   usual.sh restore_survivor   the same with a new snapshot of the last node
-#   usual.sh force_new_cluster  the last node becomes a cluster of one, and the others join it as learners (units only)
-#   usual.sh restart_survivor   afterwards, and not timed: its process loses the flag, which would refuse a restore
+#   usual.sh force_new_cluster  the last node becomes a cluster of one, and the others join it as learners
+#   usual.sh drop_flags   afterwards, and not timed: etcd loses the flags of that start, which would refuse a restore
 # Given by the environment: NODES ("name=address ..."), ENDPOINTS, CA CERT KEY, SSH_KEY KNOWN_HOSTS, WORK,
 # NODE_TLS (the options of etcdctl on a node), ANSWER (the wait for a member),
 # ETCDCTL, AGE, RECIPIENTS and IDENTITY (a file), OBJECT, UPLOAD and DOWNLOAD (commands: FILE OBJECT, OBJECT FILE),
@@ -177,10 +177,30 @@ replace_data() {
 # Start etcd with further flags. Of a flag that is given twice, the last one counts.
 DROP_IN=/run/systemd/system/etcd.service.d/once.conf
 start_with_flags() {
+  [[ -z $MANIFESTS ]] || { start_pod_with_flags "$@"; return; }
   on "$1" "sudo mkdir -p ${DROP_IN%/*} \
     && line=\$(systemctl show -P ExecStart etcd | sed 's/.*argv\[\]=//; s/ ; .*//') \
     && printf '[Service]\nExecStart=\nExecStart=%s\n' \"\$line $2\" | sudo tee $DROP_IN >/dev/null \
     && sudo systemctl daemon-reload && sudo systemctl restart etcd"
+}
+
+# A kubelet whose API server has no etcd hangs for minutes, and would not see a changed manifest. So it is restarted,
+# and the old pod is removed meanwhile, without its grace. The API server keeps running, and connects again by itself.
+ORIGINAL=/var/tmp/etcd.yaml.original
+replace_pod() {
+  on "$1" "sudo systemctl stop kubelet && $2 \
+    && sudo crictl pods --quiet --name ^etcd- | xargs -r sudo crictl rmp --force >&2 && sudo systemctl start kubelet"
+}
+
+start_pod_with_flags() {
+  local flag edits="" added=""
+  for flag in $2; do
+    edits+=" -e '/^    - ${flag%%=*}=/d'"
+    added+="\\n    - $flag"
+  done
+  replace_pod "$1" "{ sudo mv $(aside etcd) $ORIGINAL 2>/dev/null || sudo mv $(manifest etcd) $ORIGINAL; } \
+    && sudo sed $edits -e 's|^    - etcd\$|&$added|' $ORIGINAL | sudo tee $(manifest etcd) >/dev/null \
+    && sudo grep -q -F -e '    - $flag' $(manifest etcd)"
 }
 
 # etcd refuses a change of its members until the last one has settled.
@@ -191,7 +211,8 @@ retry() {
 
 # etcd takes one learner at a time.
 force_new_cluster() {
-  local survivor=${NODES##* } node id
+  local survivor=${NODES##* } node id stop_unit=""
+  [[ -n $MANIFESTS ]] || stop_unit="sudo systemctl stop etcd &&" # the pod of a wiped node has ended already
   local cluster="${survivor%%=*}=https://${survivor#*=}:2380"
   local member=("$ETCDCTL" --endpoints "https://${survivor#*=}:2379" --cacert "$CA" --cert "$CERT" --key "$KEY" member)
   say force
@@ -200,19 +221,27 @@ force_new_cluster() {
     say "join ${node%%=*}"
     cluster+=",${node%%=*}=https://${node#*=}:2380"
     id=$(retry "${member[@]}" add "${node%%=*}" --learner --peer-urls "https://${node#*=}:2380" | awk '/^Member/ { print $2 }')
-    on "${node#*=}" "sudo systemctl stop etcd && sudo rm -rf $DATA_DIR"
+    on "${node#*=}" "$stop_unit sudo rm -rf $DATA_DIR"
     start_with_flags "${node#*=}" "--initial-cluster=$cluster --initial-cluster-state=existing"
     retry "${member[@]}" promote "$id" >/dev/null
   done
   say wait
   wait_for_health
-  everywhere "sudo rm $DROP_IN && sudo systemctl daemon-reload"
+  [[ -n $MANIFESTS ]] || everywhere "sudo rm $DROP_IN && sudo systemctl daemon-reload"
   say done
 }
 
-restart_survivor() {
-  on "${NODES##*=}" "sudo systemctl restart etcd"
-  wait_for_health
+drop_flags() {
+  local node
+  if [[ -z $MANIFESTS ]]; then
+    on "${NODES##*=}" "sudo systemctl restart etcd"
+    wait_for_health
+    return
+  fi
+  for node in $NODES; do
+    replace_pod "${node#*=}" "sudo mv $ORIGINAL $(manifest etcd)"
+    wait_for_health
+  done
 }
 
 "$1"

@@ -7,7 +7,6 @@ import json
 import signal
 import sys
 import time
-from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 from string import ascii_lowercase
@@ -21,7 +20,7 @@ from deploy.lab.quorate_yaml import edit_cluster
 from deploy.lab.spec import LINKS
 from deploy.lab.wreck import run_checked
 from tests.tools.bench.recording import list_options, record_outcome
-from tests.tools.robustness.faults import FAULTS, K3S_FAULTS, LOCKS
+from tests.tools.robustness.faults import FAULTS, K3S_FAULTS, LOCKS, NEED_BACKUP
 from tests.tools.robustness.machine_cases import MACHINES, MachineCase, draw_machine_case
 from tests.tools.robustness.moments import COUNTED, OF_SHAPE
 from tests.tools.robustness.parallel_series import merge_series
@@ -37,7 +36,7 @@ from tests.tools.robustness.run_report import (
     judge_series,
     list_errors,
 )
-from tests.tools.robustness.seeded_cases import COUNT, add_link, at_each, list_cases
+from tests.tools.robustness.seeded_cases import COUNT, add_link, at_each, list_cases, list_survivor_cases
 from tests.tools.robustness.writers import allow_deleted_writes, load_base_keys
 
 if TYPE_CHECKING:
@@ -49,6 +48,7 @@ if TYPE_CHECKING:
 ROOM_MIB = 768
 LOCKS_MIB = 2
 MACHINES_EVERY = 5  # seeds; 5 has no common divisor with the 12 pairs of a fault and an operation
+SURVIVOR_SEEDS = (1, 3, 4, 7, 9)  # the last digits; halved, they give each of the five faults once
 MINUTES_PER_RUN, MINUTES_ON_LINK = 3, 10
 
 
@@ -86,13 +86,27 @@ def main() -> int:
 
 
 def draw_cases(asked: argparse.Namespace, first_seed: int) -> Iterator[Case | MachineCase]:
-    is_unrestricted = not (asked.only or has_restore_options(asked))
+    is_unrestricted = not (asked.only or asked.survivor or has_restore_options(asked))
     for seed in range(first_seed, first_seed + asked.runs):
         if asked.only == MACHINES or (is_unrestricted and seed % MACHINES_EVERY == 0):
-            yield draw_machine_case(seed, asked.link)
+            yield draw_machine_case(seed, asked.link, survivor=asked.survivor)
             continue
-        for case in list_cases(seed, 1, asked.only, asked.at, asked.faults, asked.control_plane):
-            yield add_link(replace(case, lost=asked.lost), asked.link)
+        cases: list[Case] = []
+        from_backup, from_survivor = choose_sources(asked)
+        if is_unrestricted:
+            from_backup, from_survivor = seed % 10 not in SURVIVOR_SEEDS, seed % 10 in SURVIVOR_SEEDS
+        if from_backup:
+            cases += list_cases(seed, 1, asked.only, asked.at, asked.faults, asked.control_plane, lost=asked.lost)
+        if from_survivor:
+            cases += list_survivor_cases(seed, asked.only, asked.at, asked.faults, asked.control_plane)
+        yield from (add_link(case, asked.link) for case in cases)
+
+
+def choose_sources(asked: argparse.Namespace) -> tuple[bool, bool]:
+    """Tell whether the restores are from a backup, and whether from a survivor. `--at each` takes both."""
+    if asked.survivor or (asked.only and FAULTS[asked.only].victim):
+        return False, True
+    return True, asked.at == "each" and not asked.lost and asked.control_plane != "k3s"
 
 
 def has_restore_options(asked: argparse.Namespace) -> bool:
@@ -117,7 +131,8 @@ def build_parser() -> argparse.ArgumentParser:
         "--at",
         default="",
         metavar="WHEN:STEP",
-        help="in:STEP or after:STEP; `each`: at all of them in turn; call:N, late-call:N, called:N, rename:N or N-M:"
+        help="in:STEP or after:STEP, such as in:join:2 with --survivor; `each`: at all of them in turn;"
+        " call:N, late-call:N, called:N, rename:N or N-M:"
         " the command or rename of that number on the node waits for the fault",
     )
     top.add_argument(
@@ -126,7 +141,9 @@ def build_parser() -> argparse.ArgumentParser:
     top.add_argument(
         "--control-plane", choices=OF_SHAPE, default="none", help="with one its API servers are written to"
     )
-    top.add_argument("--lost", action="store_true", help="a majority is killed and wiped before each restore")
+    source = top.add_mutually_exclusive_group()
+    source.add_argument("--lost", action="store_true", help="a majority is killed and wiped before each restore")
+    source.add_argument("--survivor", action="store_true", help="the same, and the data of the survivor is restored")
     top.add_argument("--minutes", type=float, help="no run begins later; default: 3 for each run, or 10 on a link")
     top.add_argument("--link", choices=LINKS, default="", help="between Quorate and the lab")
     top.add_argument("--record", type=Path, help="append to this file, and sum up everything in it")
@@ -152,7 +169,14 @@ def parse_arguments(top: argparse.ArgumentParser) -> argparse.Namespace:
         top.error("--at needs --only FAULT")
     if asked.faults > 1 and asked.only and FAULTS[asked.only].bounded:
         top.error(f"{asked.only} comes alone: what it fills does not outlive a reboot")
-    there = at_each(FAULTS[asked.only], control_plane=asked.control_plane) if asked.only else ()
+    from_backup, _ = choose_sources(asked)
+    if not from_backup and (asked.lost or asked.control_plane == "k3s" or asked.only in NEED_BACKUP):
+        top.error(f"a restore from a survivor takes none of --lost, --control-plane k3s and {', '.join(NEED_BACKUP)}")
+    there = (
+        at_each(FAULTS[asked.only], "", asked.control_plane, lost=asked.lost, survivor=not from_backup)
+        if asked.only
+        else ()
+    )
     if asked.at not in {"", "each", *there} and not COUNT.fullmatch(asked.at):
         top.error(f"--at {asked.at}: for {asked.only} there are each, {', '.join(there)}, {', '.join(COUNTED)}:N")
     return asked

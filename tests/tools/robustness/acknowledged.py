@@ -6,7 +6,7 @@ import hashlib
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
     from tests.tools.robustness.readings import Evidence, Write
 
@@ -38,15 +38,11 @@ def went_back(writes: tuple[Write, ...]) -> Iterator[str]:
 
 def lost_and_found(seen: Evidence, present: Mapping[str, str], *, restored: bool) -> Iterator[str]:
     """Keys that are missing, keys that should be gone, keys and values that nobody wrote."""
-    ids = {member.cluster_id for member in seen.before.members.values()}
-    must, never = dict(seen.loaded), set()
-    for write in seen.writes:
-        if write.cluster_id in ids and restored and write.revision > seen.snapshot_revision:
-            never.add(write.key)
-        elif write.cluster_id:
-            must[write.key] = hash_value(value_of(write.key))
+    must, late = sort_writes(seen, seen.writes, restored=restored)
     unanswered = {write.key: hash_value(value_of(write.key)) for write in seen.writes if not write.cluster_id}
-    yield from describe_keys("missing", {key for key in must if key not in present})
+    # A survivor can have a write in its log, and not know that it was committed.
+    unanswered, never = (unanswered | late, set()) if seen.survivor else (unanswered, set(late))
+    yield from describe_keys("missing", set(must) - set(present))
     yield from describe_keys("there, although written after the backup", never & set(present))
     known = unanswered | must
     theirs = {key for key in present if seen.objects and key.startswith(OF_API_SERVERS)}
@@ -54,6 +50,22 @@ def lost_and_found(seen: Evidence, present: Mapping[str, str], *, restored: bool
     yield from describe_keys(
         "there with another value", {key for key in present if known.get(key, present[key]) != present[key]}
     )
+
+
+def list_missing_keys(seen: Evidence, writes: Iterable[Write], present: Mapping[str, str]) -> Iterator[str]:
+    must, _ = sort_writes(seen, writes, restored=True)
+    yield from describe_keys("missing", {key for key in must if present.get(key) != must[key]})
+
+
+def sort_writes(seen: Evidence, writes: Iterable[Write], *, restored: bool) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the keys that must be there, and those that the old cluster took after the restored revision."""
+    ids = {member.cluster_id for member in seen.before.members.values()}
+    must, late = dict(seen.loaded), dict[str, str]()
+    for write in writes:
+        if write.cluster_id:
+            is_late = write.cluster_id in ids and restored and write.revision > seen.snapshot_revision
+            (late if is_late else must)[write.key] = hash_value(value_of(write.key))
+    return must, late
 
 
 def describe_keys(what: str, keys: set[str]) -> Iterator[str]:

@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from deploy.lab.printed_figures import judge_loss
 from tests.tools.robustness.acknowledged import gone_clusters, lost_and_found, went_back
 from tests.tools.robustness.cluster_checks import list_flaws
-from tests.tools.robustness.hold_checks import list_false_statements, list_misplaced_data
+from tests.tools.robustness.hold_checks import list_false_statements, list_misplaced_data, restored_at
 from tests.tools.robustness.objects import list_unready_servers, objects_astray
 from tests.tools.robustness.readings import NOTHING, RESTORED
+from tests.tools.robustness.survivor_checks import list_missing_at_hold, list_survivor_flaws
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from tests.tools.robustness.readings import Evidence, Reading
+    from tests.tools.robustness.readings import Evidence, NodeReading, Reading
 
 NEW, BEFORE, HELD, FAILED = "fully new", "fully as before", "held", "FAILED"
 RECOVERED = "recovered"  # after a fault of machines, with every write accounted for
@@ -32,10 +33,10 @@ class Verdict:
 
 def judge_ending(seen: Evidence) -> Verdict:
     """What the operation says is compared with what was found, never the other way round."""
-    back = tuple(went_back((*seen.writes, *seen.objects)))
+    back = (*went_back((*seen.writes, *seen.objects)), *list_survivor_flaws(seen))
     if seen.told.outcome == "held":
-        return failed_or(HELD, (*list_false_statements(seen), *back))
-    if seen.told.outcome != RESTORED and seen.before.bare:
+        return failed_or(HELD, (*list_false_statements(seen), *list_missing_at_hold(seen), *back))
+    if seen.told.outcome != RESTORED and seen.before.bare and not has_ended_unseen(seen):
         return failed_or(BEFORE, (*list_changes(seen), *back, *said_twice(seen)))
     always = (*back, *gone_clusters(seen), *list_flaws(seen), *list_unready_servers(seen), *said_twice(seen))
     new, before = tuple(not_new(seen)), tuple(not_before(seen))
@@ -43,6 +44,11 @@ def judge_ending(seen: Evidence) -> Verdict:
     if not (always or wrong) and seen.told.outcome not in SAYS[end]:
         return Verdict(FAILED, (f"the cluster is {end}, but the operation says {seen.told.outcome or 'nothing'}",))
     return failed_or(end, (*always, *wrong, *list_false_figures(seen)))
+
+
+def has_ended_unseen(seen: Evidence) -> bool:
+    """Tell whether the operation was over when its state was lost."""
+    return seen.told.outcome == NOTHING and all(seen.kept in node.directories for node in seen.after.nodes.values())
 
 
 def list_false_figures(seen: Evidence) -> Iterator[str]:
@@ -68,13 +74,12 @@ def failed_or(end: str, wrong: tuple[str, ...]) -> Verdict:
 def not_new(seen: Evidence) -> Iterator[str]:
     """A cluster of its own, the backup and nothing else in it, and the old data kept on every node."""
     yield from same_ids(seen)
-    live = seen.before.live
-    kept = f"{live}.before-{seen.operation}"
+    live, kept = seen.before.live, seen.kept
     for name, node in seen.after.nodes.items():
         old = seen.before.nodes[name].directories.get(live)
         if old and node.directories.get(kept) != old:
             yield f"{name}: the previous data is not in {kept}: {describe_directories(seen, name)}"
-        if node.directories.get(live, old) == old:
+        if node.directories.get(live, old) == old and name not in seen.absent:
             yield f"{name}: no new data in {live}: {describe_directories(seen, name)}"
     for name, member in seen.after.members.items():
         for flaw in lost_and_found(seen, member.keys, restored=True):
@@ -107,8 +112,16 @@ def same_ids(seen: Evidence) -> Iterator[str]:
 def list_changes(seen: Evidence) -> Iterator[str]:
     """List changes on nodes without a quorum, where no member can be asked."""
     for name, node in seen.after.nodes.items():
-        if (was := seen.before.nodes[name]) != node:
+        was, kept_by_rollback = seen.before.nodes[name], restored_at(name, seen.told)
+        there = {path: inode for path, inode in node.directories.items() if path not in kept_by_rollback}
+        if normalize_node(was) != normalize_node(replace(node, directories=there)):
             yield f"{name} is not as it was: {was}, then {node}"
+
+
+def normalize_node(node: NodeReading) -> NodeReading:
+    """An etcd that was started without a quorum never tells systemd that it is ready."""
+    unit = {"activating": "active", "failed": "inactive"}.get(node.unit, node.unit)
+    return replace(node, unit=unit, unchanged=None)
 
 
 def not_before(seen: Evidence) -> Iterator[str]:
@@ -122,8 +135,7 @@ def not_before(seen: Evidence) -> Iterator[str]:
             yield f"{name} has another member id than before, {member.member_id}"
         for flaw in lost_and_found(seen, member.keys, restored=False):
             yield f"{name}: {flaw}"
-    live = seen.before.live
-    kept = f"{live}.before-{seen.operation}"
+    live, kept = seen.before.live, seen.kept
     for name, node in seen.after.nodes.items():
         if node.directories.get(live) != seen.before.nodes[name].directories.get(live):
             yield f"{name}: another directory than before is in {live}: {describe_directories(seen, name)}"

@@ -37,7 +37,7 @@ class Blow:
         if self.reached is None and self._reached(trail):
             self.reached = now
         if self.struck is None and self.reached is not None and now - self.reached >= self.strike.moment.later_s:
-            if trail.has_ended():
+            if trail.has_ended() or (self.strike.fault.victim and not self.place.has_etcd()):
                 return
             self.struck = now
             self.strike.fault.inject(self.place)
@@ -66,13 +66,13 @@ class Blow:
         return bool(self.strike.fault.way) and self.struck is not None
 
 
-def struck_while(case: Case, world: World, trail: Trail) -> tuple[tuple[Blow, ...], str]:
+def struck_while(case: Case, world: World, trail: Trail, *source: str) -> tuple[tuple[Blow, ...], str]:
     """What came in time and what did not, and what the command printed in the end."""
     blows = tuple(blow_of(strike, world) for strike in case.strikes)
     traps = [blow.trap for blow in blows if blow.trap]
     for trap in traps:
         trap.lay()
-    waiting = world.product.begin_restore()
+    waiting = world.product.begin_restore(*source)
     try:
         inject_faults(blows, trail, waiting)
     finally:

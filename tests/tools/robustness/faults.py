@@ -52,6 +52,7 @@ SESSIONS = """
 main=$(systemctl show -p MainPID --value ssh.service)
 for p in $(pidof sshd); do [ $p = $main ] || kill -{} $p; done
 """
+FIRST, JOINING = "first", "joining"
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +66,9 @@ class Place:
     def do(self, script: str) -> None:
         """Healing what has healed by itself is no error."""
         node_exec(self.lab, self.node, ["sh", "-c", script])
+
+    def has_etcd(self) -> bool:
+        return node_exec(self.lab, self.node, ["pidof", "etcd"])[0] == 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +84,7 @@ class Fault:
     bounded: bool = False  # needs a data filesystem that can be filled
     at: str = ""  # its only moment
     way: str = ""  # how a person goes on with an operation that has to be adopted
+    victim: str = ""  # FIRST or JOINING: it strikes the etcd of that member, as soon as one runs on the node
 
 
 def heal_nothing(_: Place) -> None:
@@ -296,7 +301,13 @@ ALL = (
         ("claim",),
     ),
     Fault("flip-arrived", "a byte of what has arrived on a node is flipped", flip_arrived, heal_nothing, at=ARRIVED),
+    Fault(
+        "kill-first", "SIGKILL of the member that serves first", build_etcd_signal("KILL"), heal_nothing, victim=FIRST
+    ),
+    Fault("kill-joiner", "SIGKILL of a member that joins", build_etcd_signal("KILL"), heal_nothing, victim=JOINING),
 )
 FAULTS = {fault.name: fault for fault in ALL}
+SURVIVOR_FAULTS = ("kill-daemon", "kill-first", "kill-joiner", "fill-disk", "cut")  # a series takes them in turn
+NEED_BACKUP = ("flip-stored", "flip-arrived")  # the data of a survivor is neither stored nor sent
 # On K3s, running pods have to survive, and etcd is no program of its own. The first one is the default.
 K3S_FAULTS = ("kill-daemon", "kill-temporal", "kill-both", "lose-state", "lose-state-back", "none")

@@ -17,6 +17,7 @@ from deploy.lab.load import encode_base64
 from tests.tools.robustness.acknowledged import hash_value
 from tests.tools.robustness.configmaps import read_config_maps
 from tests.tools.robustness.readings import LIVE, Listed, MemberReading, NodeReading, Reading
+from tests.tools.robustness.stopped_files import COMPARE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -28,10 +29,11 @@ PAGE = 500
 ANSWER_S = 5
 TRIES = 3
 CATCH_UP_S = 10
-LOOK_AT_ETCD = """
+LOOK_AT_ETCD = f"""
 unit=etcd.service
 find /var/lib/etcd -mindepth 1 -maxdepth 1 -printf 'path %i %p\\n' || exit 1
 for p in $(pidof etcd); do echo "process $p"; done
+{COMPARE}
 """
 # At every start, K3s copies the data to etcd-tmp.
 LOOK_AT_K3S = f"""
@@ -118,6 +120,7 @@ def node_reading(said: str) -> NodeReading:
         claim="; ".join(found.get("claim", ())),
         units=tuple(found.get("ours", ())),
         pods=tuple(found.get("pod", ())),
+        unchanged=tuple(found.get("unchanged", ())) if "watched" in found else None,
     )
 
 
@@ -163,7 +166,8 @@ def caught_up(etcd: EtcdCaller, revision: int) -> None:
 
 def parse_listed_member(each: dict[str, Any]) -> Listed:
     name = RANDOM_ENDING.sub("", each.get("name", ""))
-    return Listed(name, str(each["ID"]), tuple(each["peerURLs"]), tuple(each.get("clientURLs", ())))
+    urls = tuple(each["peerURLs"]), tuple(each.get("clientURLs", ()))
+    return Listed(name, str(each["ID"]), *urls, is_learner=bool(each.get("isLearner")))
 
 
 def read_pairs(etcd: EtcdCaller, revision: int) -> Iterator[tuple[str, str]]:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import random
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tests.tools.robustness.machine_faults import MACHINE_FAULTS, ROLLED_BACK
-from tests.tools.robustness.moments import STEPS
+from tests.tools.robustness.moments import STEPS, list_survivor_steps
 from tests.tools.robustness.seeded_cases import JITTER_S
 
 if TYPE_CHECKING:
@@ -45,10 +45,11 @@ class MachineCase:
     goes_back: bool  # the operator takes `rollback` where it is offered, and cancels a drill that has met the fault
     is_prepared_late: bool  # after the backup, so that only the change log has more than the images
     link: str = ""
+    survivor: int | None = None  # the node whose data is restored after the others were wiped
 
     @property
     def name(self) -> str:
-        return f"{self.fault.name} in {self.operation}"
+        return f"{self.fault.name} in {self.operation}{'' if self.survivor is None else ', from a survivor'}"
 
     @property
     def moment(self) -> str:
@@ -67,15 +68,17 @@ class MachineCase:
     @property
     def command(self) -> str:
         link = f" --link {self.link}" if self.link else ""
-        return f"python -m tests.tools.robustness --seed {self.seed} --runs 1 --only {MACHINES}{link}"
+        source = "" if self.survivor is None else " --survivor"
+        return f"python -m tests.tools.robustness --seed {self.seed} --runs 1 --only {MACHINES}{source}{link}"
 
 
-def draw_machine_case(seed: int, link: str = "") -> MachineCase:
+def draw_machine_case(seed: int, link: str = "", *, survivor: bool = False) -> MachineCase:
     chance = random.Random(f"{seed}/{MACHINES}")
     fault, operation = MACHINE_FAULTS[seed % len(MACHINE_FAULTS)], OPERATIONS[seed % len(OPERATIONS)]
+    operation = RESTORE if survivor else operation
     scenario = chance.choices(list(SCENARIOS), (2, 1, 1))[0] if operation == DRILL else ""
     steps: tuple[str, ...] = STEPS if operation == RESTORE else REPLACEMENT_STEPS
-    candidates = steps
+    candidates = steps = list_survivor_steps("none") if survivor else steps
     if scenario:
         own, inner = SCENARIOS[scenario]
         steps, candidates = (*own[:-1], *inner, own[-1]), chance.choice((own, inner)) or own
@@ -84,4 +87,5 @@ def draw_machine_case(seed: int, link: str = "") -> MachineCase:
     node = None if fault == ROLLED_BACK or chance.random() < 1 / 2 else chance.randrange(3)
     wiped_node, goes_back = chance.randrange(3), chance.choice((False, True))
     is_late = chance.choice((False, True))
-    return MachineCase(seed, fault, operation, scenario, steps, later_s, node, wiped_node, goes_back, is_late, link)
+    case = MachineCase(seed, fault, operation, scenario, steps, later_s, node, wiped_node, goes_back, is_late, link)
+    return replace(case, survivor=chance.randrange(3)) if survivor else case

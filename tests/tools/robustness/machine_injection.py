@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from tests.tools.robustness.machine_cases import APPROVAL, OPERATIONS, RESTORE
 from tests.tools.robustness.machine_faults import MISSING_MOUNT
-from tests.tools.robustness.moments import Trail
+from tests.tools.robustness.moments import Trail, number_steps
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -83,7 +83,9 @@ def has_reached(steps: Sequence[str], trails: Sequence[Trail]) -> bool:
     """Tell whether one of the steps has begun. A restore that has recorded its plan waits for its approval."""
     for trail in trails:
         trail.follow()
-        if any(each.get("step") in steps for each in trail.records):
+        keys = [step["key"] for step in trail.read_plan().get("steps", ())] if trail.kind == RESTORE else []
+        names = dict(zip(keys, number_steps(keys), strict=True))
+        if any(names.get(step := each.get("step", ""), step) in steps for each in trail.records):
             return True
         if APPROVAL in steps and trail.kind == RESTORE and trail.has_plan():
             return True

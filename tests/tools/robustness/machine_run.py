@@ -27,7 +27,7 @@ from tests.tools.robustness.writers import run_writers
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from deploy.lab.spec import Lab
+    from deploy.lab.spec import Lab, Node
     from tests.tools.robustness.machine_cases import MachineCase
     from tests.tools.robustness.product import Product
     from tests.tools.robustness.readings import Reading
@@ -114,9 +114,8 @@ def run_incident(operator: Operator, writers: Writers, witness: str) -> Iterator
             raise DeadEndError(f"the {case.operation} has not begun")
         operator.finish_operations()
     if not REPLACES_DATA.intersection(each.get("outcome") for each in operator.results.values()):
-        wiped = lab.nodes[case.wiped_node] if case.operation == REPLACEMENT else None
         for node in lab.nodes:
-            if node != wiped and not has_marked_data(lab, node, witness):
+            if node not in list_wiped_nodes(lab, case) and not has_marked_data(lab, node, witness):
                 yield f"the data of {node.name} is deleted, although no operation has replaced it"
     operator.follow_advice()
     if injection.mend_fault():  # at the latest, the next boot would
@@ -140,10 +139,19 @@ def prepare_operation(injection: Injection, snapshot: str) -> tuple[str, ...]:
     case, lab = injection.case, injection.machines.lab
     if case.operation == DRILL:
         return DRILL, "start", str(SHORT_DRILL) if case.scenario == SHORT_DRILL.name else case.scenario, lab.name
+    for node in list_wiped_nodes(lab, case):
+        injection.transcript.add_line(wipe_data(lab, node))
+    if case.survivor is not None:
+        return "restore", lab.name, "--from-member", lab.nodes[case.survivor].name
     if case.operation == REPLACEMENT:
-        injection.transcript.add_line(wipe_data(lab, lab.nodes[case.wiped_node]))
         return REPLACEMENT, lab.name, lab.nodes[case.wiped_node].name
     return "restore", lab.name, "--snapshot", snapshot, *format_overrides(["quorum-healthy"])
+
+
+def list_wiped_nodes(lab: Lab, case: MachineCase) -> list[Node]:
+    if case.survivor is not None:
+        return [node for node in lab.nodes if node != lab.nodes[case.survivor]]
+    return [lab.nodes[case.wiped_node]] if case.operation == REPLACEMENT else []
 
 
 def format_overrides(gates: Sequence[str]) -> tuple[str, ...]:

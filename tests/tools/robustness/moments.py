@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import json
+import time
+from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import dropwhile
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from pathlib import Path
 
 POLL_S = 0.005
@@ -21,8 +25,38 @@ OF_SHAPE = {  # of a lab, by its control plane
     ),
 }
 NOTING = ("list", "differ")  # came later; to draw from them too would change what older seeds mean
-ONLY_LOOKING = ("compare",)  # these steps have no other record than their looks
+ONLY_LOOKING = ("compare", "ready", "agree")  # these steps may have no other record than their looks
 ONE_PLACE = ("bootstrap", "compare", "verify", "verify-api", *NOTING)
+JOINERS = (2, 3)  # after the first member, 1. A step of a joining member has this number in place of its name.
+BESIDE = {"ask": "bar", "logs": "stage"}  # these steps begin with another one
+# Without a quorum, this step leaves no record. It is taken to have begun when the step before it has become quiet.
+UNRECORDED, QUIET_S = "differ", 0.2
+
+
+def list_survivor_steps(control_plane: str) -> tuple[str, ...]:
+    """List the steps of a restore that starts the survivor first, in their order."""
+
+    def with_api(*steps: str) -> tuple[str, ...]:
+        return () if control_plane == "none" else steps
+
+    join = ("add", "join", "swap", "start", "promote", *with_api("start-api"), "unbar")
+    return (
+        *("claim", "bar", "ask", *with_api("fence-api"), "fence", "stage", "logs", "swap", "start", "verify"),
+        *("admit", *with_api("start-api", "ready")),
+        *(f"check:{number}" for number in JOINERS),
+        *(f"{step}:{number}" for number in JOINERS for step in join),
+        *("agree", *with_api("verify-api"), "differ", "unbar", "release"),
+    )
+
+
+def number_steps(keys: Sequence[str]) -> list[str]:
+    """Replace the names in the keys of a plan by the order of the joins."""
+    names = list(dict.fromkeys(key.partition(":")[2] for key in keys if key.startswith("add:")))
+    parts = (key.partition(":") for key in keys)
+    return [
+        f"{step}:{JOINERS[names.index(name)]}" if name in names else f"{step}{colon}{name}"
+        for step, colon, name in parts
+    ]
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +87,8 @@ class Trail:
     operation: str = ""
     read: dict[Path, int] = field(default_factory=dict)
     records: list[dict[str, Any]] = field(default_factory=list)
+    plan: dict[str, Any] = field(default_factory=dict)  # what was chosen
+    grown_at: float = 0.0
 
     def follow(self) -> None:
         """A line that is only half there is left for the next time."""
@@ -63,6 +99,7 @@ class Trail:
                 file.seek(self.read.get(path, 0))
                 whole = file.read().rpartition(b"\n")[0]
             if whole:
+                self.grown_at = time.monotonic()
                 self.read[path] = self.read.get(path, 0) + len(whole) + 1
                 self.records += [{**json.loads(line), "chain": path.name} for line in whole.splitlines()]
 
@@ -74,12 +111,39 @@ class Trail:
         self.follow()
         if not moment.step:
             return bool(self.operation)
+        if self.read_plan().get("first_member") or (moment.step == UNRECORDED and "list" not in self.list_steps()):
+            return self.has_reached_in_order(moment)
         intents = [each for each in self.records if each["event"] == "intent" and each["step"] == moment.step]
         if moment.when == "in":
             return any(each["argv"] != ["look"] or moment.step in ONLY_LOOKING for each in intents)
         places = {each["place"] for each in intents}
         enough = 1 if moment.step in ONE_PLACE else nodes
         return len(places) >= enough and all(self.over(each) for each in intents)
+
+    def has_reached_in_order(self, moment: Moment) -> bool:
+        """Follow a plan whose steps run on different numbers of nodes. A step is over when a later one has begun."""
+        steps, names = self.plan["steps"], self.list_steps()
+        if moment.step not in names:
+            return False
+        at = names.index(moment.step)
+        intents = [each for each in self.records if each["event"] == "intent"]
+        if moment.when == "after":
+            later = dropwhile(lambda step: step.get("is_beside"), steps[at + 1 :])
+            return not {step["key"] for step in later}.isdisjoint(each["step"] for each in intents)
+        if moment.step == UNRECORDED:
+            earlier = [each for each in intents if each["step"] == steps[at - 1]["key"]]
+            return bool(earlier) and all(map(self.over, earlier)) and time.monotonic() - self.grown_at > QUIET_S
+        key, counts_looks = BESIDE.get(moment.step, steps[at]["key"]), moment.step in (*ONLY_LOOKING, *BESIDE)
+        return any(each["step"] == key and (counts_looks or each["argv"] != ["look"]) for each in intents)
+
+    def list_steps(self) -> list[str]:
+        return number_steps([step["key"] for step in self.read_plan().get("steps", ())])
+
+    def read_plan(self) -> dict[str, Any]:
+        if self.operation and not self.plan:
+            with suppress(FileNotFoundError, ValueError):  # it is not written yet
+                self.plan = json.loads((self.operations / self.operation / "plan.json").read_text())["chosen"]
+        return self.plan
 
     def has_plan(self) -> bool:
         return bool(self.operation) and any((self.operations / self.operation).glob("plan*.json"))

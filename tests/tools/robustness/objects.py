@@ -18,9 +18,12 @@ if TYPE_CHECKING:
 def list_unready_servers(seen: Evidence) -> Iterator[str]:
     """API servers that do not answer, or that nobody could write through."""
     for name, reason in seen.after.unheard.items():
-        yield f"the API server on {name} does not answer: {reason}"
+        if name not in seen.absent:
+            yield f"the API server on {name} does not answer: {reason}"
     for name in seen.after.objects:
-        if not any(write.through == name and write.revision and write.began > seen.ended for write in seen.objects):
+        if name not in seen.absent and not any(
+            write.through == name and write.revision and write.began > seen.ended for write in seen.objects
+        ):
             yield f"no object written through the API server on {name} was acknowledged after the end"
 
 
@@ -31,7 +34,7 @@ def objects_astray(seen: Evidence, objects: Mapping[str, Stored], *, restored: b
     wrong: dict[str, set[str]] = {}
     for name, writes in named.items():
         counted = tuple(each for each in writes if each.revision and not (restored and taken_back(each, seen)))
-        possible = {each.value for each in writes if not each.revision}
+        possible = {each.value for each in writes if not each.revision or (seen.survivor and each not in counted)}
         wrong.setdefault(check_write_order(objects.get(name), counted, possible), set()).add(name)
     wrong.pop("", None)
     for how, names in wrong.items():

@@ -103,6 +103,15 @@ class Product:
         shown = self.json("operations", "show", operation) if operation else {}
         return str((shown.get("outcome") or {}).get("outcome", ""))
 
+    def wait_for_backups(self) -> bool:
+        """Wait for the backup that a restore has started beside its joins; false if it does not end."""
+
+        def has_ended() -> bool:
+            listed = self.json("operations", "ls").get("operations") or ()
+            return not any(each["kind"] == "backup" and "waits_for" in each for each in listed)
+
+        return poll_until(has_ended, self.timeout_s, 0.5)
+
     def operations(self, kind: str = "restore") -> set[str]:
         return {path.name for path in (self.state / "operations").glob(f"{kind}-*")}
 
@@ -135,6 +144,8 @@ def parse_result(said: dict[str, Any]) -> Told:
         error=str(error.get("message", "")),
         findings=tuple(said.get("findings") or ()),
         loss=said.get("loss"),
+        left_out=tuple(said.get("left_out") or ()),
+        next=str(said.get("next") or ""),
     )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from math import inf
 
 LIVE = "/var/lib/etcd/default"
 RESTORED = "restored"
@@ -22,6 +23,7 @@ class NodeReading:
     claim: str = ""
     units: tuple[str, ...] = ()  # of ours, timers too
     pods: tuple[str, ...] = ()  # process ids, on K3s
+    unchanged: tuple[str, ...] | None = None  # kept directories that are as etcd has left them; None if unknown
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +34,7 @@ class Listed:
     member_id: str
     peer_urls: tuple[str, ...]
     client_urls: tuple[str, ...]
+    is_learner: bool = False
 
     @property
     def place(self) -> tuple[str, tuple[str, ...], tuple[str, ...]]:
@@ -110,6 +113,8 @@ class Told:
     findings: tuple[str, ...] = ()
     recorded: str = ""  # the outcome that `operations show` has, none while it is open
     loss: Mapping[str, float] | None = None
+    left_out: tuple[str, ...] = ()  # members whose join was skipped
+    next: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +122,7 @@ class Evidence:
     """Everything that one verdict rests on."""
 
     operation: str
-    snapshot_revision: int
+    snapshot_revision: int  # or the last one that the survivor has answered with
     loaded: Mapping[str, str]  # keys that were there before any of this
     before: Reading
     after: Reading
@@ -125,3 +130,16 @@ class Evidence:
     ended: float
     told: Told
     objects: tuple[Write, ...] = ()  # through the API servers, where there are any
+    survivor: str = ""  # the member whose data is restored
+    lost_at: float = inf  # the quorum
+    struck: tuple[str, ...] = ()  # nodes on which a fault may have ended etcd
+    replacement: str = ""  # the operation that has replaced the member that was left out
+
+    @property
+    def kept(self) -> str:
+        return f"{self.before.live}.before-{self.operation}"
+
+    @property
+    def absent(self) -> tuple[str, ...]:
+        """The nodes that are said to have no member."""
+        return () if self.replacement else self.told.left_out

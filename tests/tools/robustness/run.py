@@ -21,9 +21,12 @@ from tests.tools.robustness.hold_resolution import resolve_hold
 from tests.tools.robustness.machine_run import run_machine_case
 from tests.tools.robustness.readings import NOTHING, RESTORED
 from tests.tools.robustness.restore import about_to_be
+from tests.tools.robustness.stopped_files import forget_files
 from tests.tools.robustness.writers import delete_earlier_writes, run_writers
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from deploy.lab.lab import Lab
     from tests.tools.robustness.hold_resolution import Ends
     from tests.tools.robustness.machine_cases import MachineCase
@@ -33,6 +36,7 @@ if TYPE_CHECKING:
 
 SERVES_S = 60
 READY_S = 60
+LEFT_OUT = "new without a member"  # which is then replaced
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,14 +70,20 @@ def run_case(world: World, case: Case) -> Ran:
         ends, wrong = resolve_hold(restore, case.way) if restore.told.outcome == HELD else ((), ())
         serves_after(restore)
     ends, wrong = add_verdict(restore, ends, wrong)
-    if ends[-1] == BEFORE and restore.told.outcome == NOTHING:
+    if ends[-1] == BEFORE and (restore.told.outcome == NOTHING or restore.survivor):
         with run_writers(world.lab, f"{case.seed}-{time.time_ns()}", restore.writers) as writers:
             restore = restore.again(writers)
             serves_after(restore)
         ends, wrong = add_verdict(restore, ends, wrong)
-    spent = (
-        bool(wrong) or restore.told.outcome == HELD or (case.lost and ends[-1] == BEFORE) or not tidy_lab(world.lab)
-    )
+        if restore.survivor and restore.told.outcome != RESTORED:
+            wrong += (f"after the undo, the same restore ends as {restore.told.outcome or 'nothing'}",)
+    if restore.told.left_out and not wrong:
+        with run_writers(world.lab, f"{case.seed}-{time.time_ns()}", restore.writers) as restore.writers:
+            wrong += tuple(filter(None, (restore.replace_left_out(),)))
+            serves_after(restore)
+        ends, wrong = add_verdict(restore, (*ends[:-1], LEFT_OUT), wrong)
+    is_lost = case.lost and ends[-1] == BEFORE
+    spent = bool(wrong) or restore.told.outcome == HELD or is_lost or not tidy_world(world)
     return Ran(case, struck, ends, wrong, seconds, restore.trail.operation, restore.told.error, spent)
 
 
@@ -84,7 +94,7 @@ def run_on_machines(world: World, case: MachineCase) -> Ran:
     run = run_machine_case(world.lab, world.product, case, world.loaded)
     ends = (*((HELD,) if run.was_held else ()), FAILED if run.flaws else RECOVERED)
     has_leftovers = any(node.claim or node.bars or node.units for node in run.after.nodes.values())
-    spent = bool(run.flaws) or has_leftovers or not tidy_lab(world.lab)
+    spent = bool(run.flaws) or has_leftovers or not tidy_world(world)
     seconds = time.monotonic() - began
     return Ran(case, run.has_struck, ends, run.flaws, seconds, spent=spent, count=run.count, details=run.details)
 
@@ -93,8 +103,11 @@ def run_restore(world: World, case: Case, writers: Writers) -> tuple[Restore, bo
     """Restore, with writes before and after the backup."""
     if not is_serving(writers, 0):
         raise LabError(f"{world.lab.name} does not serve before anything was done to it")
-    restore = about_to_be(world, writers, lost=case.lost)
-    blows, text = struck_while(case, world, restore.trail)
+    restore = about_to_be(world, writers, lost=case.lost, survivor=case.survivor)
+    blows, text = struck_while(case, world, restore.trail, *restore.source)
+    restore.struck = tuple(
+        blow.place.node.name for blow in blows if restore.survivor and (blow.strike.fault.victim or case.bounded)
+    )
     if any(blow.orphaned for blow in blows):
         restore.adopt()
     else:
@@ -102,15 +115,16 @@ def run_restore(world: World, case: Case, writers: Writers) -> tuple[Restore, bo
     return restore, all(blow.struck is not None for blow in blows)
 
 
-def is_serving(writers: Writers, moment: float) -> bool:
+def is_serving(writers: Writers, moment: float, absent: Collection[str] = ()) -> bool:
     """Tell whether every member has taken a write after that moment."""
-    return poll_until(lambda: len(writers.since(moment)) == len(writers.lab.nodes), SERVES_S)
+    names = {node.name for node in writers.lab.nodes}.difference(absent)
+    return poll_until(lambda: names <= writers.since(moment), SERVES_S)
 
 
 def serves_after(restore: Restore) -> bool:
     """Nobody is waited for who is held back, or has no quorum as before."""
     nobody = restore.told.outcome == HELD or (restore.lost and restore.told.outcome != RESTORED)
-    return nobody or is_serving(restore.writers, restore.ended)
+    return nobody or is_serving(restore.writers, restore.ended, () if restore.replacement else restore.told.left_out)
 
 
 def add_verdict(restore: Restore, ends: Ends, wrong: Ends) -> tuple[Ends, Ends]:
@@ -121,10 +135,15 @@ def add_verdict(restore: Restore, ends: Ends, wrong: Ends) -> tuple[Ends, Ends]:
     return (*ends, verdict.end), (*wrong, *verdict.wrong)
 
 
+def tidy_world(world: World) -> bool:
+    return world.product.wait_for_backups() and tidy_lab(world.lab)
+
+
 def tidy_lab(lab: Lab) -> bool:
     """Make room for the next run; false if the cluster does not settle."""
     for node in lab.nodes:
         node_exec(lab, node, ["sh", "-c", f"rm -rf {get_supervisor(lab.spec).data_dir}.before-*"])
+        forget_files(lab, node)
     try:
         await_ready(lab, READY_S)
     except LabError:

@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from deploy.lab.spec import LINKS
-from tests.tools.robustness.faults import FAULTS
-from tests.tools.robustness.moments import COUNTED, NOTING, OF_SHAPE, STEPS, Moment
+from tests.tools.robustness.faults import FAULTS, FIRST, JOINING, NEED_BACKUP, SURVIVOR_FAULTS
+from tests.tools.robustness.moments import COUNTED, JOINERS, NOTING, OF_SHAPE, STEPS, Moment, list_survivor_steps
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -48,10 +48,13 @@ class Case:
     control_plane: str = "none"
     lost: bool = False  # quorum, before the restore begins
     link: str = ""
+    survivor: int | None = None  # the node whose data is restored after the others were wiped
+    skips: bool = False  # a person skips a join that is held
 
     @property
     def name(self) -> str:
-        return " + ".join(strike.fault.name for strike in self.strikes)
+        faults = " + ".join(strike.fault.name for strike in self.strikes)
+        return faults if self.survivor is None else f"{faults}, from a survivor"
 
     @property
     def moment(self) -> str:
@@ -59,7 +62,8 @@ class Case:
 
     @property
     def description(self) -> str:
-        return " and ".join(map(str, self.strikes))
+        source = "" if self.survivor is None else f", from the survivor on node {self.survivor + 1}"
+        return " and ".join(map(str, self.strikes)) + source + ", skipping" * self.skips
 
     @property
     def lab_kind(self) -> str:
@@ -72,8 +76,8 @@ class Case:
 
     @property
     def way(self) -> str:
-        """How an operation is gone on with that has to be adopted."""
-        return next((strike.fault.way for strike in self.strikes if strike.fault.way), "")
+        """The choice that a person prefers at a hold."""
+        return next((strike.fault.way for strike in self.strikes if strike.fault.way), "skip" * self.skips)
 
     @property
     def command(self) -> str:
@@ -81,7 +85,7 @@ class Case:
         faults = f" --faults {len(self.strikes)}" if len(self.strikes) > 1 else ""
         shape = f" --control-plane {self.control_plane}" if self.control_plane != "none" else ""
         shape += f" --link {self.link}" if self.link else ""
-        only, lost = self.strikes[0].fault.name, " --lost" if self.lost else ""
+        only, lost = self.strikes[0].fault.name, " --lost" * self.lost + " --survivor" * (self.survivor is not None)
         return f"python -m tests.tools.robustness --seed {self.seed} --runs 1 --only {only}{at}{faults}{shape}{lost}"
 
 
@@ -102,7 +106,25 @@ def list_fault_steps(fault: Fault, control_plane: str) -> tuple[str, ...]:
     return OF_SHAPE[control_plane] if fault.steps == STEPS else fault.steps
 
 
-def at_each(fault: Fault, asked: str = "", control_plane: str = "none") -> tuple[str, ...]:
+def list_survivor_moments(fault: Fault, control_plane: str) -> tuple[str, ...]:
+    """List the moments at which a fault matters in a restore from a survivor. Nothing follows the last step."""
+    steps = list_survivor_steps(control_plane)
+    if fault.victim == JOINING:
+        steps = tuple(step for step in steps if ":" in step)
+    elif fault.victim == FIRST:  # from the fence to the start, it has no process
+        steps = (*steps[: steps.index("fence")], *steps[steps.index("start") :])
+    elif fault.name in NEED_BACKUP:
+        steps = ()
+    elif not fault.bounded and fault.steps != STEPS:
+        steps = fault.steps
+    return tuple(
+        f"{when}:{step}" for step in steps for when in ("in", "after") if (when, step) != ("after", "release")
+    )
+
+
+def at_each(
+    fault: Fault, asked: str = "", control_plane: str = "none", *, lost: bool = False, survivor: bool = False
+) -> tuple[str, ...]:
     """As `in:swap` and `after:swap`: the moments of all steps that a fault is about, or the one that is asked for.
 
     Of `call:1-40` as many as are meant.
@@ -111,14 +133,20 @@ def at_each(fault: Fault, asked: str = "", control_plane: str = "none") -> tuple
         first = int(numbered["first"])
         last = int(numbered["last"] or first)
         return tuple(f"{numbered['when']}:{number}" for number in range(first, last + 1))
-    all_of_them = (*list_fault_steps(fault, control_plane), *(NOTING if fault.steps == STEPS else ()))
-    every = tuple(f"{when}:{step}" for step in all_of_them for when in ("in", "after"))
+    steps = (*list_fault_steps(fault, control_plane), *(NOTING if fault.steps == STEPS else ()))
+    steps = () if fault.victim else tuple(step for step in steps if not (lost and step == "list"))
+    every = tuple(f"{when}:{step}" for step in steps for when in ("in", "after"))
+    every = list_survivor_moments(fault, control_plane) if survivor else every
     return every if asked in {"", "each"} else (asked,)
 
 
 def draw_case(seed: int, only: str = "", faults: int = 1, control_plane: str = "none", nodes: int = 3) -> Case:
     """A second fault is another one, and on another node."""
-    usual = [name for name, fault in FAULTS.items() if name != "none" and not (faults > 1 and fault.bounded)]
+    usual = [
+        name
+        for name, fault in FAULTS.items()
+        if name != "none" and not fault.victim and not (faults > 1 and fault.bounded)
+    ]
     first = draw_strike(f"{seed}", only or draw_fault(f"{seed}", usual), control_plane, nodes)
     if faults == 1:
         return Case(seed, (first,), control_plane=control_plane)
@@ -127,6 +155,38 @@ def draw_case(seed: int, only: str = "", faults: int = 1, control_plane: str = "
     )
     elsewhere = replace(second, node=(first.node + 1 + second.node) % nodes)
     return Case(seed, (first, elsewhere), control_plane=control_plane)
+
+
+def draw_survivor_case(seed: int, only: str = "", at: str = "", faults: int = 1, control_plane: str = "none") -> Case:
+    """Draw a restore from a survivor. A fault at the step of a joining member strikes that one or the first."""
+    names = [name for name in SURVIVOR_FAULTS if not (faults > 1 and FAULTS[name].bounded)]
+    fault, chance = FAULTS[only or names[seed // 2 % len(names)]], random.Random(f"{seed}/survivor")
+    survivor, skips, place = chance.randrange(3), chance.choice((False, True)), chance.randrange(3)
+    order = [survivor, *(node for node in range(3) if node != survivor)]
+
+    def draw_timing(fault: Fault, name: str) -> tuple[Moment, float]:
+        rest = random.Random(f"{seed}/survivor/{name}")
+        lasts_s, later_s = round(rest.uniform(*fault.lasts_s), 2), round(rest.uniform(0, JITTER_S), 2)
+        return replace(at_that(rest.choice(list_survivor_moments(fault, control_plane))), later_s=later_s), lasts_s
+
+    moment, lasts_s = draw_timing(fault, "first")
+    moment = at_that(at) if at else moment
+    if fault.victim == FIRST:
+        place = 0
+    elif place or fault.victim:
+        place = int(moment.step.partition(":")[2] or JOINERS[place - 1]) - 1
+    strikes = [Strike(fault, moment, order[place], lasts_s)]
+    if faults > 1:
+        others = [name for name in list_second_faults(fault) if name not in NEED_BACKUP]
+        second = FAULTS[draw_fault(f"{seed}/2", others)]
+        moment, lasts_s = draw_timing(second, "second")
+        strikes.append(Strike(second, moment, order[(place + chance.choice((1, 2))) % 3], lasts_s))
+    return Case(seed, tuple(strikes), at, control_plane, survivor=survivor, skips=skips)
+
+
+def list_survivor_cases(seed: int, only: str, at: str, faults: int, control_plane: str) -> Iterator[Case]:
+    for each in at_each(FAULTS[only], at, control_plane, survivor=True) if at else ("",):
+        yield draw_survivor_case(seed, only, each, faults, control_plane)
 
 
 def draw_fault(seed: str, names: list[str]) -> str:
@@ -145,21 +205,28 @@ def list_second_faults(first: Fault) -> list[str]:
     return [
         name
         for name, fault in FAULTS.items()
-        if name not in ("none", first.name) and not fault.bounded and not (fault.way and first.way)
+        if name not in ("none", first.name) and not (fault.bounded or fault.victim or (fault.way and first.way))
     ]
 
 
 def list_cases(
-    first: int, runs: int, only: str, at: str = "", faults: int = 1, control_plane: str = "none"
+    first: int,
+    runs: int,
+    only: str,
+    at: str = "",
+    faults: int = 1,
+    control_plane: str = "none",
+    *,
+    lost: bool = False,
 ) -> Iterator[Case]:
     """Yield a case for each seed; with `each`, for every moment in turn."""
     for seed in range(first, first + runs):
-        drawn = draw_case(seed, only, faults, control_plane)
+        drawn = replace(draw_case(seed, only, faults, control_plane), lost=lost)
         if not at:
             yield drawn
             continue
         strike, *others = drawn.strikes
-        for each in at_each(strike.fault, at, control_plane):
+        for each in at_each(strike.fault, at, control_plane, lost=lost):
             yield replace(drawn, strikes=(replace(strike, moment=at_that(each)), *others), at=each)
 
 
