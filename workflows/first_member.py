@@ -7,14 +7,17 @@ from temporalio import workflow
 from temporalio.exceptions import ActivityError, WorkflowAlreadyStartedError
 
 with workflow.unsafe.imports_passed_through():
+    from quorate.advice import advise
     from quorate.engine.approved_plan import Step
-    from quorate.engine.operation import OperationError, OperationResult, StepRecord
+    from quorate.engine.operation import AdoptedOperation, OperationError, OperationResult, StepRecord
     from quorate.engine.operation_records import encode_result
     from quorate.engine.plan import HoldChoice, Plan
     from quorate.engine.record_layout import ADMISSION_FILE
     from quorate.engine.runbook import Outcome
     from quorate.engine.step_results import MemberChange, SourceAnswer, TakenSnapshot
+    from quorate.errors import Corrupt, Refusal
     from quorate.restore import join_recovery
+    from quorate.restore.first_member import AdvancedLogs, advise_next_source, mark_running_members
     from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
     from quorate.schedule.due_runs import FOLLOWER_ACTOR, SERVING_MEMO, ScheduleSituation
     from workflows import timeouts
@@ -37,6 +40,40 @@ class FirstMemberOperation(PlannedOperation):
         if self.protection:
             await self.protection
         return outcome
+
+    async def take_over(self, plan: Plan, adopted: AdoptedOperation) -> str:
+        """Let backups run beside an adopted operation too, whose first hold comes before any step."""
+        if plan.chosen.first_member and not adopted.undoing and plan.is_admitted_before(plan.get_step(adopted.step)):
+            workflow.upsert_memo({SERVING_MEMO: True})
+        return await super().take_over(plan, adopted)
+
+    async def run_everywhere(self, plan: Plan, step: Step, verb: str) -> list[OperationError]:
+        """Fail the step `logs` if a quorum has come back since the plan."""
+        errors = await super().run_everywhere(plan, step, verb)
+        if errors or verb != "members.read_logs" or not (advanced := self.get_advanced_logs()):
+            return errors
+        self.steps = [replace(each, state="failed") if each.id == step.key else each for each in self.steps]
+        message = (
+            f"a quorum has come back since the plan, and may have confirmed writes: {'; '.join(advanced.values())}"
+        )
+        return [OperationError(Refusal.kind, message, str(advise("inspect", plan.chosen.cluster)), Refusal.exit_code)]
+
+    async def undo_steps(self, plan: Plan, begun_steps: tuple[Step, ...], *, kept: bool = False) -> str:
+        advanced = self.get_advanced_logs()
+        return await super().undo_steps(
+            mark_running_members(plan, advanced) if advanced else plan, begun_steps, kept=kept
+        )
+
+    def get_advanced_logs(self) -> dict[str, str]:
+        return AdvancedLogs.read(self.list_receipts("logs")).items or {}
+
+    def build_result(self, plan: Plan, outcome: str, started_at: float) -> OperationResult:
+        """After damage, advise the next source. After an abort, name the members that were left out before."""
+        result = replace(super().build_result(plan, outcome, started_at), left_out=plan.left_out)
+        error, has_own_data = result.error, plan.chosen.first_member and plan.chosen.source
+        if has_own_data and outcome == Outcome.UNDONE and error and error.kind == Corrupt.kind:
+            return replace(result, error=replace(error, next=advise_next_source(plan)))
+        return result
 
     def is_needless(self, step: Step) -> bool:
         assert self.plan
@@ -64,18 +101,48 @@ class FirstMemberOperation(PlannedOperation):
             return await super().run_until_done(plan, step, verb, choices, note)
         if step.key not in API_STEPS:
             self.start_protection(plan)
-        errors = await self.run_everywhere(plan, step, verb)
+        is_retried = bool(self.request.adopted and self.request.adopted.step == step.key)
+        errors, outage = await self.attempt_step(plan, step, starts_voters=is_retried)
         while errors:
             self.error = errors[0]
             self.start_protection(plan)
-            choice = await self.wait_for_choice(step, errors, choices, note)
-            if choice is HoldChoice.RETRY:
-                unstarted = await self.run_unplanned(join_recovery.list_voter_starts(plan, step, self.next_ticket()))
-                errors = await self.run_everywhere(plan, step, verb)
-                errors = [*errors, *unstarted] if errors else []
-            elif choice is not HoldChoice.SKIP or not (errors := await self.skip_step(plan, step)):
+            offered = join_recovery.list_choices_without_quorum(is_retried=is_retried) if outage else choices
+            choice = await self.wait_for_choice(step, errors, offered, note)
+            is_retried = choice is HoldChoice.RETRY
+            if is_retried:
+                errors, outage = await self.attempt_step(plan, step, starts_voters=True)
+            elif choice is HoldChoice.ABORT:
+                await self.run_unplanned(join_recovery.build_join_stop(plan, step, self.next_ticket()))
+                advice = advise("inspect", plan.chosen.cluster, comment="names the way to go on")
+                self.error = replace(self.error, next=str(advice))
+                return choice
+            elif errors := await self.skip_step(plan, step):
+                outage = await self.check_quorum(plan, step)
+            else:
                 return choice
         return None
+
+    async def attempt_step(
+        self, plan: Plan, step: Step, *, starts_voters: bool
+    ) -> tuple[list[OperationError], list[OperationError]]:
+        """Run a step. Return why it has failed, and then also why the cluster does not serve."""
+        unstarted = list[OperationError]()
+        if starts_voters:
+            unstarted = await self.run_unplanned(join_recovery.list_voter_starts(plan, step, self.next_ticket()))
+            if unstarted and (outage := await self.check_quorum(plan, step)):
+                return [*unstarted, *outage], outage
+        if not (errors := await self.run_everywhere(plan, step, step.verb)):
+            return [], []
+        outage = await self.check_quorum(plan, step)
+        return [*errors, *unstarted, *outage], outage
+
+    async def check_quorum(self, plan: Plan, step: Step) -> list[OperationError]:
+        """Return why the voters do not serve. This only looks, so it does not stay among the steps."""
+        check = join_recovery.build_quorum_check(plan, step, self.next_ticket())
+        errors = await self.run_unplanned(check)
+        self.steps = [each for each in self.steps if each.id != check.key]
+        del self.unplanned_titles[check.key]
+        return errors
 
     async def skip_step(self, plan: Plan, step: Step) -> list[OperationError]:
         """Leave out the node of a join, unless its member votes by now. Return why its learner is still listed."""

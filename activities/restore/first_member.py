@@ -10,9 +10,9 @@ from activities.cluster.queries import try_asking
 from activities.engine.services import Services
 from activities.restore.cluster_verification import run_for_each
 from activities.restore.node_activities import NodeActivities, build_node_ticket, build_restored, define_activity
+from activities.restore.quorum_watch import QuorumWatch
 from activities.streams.compression import decompress_any
 from activities.streams.pipeline import run_both
-from quorate.advice import advise
 from quorate.converge import ActRun, ConvergeResult, Decide, Receipt, RemainingActs, converge, require_success
 from quorate.database.last_revision import read_consistent_index
 from quorate.database.wal import (
@@ -35,7 +35,9 @@ from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.node.supervision.systemd import merge_acts
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command
-from quorate.restore.first_member import describe_advanced_logs
+from quorate.restore.first_member import AdvancedLogs, describe_advanced_logs
+
+ELECTION_S, POLL_S = 5.0, 0.5
 
 
 @dataclass(frozen=True)
@@ -62,7 +64,7 @@ class FirstMemberActivities:
 
     @define_activity("members.read_logs")
     def read_logs(self, task: ClusterStepInput) -> Receipt:
-        """Refuse if a stopped member has writes that the plan has not seen."""
+        """Find the stopped members that have writes which the plan has not seen."""
         started, began = self.services.clock.time(), self.services.clock.monotonic()
         node_plans = {each.member: each for each in task.shares}
 
@@ -75,12 +77,16 @@ class FirstMemberActivities:
                 return None  # it has no log
 
         stopped = {name: each for name, each in run_for_each(node_plans, read_log).items() if each}
-        if advanced := describe_advanced_logs(task.log_positions, stopped):
-            raise Refusal(
-                f"a quorum has come back since the plan, and may have confirmed writes: {advanced}",
-                next=advise("inspect", task.cluster),
-            )
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
+        facts = AdvancedLogs(describe_advanced_logs(task.log_positions, stopped) or None).encode()
+        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+
+    @define_activity("members.await_quorum")
+    def await_quorum(self, task: ClusterStepInput) -> Receipt:
+        """Raise DidNotConverge unless the voters serve, at the latest after an election."""
+        started, watch = self.services.clock.time(), QuorumWatch(self.services, task.voters, build_node_ticket(task))
+        while not watch.ask_voters(ELECTION_S):
+            self.services.clock.sleep(POLL_S)
+        return Receipt(started=started)
 
     @define_activity("nodes.stage_own")
     def stage_own(self, task: NodeStepInput) -> Receipt:
@@ -117,6 +123,12 @@ class FirstMemberActivities:
     def discard_own(self, task: NodeStepInput) -> Receipt:
         host = self._open_node(task, task.data_dir.look() | task.data_replay.look())
         return self._converge(task, host, partial(build_removal, task)).receipt
+
+    @define_activity("nodes.stop_join")
+    def stop_join(self, task: NodeStepInput) -> Receipt:
+        """Stop the etcd of a join, which has the ports of the member. A later attempt continues with its data."""
+        joining = task.member_join
+        return self._converge(task, self._open_node(task, joining.look()), lambda seen, _: joining.stop(seen)).receipt
 
     @define_activity("nodes.leave_out")
     def leave_out(self, task: NodeStepInput) -> Receipt:

@@ -27,17 +27,21 @@ class QuorumWatch:
 
     def tick(self, progress: str) -> None:
         self.services.tick(progress)
-        clock = self.services.clock
-        if not self.voters or clock.monotonic() - self.asked_at < ASK_EVERY_S:
-            return
+        if self.voters and self.services.clock.monotonic() - self.asked_at >= ASK_EVERY_S:
+            self.ask_voters(LOST_S)
+
+    def ask_voters(self, limit_s: float) -> bool:
+        """Tell whether one of them serves a read. DidNotConverge if none has for `limit_s`."""
         targets = {each.name: each for each in self.voters}
         answers = ask_all(targets, lambda name: self._read_revision(targets[name]))
-        self.asked_at = clock.monotonic()
+        self.asked_at = self.services.clock.monotonic()
         if any(isinstance(each, int) for each in answers.values()):
             self.served_at = self.asked_at
-        elif self.asked_at - self.served_at >= self.services.links.extend_wait(LOST_S):
+            return True
+        if self.asked_at - self.served_at >= self.services.links.extend_wait(limit_s):
             reasons = "; ".join(each.reason for each in answers.values() if not isinstance(each, int))
             raise DidNotConverge(f"the restored cluster does not serve: {reasons}")
+        return False
 
     def _read_revision(self, target: EtcdTarget) -> int:
         with self.services.etcds.at(target, self.ticket) as etcd:

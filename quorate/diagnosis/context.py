@@ -35,6 +35,7 @@ class DiagnosisContext:
     waited: bool = False  # starting processes have had their time, so waiting is no longer advised
     apis: dict[str, ApiHealth | NoAnswer] = field(default_factory=dict)  # by URL; empty if none was asked
     failed_restores: tuple[FailedRestore, ...] = ()  # the newest first
+    is_claim_aborted: bool = False  # by this machine's record of the operation; read only without a quorum
     store: Store | None = None  # only the gates of a replacement need it
 
     @property

@@ -33,7 +33,7 @@ from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.continuous.moment_text import describe_moment_in_utc
 from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.failed_restores import list_damaged_members
+from quorate.diagnosis.failed_restores import choose_untried_option, list_damaged_members
 from quorate.diagnosis.lost_files import advise_lay
 from quorate.diagnosis.member_data import (
     find_damage_message,
@@ -41,7 +41,7 @@ from quorate.diagnosis.member_data import (
     has_ended_on_damage,
     is_known_as_damaged,
 )
-from quorate.diagnosis.refused_advice import replace_refused_advice
+from quorate.diagnosis.refused_advice import advise_step_before_restore, replace_refused_advice
 from quorate.diagnosis.snapshot_files import offer_snapshot_files
 from quorate.diagnosis.startup import START_WAIT_S, advise_waiting, is_member_starting, list_restarting_members
 from quorate.diagnosis.suspect_state import list_overrides, offer_suspect_state
@@ -254,11 +254,33 @@ def offer_restores(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
 
 def advise_restore_despite_claim(case: DiagnosisContext) -> Advice | None:
     """Advise a restore if the data has gone back under an operation that has ended. Adopting it would not help."""
+    if advice := advise_after_aborted_restore(case):
+        return advice
     if not (case.newest and find_impostor_evidence(case.seen) and find_cluster_setback(case.seen)):
         return None
     overrides = list_overrides(case, case.newest, {"claimed", "impostor", "quorum-healthy", "learner"})
     way = next((each for each in offer_restores(case) if each.id in {MOMENT_OPTION, "backup"}), None)
     return way.advice.with_arguments(*overrides).with_comment(f"only if no daemon runs {case.claim}") if way else None
+
+
+def advise_after_aborted_restore(case: DiagnosisContext) -> Advice | None:
+    """Advise a new restore if the cluster that an aborted one has opened to clients has no quorum.
+
+    The old data has its kept name, so only the members of the new cluster have data to offer.
+    """
+    seen = case.seen
+    has_served = any(link.operation == case.claim and link.is_admitted for link in seen.lineages)
+    if not (case.is_claim_aborted and has_served) or seen.has_quorum or is_state_undecided(case):
+        return None
+    if case.causes:
+        return case.causes[0].advice
+    way = choose_untried_option([each for each in offer_restores(case) if each.source], case.failed_restores)
+    if way is None:
+        return None
+    advice = way.advice.with_arguments(*list_overrides(case, MemberHoldings("", ""), {"claimed", "learner"}))
+    if seen.unreachable:
+        return advise_step_before_restore(case.settings, seen, advice)
+    return advice.with_comment(f"{case.claim} was aborted, and its cluster has lost the quorum")
 
 
 def offer_latest_moment(case: DiagnosisContext) -> RecoveryOption | None:

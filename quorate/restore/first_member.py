@@ -1,12 +1,15 @@
 """Decide whether a restore can start one member first, and whether its stopped data is still that of the plan."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from quorate.cluster.data_source import BARE, MemberSource, RestoreOrigin, format_log_position
 from quorate.cluster.deleted_data import is_data_deleted
 from quorate.cluster.state import ClusterState
 from quorate.database.wal import LogPosition
+from quorate.engine.plan import Plan
+from quorate.engine.step_results import StepResult
 from quorate.etcd.members import parse_vendor_version
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
@@ -14,9 +17,15 @@ from quorate.node.data.free_space import WAL_BYTES, compute_staging_bytes
 from quorate.node.facts.probe import UnitState
 from quorate.node.flags.etcd_servers_flag import API_SERVER_ROLE, get_etcd_servers
 from quorate.node.programs.installed_version import get_image_version
+from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.restore.gates import get_newest_version, list_old_tools, list_tool_versions
 
 LOG_FILES = 6  # that a copy of a member's data has at most, with the default of `--max-wals`
+
+
+@dataclass(frozen=True)
+class AdvancedLogs(StepResult):
+    items: dict[str, str] | None = None  # by member, how far its log has gone since the plan
 
 
 def is_single_member_safe(version: str) -> bool:
@@ -69,18 +78,36 @@ def list_api_nodes(
             yield member.name
 
 
-def describe_advanced_logs(planned: Mapping[str, LogPosition], stopped: Mapping[str, LogPosition]) -> str:
-    """Describe the logs that only a quorum can have advanced since the plan; "" if there are none.
+def describe_advanced_logs(planned: Mapping[str, LogPosition], stopped: Mapping[str, LogPosition]) -> dict[str, str]:
+    """Describe by member the logs that only a quorum can have advanced since the plan.
 
     A leader without a quorum still appends entries for a moment, and a clean stop writes a later commit index. But a
     new term needs an election, and the commit of a new entry needs a majority. A member whose log the plan has not
     seen is compared with the furthest one.
     """
     furthest = max(planned.values(), key=lambda each: each.order, default=LogPosition())
-    advanced = (
-        f"{name} {format_log_position(now)}, and had them up to index {then.index} of term {then.term}"
+    return {
+        name: f"{name} {format_log_position(now)}, and had them up to index {then.index} of term {then.term}"
         for name, now in sorted(stopped.items())
         if now.may_have_writes
         and (now.term > (then := planned.get(name, furthest)).term or now.commit > max(then.index, furthest.index))
+    }
+
+
+def mark_running_members(plan: Plan, names: Collection[str]) -> Plan:
+    """Let an undo start these members too. They have come back after the plan, and the restore has stopped them."""
+    node_plans = tuple(
+        replace(each, etcd=replace(each.etcd, before="activating"))
+        if each.member in names and each.etcd.before != FROZEN_STATE
+        else each
+        for each in plan.chosen.shares
     )
-    return "; ".join(advanced)
+    return replace(plan, chosen=replace(plan.chosen, shares=node_plans))
+
+
+def advise_next_source(plan: Plan) -> str:
+    """Advise the restore with the least loss that does not need the damaged member; "" if the plan knows none."""
+    damaged = plan.chosen.source.member if plan.chosen.source else ""
+    without = (word for name in plan.chosen.without for word in ("--without", name))
+    way = next((each for each in plan.ways if each.source and each.member != damaged), None)
+    return str(way.advice.with_arguments(*without)) if way else ""

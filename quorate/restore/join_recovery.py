@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from quorate.advice import advise
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan, Step
-from quorate.engine.plan import Plan
+from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.node.facts.file_listing import TextSearch
 from quorate.node.flags.etcd_servers_flag import API_SERVER_ROLE
@@ -26,12 +26,28 @@ class UnplannedStep:
 
 
 def list_voter_starts(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
-    """Start each voter that does not run. Of two voters, both are needed."""
-    step = Step(held.key, "Start the voters that do not run", "nodes.start", patience_s=60)
-    starts = (replace(step, member=name) for name in plan.list_voters(held))
-    return UnplannedStep(
-        "restart", step, tuple(each for one in starts for each in plan.build_step_inputs(one, *turn))
-    )
+    """Start each voter that does not run, and a learner whose promotion is held. Of two voters, both are needed."""
+    step = Step(held.key, "Start the members that do not run", "nodes.start", patience_s=60)
+    names = (*plan.list_voters(held), *([held.member] if held.verb == "members.promote" else []))
+    inputs = (each for name in names for each in plan.build_step_inputs(replace(step, member=name), *turn))
+    return UnplannedStep("restart", step, tuple(inputs))
+
+
+def build_quorum_check(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
+    step = Step(held.key, "Check that the cluster serves", "members.await_quorum", "cluster", patience_s=30)
+    return UnplannedStep("quorum", step, plan.build_step_inputs(step, *turn))
+
+
+def list_choices_without_quorum(*, is_retried: bool) -> tuple[HoldChoice, ...]:
+    """List the choices, the advised one first. No step can be skipped while the cluster does not serve."""
+    return (HoldChoice.ABORT, HoldChoice.RETRY) if is_retried else (HoldChoice.RETRY, HoldChoice.ABORT)
+
+
+def build_join_stop(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
+    """Stop a joining etcd before an abort. No later operation knows its unit."""
+    step = Step(held.key, f"Stop the join: {held.member}", "nodes.stop_join", patience_s=20, member=held.member)
+    inputs = plan.build_step_inputs(step, *turn) if held.verb == "nodes.join" else ()
+    return UnplannedStep(f"stop-join:{held.member}", step, inputs)
 
 
 def build_learner_removal(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:

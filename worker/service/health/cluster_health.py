@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from pathlib import Path
 
 from activities.cluster.cached_backup_index import FRESH_S
 from activities.cluster.health_details import ask_api_servers
@@ -33,6 +34,7 @@ from quorate.diagnosis.remedy_wait import add_remedy_wait
 from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.diagnosis.startup import START_WAIT_S, describe_awaited
 from quorate.drill.coverage import DrillCoverage
+from quorate.engine.runbook import Outcome
 from quorate.errors import Failed, NoAnswer
 from quorate.etcd.data_loss import LossEstimate
 from quorate.etcd.members import compute_quorum
@@ -56,6 +58,7 @@ from worker.service.health.cluster_summary import (
 from worker.service.health.stored_log import read_stored_log
 from worker.service.records.operation_history import read_drill_coverage
 from worker.state.follower_states import read_follower_states
+from worker.state.left_out_records import read_outcome_name
 from worker.state.recent_restores import read_failed_restores
 from worker.state.remedy_waits import read_remedy_waits
 
@@ -256,7 +259,10 @@ def examine_cluster(wiring: Wiring, name: str) -> DiagnosisContext:
     context = DiagnosisContext(name, settings.get_cluster(name), survey, now, store=settings.get_store(name))
     if not survey.has_quorum:
         failures = tuple(read_failed_restores(settings.operations, name, now.timestamp()))
-        return replace(context, failed_restores=failures)
+        is_aborted = (
+            bool(context.claim) and read_outcome_name(settings.operations / Path(context.claim).name) == Outcome.HELD
+        )
+        return replace(context, failed_restores=failures, is_claim_aborted=is_aborted)
     if not context.expects_api:
         return context
     # An API server may hang on a member that does, and that member has a finding already.
