@@ -75,6 +75,15 @@ class FirstMemberOperation(PlannedOperation):
             return replace(result, error=replace(error, next=advise_next_source(plan)))
         return result
 
+    async def add_comparison(self, plan: Plan, result: OperationResult) -> OperationResult:
+        """After an abort among the joins, only a diagnosis tells whether an adoption can repair what is worse."""
+        result = await super().add_comparison(plan, result)
+        if not (self.protection and result.outcome == Outcome.HELD and result.error):
+            return result
+        return replace(
+            result, worse=tuple(replace(each, next=result.error.next or each.next) for each in result.worse)
+        )
+
     def is_needless(self, step: Step) -> bool:
         assert self.plan
         is_api_check = step.verb.startswith("kubernetes.") and bool(self.plan.chosen.first_member)
@@ -107,13 +116,15 @@ class FirstMemberOperation(PlannedOperation):
             self.error = errors[0]
             self.start_protection(plan)
             offered = join_recovery.list_choices_without_quorum(is_retried=is_retried) if outage else choices
+            notes, self.notes = self.notes, [] if outage else self.notes  # they say that the cluster serves
             choice = await self.wait_for_choice(step, errors, offered, note)
+            self.notes = notes
             is_retried = choice is HoldChoice.RETRY
             if is_retried:
                 errors, outage = await self.attempt_step(plan, step, starts_voters=True)
             elif choice is HoldChoice.ABORT:
                 await self.run_unplanned(join_recovery.build_join_stop(plan, step, self.next_ticket()))
-                advice = advise("inspect", plan.chosen.cluster, comment="names the way to go on")
+                advice = advise("status", "--name", plan.chosen.cluster, comment="names the way to go on")
                 self.error = replace(self.error, next=str(advice))
                 return choice
             elif errors := await self.skip_step(plan, step):

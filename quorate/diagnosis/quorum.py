@@ -191,7 +191,7 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
         or case.closed_members
         or (undecided and not timeouts.is_majority_silent(case))
         or (len(find_corrupt_members(case)) == 1 and has_agreed_leader(case))
-        or (case.frozen and find_thaw_problem(case))
+        or (case.frozen and not case.claim and find_thaw_problem(case))
     ):
         return
     if reason := unreadable_members.describe_unreadable_members(case.settings, seen):

@@ -62,7 +62,8 @@ def test_retry_starts_a_dead_voter_and_next_leads_to_a_new_restore_if_it_cannot_
 
     wreck(lab, "wipe", first.name)
     typed = cluster.type("quorate", 3)
-    for command, exit_code in (("watch", 10), ("retry", 0), ("watch", 10), ("abort", 10), ("inspect", 3)):
+    assert "quorum-lost" in [each["id"] for each in cli.json("inspect", cli.cluster, exit_code=3)["findings"]]
+    for command, exit_code in (("watch", 10), ("retry", 0), ("watch", 10), ("abort", 10), ("status", 3)):
         assert typed.next.split()[1] == command
         typed = cluster.type(typed.next, exit_code)
         if command == "retry":

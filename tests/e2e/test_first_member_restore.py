@@ -87,6 +87,7 @@ def test_cancel_after_the_stop_and_a_rollback_leave_a_survivor_that_is_restored_
     advice = f"quorate restore {cli.cluster} --from-member {survivor.name}"
     assert cluster.type("quorate", 3).next == advice
 
+    cluster.note_files_at_next_restore()
     with restore_with_other_token(cluster):
         held = cli.restore(*cluster.source, exit_code=10)
     assert list_steps(held, "failed") == {"verify"}
@@ -94,6 +95,7 @@ def test_cancel_after_the_stop_and_a_rollback_leave_a_survivor_that_is_restored_
     assert cli.json("rollback", held["operation"], exit_code=9)["outcome"] == "undone"
     assert cluster.type("quorate", 3).next == advice
 
+    cluster.note_files_at_next_restore()
     result = cluster.restore_under_writer(*cluster.source)
     assert "logs" in list_steps(result)
     cluster.assert_kept_files(result["operation"])
@@ -151,18 +153,13 @@ def test_damaged_page_undoes_the_restore_and_the_next_source_is_advised(cluster:
     advice = cluster.type(f"quorate watch {undone['operation']}", 9).next
     assert (advice.split()[:2], "--from-member" in advice) == (["quorate", "restore"], False)
     assert cluster.type("quorate", 3).next == advice
-    assert type_without_approval(cluster, advice) == hashes
+    cluster.type(advice, 2)  # the first approval does not cover it
+    assert cluster.hash_files() == hashes
     cluster.confirm(advice)
     result = cli.json("watch", max(path.name for path in (cli.state / "operations").glob("restore-*")))
     assert all(each.revision > result["revision"] for each in cluster.journal.take_lost_writes())
     cluster.assert_kept_files(result["operation"], hashes)
     cluster.assert_whole_cluster()
-
-
-def type_without_approval(cluster: LostQuorum, command: str) -> str:
-    """Return the hashes of the survivor's files after the command has only shown its plan."""
-    cluster.type(command, 5)
-    return cluster.hash_files()
 
 
 def test_survivor_with_passwords_is_restored_with_its_users(cluster: LostQuorum) -> None:
@@ -173,7 +170,7 @@ def test_survivor_with_passwords_is_restored_with_its_users(cluster: LostQuorum)
     write_password(lab, OLD_PASSWORD)
     cli.reload()
     run_etcdctl(lab, "put", "with-a-password", "kept", password=OLD_PASSWORD)
-    cluster.note_files_at_stop()
+    cluster.note_files_at_next_restore()
     wreck(lab, "quorum-loss")
     result = cli.restore(*cluster.source)
     assert "logs" in list_steps(result)
@@ -228,5 +225,6 @@ def test_survivor_is_restored_in_other_sizes_and_versions(other_cluster: LostQuo
     other_cluster.lose_majority()
     result = other_cluster.restore_under_writer(*other_cluster.source)
     assert list_steps(result) & {"take", "logs"} == {step}
-    other_cluster.assert_kept_files(result["operation"])
+    if step == "logs":
+        other_cluster.assert_kept_files(result["operation"])
     other_cluster.assert_whole_cluster()

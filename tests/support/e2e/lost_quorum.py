@@ -11,13 +11,18 @@ from deploy.lab.lab import Lab, Node, load, node_exec, wreck
 from deploy.lab.write_journal import WriteJournal
 from tests.support.e2e.labs import run_daemon_with_backup, run_lab
 from tests.support.e2e.next_commands import TypedCommand, type_command
+from tests.support.e2e.node_programs import TOOL_PATH
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.undone_restore import slow_command
 from tests.support.waiting import wait_until
 
 DATA_DIR = "/var/lib/etcd/default"
 HASH_FILES = "find . -type f | sort | xargs md5sum"
-HASHES_AT_STOP = "/run/hashes-at-stop"
+HASHES = "/run/hashes"
+HASHING_TOOL = f"""#!/bin/sh
+[ "$1" = snapshot ] && flock {HASHES}.lock sh -c '[ -e {HASHES} ] || (cd {DATA_DIR} && {HASH_FILES}) >{HASHES}'
+exec {TOOL_PATH}.hashed "$@"
+"""
 DROP_INS = "/run/systemd/system/etcd.service.d"
 FAILING_RUN = """#!/bin/sh
 case "$*" in *--unit=quorate-join-restore-*) exec /usr/bin/systemd-run "$1" "$2" "$3" "$4" /bin/false;; esac
@@ -51,12 +56,16 @@ class LostQuorum:
         """Make writes that no backup has, and then wreck a majority."""
         self.journal.write_keys()
         assert self.journal.take_lost_writes() == []
-        self.note_files_at_stop()
+        self.note_files_at_next_restore()
         for node in self.lab.nodes[: len(self.lab.nodes) // 2 + 1]:
             wreck(self.lab, kind, node.name)
 
-    def note_files_at_stop(self) -> None:
-        self.add_drop_in("hashes", f"ExecStopPost=-+/bin/sh -c 'cd {DATA_DIR} && {HASH_FILES} >{HASHES_AT_STOP}'")
+    def note_files_at_next_restore(self) -> None:
+        """Let the survivor hash its files before the restore tool first gets one of them."""
+        wrap = f"mv {TOOL_PATH} {TOOL_PATH}.hashed; printf %s {shlex.quote(HASHING_TOOL)} >{TOOL_PATH}"
+        script = f"[ -e {TOOL_PATH}.hashed ] || {{ {wrap}; chmod 755 {TOOL_PATH}; }}; rm -f {HASHES}"
+        if self.lab.spec.etcd != "3.4":  # it has no etcdutl
+            self.run_script(self.survivor, script)
 
     def add_drop_in(self, name: str, line: str) -> None:
         text = shlex.quote(f"[Service]\n{line}")
@@ -72,8 +81,8 @@ class LostQuorum:
         return hashes
 
     def assert_kept_files(self, operation: str, hashes: str = "") -> None:
-        """Compare the survivor's kept data with these hashes, or else with those of its last stop."""
-        hashes = hashes or self.run_script(self.survivor, f"cat {HASHES_AT_STOP}")
+        """Compare the survivor's kept data with these hashes, or else with those that it has noted."""
+        hashes = hashes or self.run_script(self.survivor, f"cat {HASHES}")
         assert self.hash_files(f"{DATA_DIR}.before-{operation}") == hashes
 
     def restore_under_writer(self, *options: str) -> dict[str, Any]:
