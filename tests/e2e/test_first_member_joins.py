@@ -43,6 +43,12 @@ def assert_new_writes_are_protected(cluster: LostQuorum) -> None:
     assert set(list_outcomes()) <= {"verified", "degraded"}
 
 
+def assert_schedule_recovers(cluster: LostQuorum) -> None:
+    """The backups during the hold were degraded. After the next one, nothing is left to report."""
+    assert_new_writes_are_protected(cluster)
+    wait_until(lambda: cluster.cli.run("status").returncode == 0, deadline_s=60, poll_s=1)
+
+
 def test_retry_starts_a_dead_voter_and_next_leads_to_a_new_restore_if_it_cannot_start(cluster: LostQuorum) -> None:
     cli, lab, journal, (second, third, first) = cluster.cli, cluster.lab, cluster.journal, cluster.lab.nodes
     cluster.lose_majority()
@@ -73,7 +79,7 @@ def test_retry_starts_a_dead_voter_and_next_leads_to_a_new_restore_if_it_cannot_
     assert cluster.type("quorate", 3).next == typed.next
     cluster.confirm(typed.next)
     cluster.assert_whole_cluster()
-    cluster.type("quorate")
+    assert_schedule_recovers(cluster)
 
 
 def test_skipped_nodes_stay_fenced_after_a_reboot_until_they_are_replaced(cluster: LostQuorum) -> None:
@@ -118,4 +124,4 @@ def test_aborted_restore_is_adopted_during_the_joins(cluster: LostQuorum) -> Non
         assert cli.json("watch", operation)["outcome"] == "restored"
     cluster.assert_kept_files(operation)
     cluster.assert_whole_cluster()
-    cluster.type("quorate")
+    assert_schedule_recovers(cluster)

@@ -69,39 +69,6 @@ def test_log_of_a_survivor_that_was_killed_under_a_writer_is_replayed_on_a_copy(
     cluster.assert_whole_cluster()
 
 
-def test_cancel_after_the_stop_and_a_rollback_leave_a_survivor_that_is_restored_without_a_freeze(
-    cluster: LostQuorum,
-) -> None:
-    cli, survivor = cluster.cli, cluster.survivor
-    cluster.lose_majority()
-    with slow_restore_tool(cli, survivor):
-        waiting = cli.begin_restore(*cluster.source)
-        operation = wait_for_operation(cli, waiting)
-        cluster.wait_for_step(operation, "stage")
-        cli.json("cancel", operation)
-    code, cancelled = wait_for_result(waiting)
-    cluster.run_script(survivor, f"mv {TOOL_PATH}.real {TOOL_PATH}")
-    assert (code, cancelled["outcome"]) == (9, "undone")
-    assert {"fence", "undo-fence"} <= list_steps(cancelled)
-    assert any(survivor.name in each and "answers no client" in each for each in cancelled["findings"])
-    advice = f"quorate restore {cli.cluster} --from-member {survivor.name}"
-    assert cluster.type("quorate", 3).next == advice
-
-    cluster.note_files_at_next_restore()
-    with restore_with_other_token(cluster):
-        held = cli.restore(*cluster.source, exit_code=10)
-    assert list_steps(held, "failed") == {"verify"}
-    cluster.assert_kept_files(held["operation"])
-    assert cli.json("rollback", held["operation"], exit_code=9)["outcome"] == "undone"
-    assert cluster.type("quorate", 3).next == advice
-
-    cluster.note_files_at_next_restore()
-    result = cluster.restore_under_writer(*cluster.source)
-    assert "logs" in list_steps(result)
-    cluster.assert_kept_files(result["operation"])
-    cluster.assert_whole_cluster()
-
-
 def test_quorum_that_comes_back_after_the_plan_undoes_the_restore_and_serves_again(cluster: LostQuorum) -> None:
     cli = cluster.cli
     cluster.lose_majority("stop")
@@ -159,6 +126,39 @@ def test_damaged_page_undoes_the_restore_and_the_next_source_is_advised(cluster:
     result = cli.json("watch", max(path.name for path in (cli.state / "operations").glob("restore-*")))
     assert all(each.revision > result["revision"] for each in cluster.journal.take_lost_writes())
     cluster.assert_kept_files(result["operation"], hashes)
+    cluster.assert_whole_cluster()
+
+
+def test_cancel_after_the_stop_and_a_rollback_leave_a_survivor_that_is_restored_without_a_freeze(
+    cluster: LostQuorum,
+) -> None:
+    cli, survivor = cluster.cli, cluster.survivor
+    cluster.lose_majority()
+    with slow_restore_tool(cli, survivor):
+        waiting = cli.begin_restore(*cluster.source)
+        operation = wait_for_operation(cli, waiting)
+        cluster.wait_for_step(operation, "stage")
+        cli.json("cancel", operation)
+    code, cancelled = wait_for_result(waiting)
+    cluster.run_script(survivor, f"mv {TOOL_PATH}.real {TOOL_PATH}")
+    assert (code, cancelled["outcome"]) == (9, "undone")
+    assert {"fence", "undo-fence"} <= list_steps(cancelled)
+    assert any(survivor.name in each and "answers no client" in each for each in cancelled["findings"])
+    advice = f"quorate restore {cli.cluster} --from-member {survivor.name}"
+    assert cluster.type("quorate", 3).next == advice
+
+    cluster.note_files_at_next_restore()
+    with restore_with_other_token(cluster):
+        held = cli.restore(*cluster.source, exit_code=10)
+    assert list_steps(held, "failed") == {"verify"}
+    cluster.assert_kept_files(held["operation"])
+    assert cli.json("rollback", held["operation"], exit_code=9)["outcome"] == "undone"
+    assert cluster.type("quorate", 3).next == advice
+
+    cluster.note_files_at_next_restore()
+    result = cluster.restore_under_writer(*cluster.source)
+    assert "logs" in list_steps(result)
+    cluster.assert_kept_files(result["operation"])
     cluster.assert_whole_cluster()
 
 
