@@ -23,7 +23,7 @@ from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import BadInput, NoAnswer
 from quorate.etcd.hash_comparison import describe_hashes, find_differing_members
-from quorate.etcd.membership import VoteCount, count_votes
+from quorate.etcd.membership import VoteCount, count_votes, find_member_row
 from quorate.inventory.machines import Member
 from quorate.node.firewall.block_removed import (
     BlockedAddresses,
@@ -239,16 +239,18 @@ def approve_replace_plan(context: ReplaceContext) -> ApprovedPlan:
 
 
 def get_remaining_block(context: ReplaceContext) -> BlockedAddresses | None:
-    """Return the addresses that stay blocked after this member returns; None if it is not blocked."""
+    """Return the addresses that stay blocked after this member returns; None if no rule has to change.
+
+    A node that was left out may still block a member that has returned since. That rule must not spread.
+    """
     nodes = [node for node in context.seen.reachable.values() if has_block_rule(node)]
-    shut, mine = (
-        {address for node in nodes for address in list_blocked_addresses(node)},
-        set(list_member_addresses((context.member,))),
-    )
-    if not nodes or (shut and not shut & mine):
+    listed = (each for each in context.settings.members if find_member_row(context.rows, each.name, each.peer_urls))
+    shut = {address for node in nodes for address in list_blocked_addresses(node)}
+    present = set(list_member_addresses((context.member, *listed)))
+    if not nodes or (shut and not shut & present):
         return None
     return BlockedAddresses(
-        tuple(sorted(shut - mine)),
+        tuple(sorted(shut - present)),
         list_etcd_ports(context.settings),
         get_etcd_process(context.settings).starting_unit,
     )

@@ -119,6 +119,15 @@ def test_replacement_brings_back_one_left_out_node(offline: OperationsOnFakes, t
     assert ("saddr 127.0.0.2" in commands, "saddr 127.0.0.3" in commands) == (False, True)
 
 
+def test_replacement_lifts_a_rule_of_the_returning_node_against_a_present_member(offline: OperationsOnFakes) -> None:
+    there = seen(offline, "b", away="c")
+    b, file = there.reachable["b"], PathState("regular file", "root:root", "644", "1", 10)
+    rule = " ".join(f"ip saddr {each} tcp dport {{ 11, 1 }} reject" for each in ("127.0.0.1", "127.0.0.3"))
+    stale = replace(b, paths={**b.paths, BLOCK_RULES_FILE: file}, texts={BLOCK_RULES_FILE: rule})
+    whole = replaced(offline, replace(there, nodes={**there.nodes, "b": stale}))
+    assert whole.chosen.absent == BlockedAddresses(("127.0.0.3",), (11, 1), "etcd.service")
+
+
 class TestRevisions:
     """The numbers that a second person reads before a yes; a restore skips a thousand million."""
 
