@@ -94,7 +94,8 @@ def test_survivor_whose_files_are_deleted_is_not_stopped_before_its_data_is_copi
     with cluster.pause_after_plan():
         waiting = cli.begin_restore(*cluster.source)
         cluster.wait_for_step(wait_for_operation(cli, waiting), "claim")
-        wreck(cluster.lab, "delete-data", survivor.name)
+        # Without its directories, etcd would end by itself within 30 s.
+        cluster.run_script(survivor, f"find {DATA_DIR} -type f -delete")
     code, undone = wait_for_result(waiting)
     assert (code, undone["outcome"], list_steps(undone, "failed")) == (9, "undone", {"bar"})
     assert cluster.run_script(survivor, "pidof etcd") == pid
