@@ -21,7 +21,7 @@ DAMAGE_EXIT = 65
 _CHECK_AND_RESTORE = f"""d=$1 t=$2; shift 2; "$@" & p=$!
 s=$({STATUS_SETTINGS} "$t" snapshot status "$0" --write-out=json 2>&1); c=$?
 wait $p; r=$?
-[ $c = 0 ] || {{ printf '\\n%s\\n' "$s" | head -n 4; [ $c -gt 2 ] || c={DAMAGE_EXIT}; exit $c; }}
+[ $c = 0 ] || {{ echo; printf '%s\\n' "$s" | grep . | head -n 3; [ $c -gt 2 ] || c={DAMAGE_EXIT}; exit $c; }}
 [ $r = 0 ] && printf '%s\\n' "$s" | tail -n 1 >"$d" """
 # etcd locks the file that it has open. `flock` would create a file that it is given by name.
 _PROVE_OPEN = '[ -f "$0" ] && ! flock -n -s 8 8<"$0" || { echo "$1"; exit 1; }'
