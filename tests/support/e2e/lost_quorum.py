@@ -126,6 +126,7 @@ class LostQuorum:
         """Keep a restore in its first step until the block ends."""
         with slow_command(self.cli, self.survivor, "install", "*/restore-*"):
             yield
+        self.run_script(self.survivor, "rmdir /run/slow")  # `slow_restore_tool` needs that name for a file
 
     def wait_for_step(self, operation: str, step: str) -> None:
         wait_until(lambda: any(each.get("step") == step for each in self.cli.trail(operation)), poll_s=0.1)
