@@ -24,6 +24,7 @@ from quorate.errors import Corrupt, NoAnswer, QuorateError, Unreachable
 from quorate.link import STEP_ROUND_TRIPS
 from quorate.node.facts.probe import NodeState
 from quorate.node.facts.processes import API_SERVER_PROGRAM
+from quorate.node.facts.static_pod_state import get_parked_path
 from quorate.node.flags.flag_comparison import mask_flag_value
 from quorate.node.tar_archive import PackedFile, build_tar_command, unpack_tar
 from quorate.remote.command import Command, Node, Ticket
@@ -130,7 +131,7 @@ class NodeFileReader:
                 raise Unreachable(f"it took longer than {limit_s:.0f} s")
             return self.services.hosts.read_output(node, command, self.ticket, 4 * NODE_BYTES_MAX)
 
-        seen = self.services.hosts.survey(node, self.wanted.look)
+        seen = bundle.assume_usual_processes(self.services.hosts.survey(node, bundle.build_bundle_probe(self.wanted)))
         if seen.is_sudo_logged:
             raise build_sudo_log_refusal(node.name)
         units = bundle.parse_unit_blocks(printed(bundle.build_unit_query(self.wanted, seen)).decode(errors="replace"))
@@ -178,7 +179,11 @@ class NodeFileReader:
         )
 
     def _read_files(self, files: list[str], printed: Callable[[Command], bytes]) -> tuple[PackedFile, ...]:
-        return unpack_tar(printed(build_tar_command(files, self.wanted.directories)))
+        """Ask for the manifests at both places, because an operation may have moved one since the listing."""
+        manifests = self.wanted.manifests
+        paths = {*files, *manifests, *map(get_parked_path, manifests)}
+        packed = unpack_tar(printed(build_tar_command(paths, self.wanted.directories)))
+        return bundle.rename_parked_manifests(packed, manifests)
 
     def _without_authorities(self, packed: tuple[PackedFile, ...]) -> tuple[PackedFile, ...]:
         """Remove the private keys of certificate authorities, whatever their files are called."""

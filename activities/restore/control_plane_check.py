@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 
 from temporalio import activity
 
+from activities.cluster.queries import ask_all
 from activities.cluster.tunnels import ForwardedApis
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
@@ -28,6 +29,7 @@ from quorate.node.controllers.controller_leases import LEASE_CONTROLLERS, Leader
 from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.supervision.log_errors import build_error_query, choose_cause_line
 from quorate.ports import ApiServerClient, ControllerLease, KubeNode
+from quorate.restore import virtual_address
 from quorate.restore.former_members import list_url_hosts
 from quorate.restore.outage import describe_unreadable_secrets
 
@@ -59,6 +61,19 @@ class ControlPlaneActivities:
             written = [self.services.clock.time() for _ in serving]
         facts = ApiVerification(first_write=min(written, default=None)).encode()
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+
+    @activity.defn(name=virtual_address.ADDRESS_STEP.verb, no_thread_cancel_exception=True)
+    def find_address(self, task: ClusterStepInput) -> dict[str, str]:
+        """Return the virtual address by the member whose node has it now. A silent node is passed over."""
+        node_plans = {each.member: each for each in task.shares}
+
+        def find(name: str) -> str:
+            query = virtual_address.build_address_query(node_plans[name], task.api_urls)
+            output = b"".join(self.services.hosts.read(node_plans[name].node, query))
+            return virtual_address.parse_virtual_address(output.decode(errors="replace"))
+
+        answers = ask_all(node_plans, find, task.patience_s)
+        return {name: each for name, each in answers.items() if isinstance(each, str) and each}
 
     def _at(self, task: ClusterStepInput, stack: ExitStack) -> dict[str, ApiServerClient]:
         nodes = [node_plan.node for node_plan in task.shares]

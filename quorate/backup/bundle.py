@@ -9,12 +9,14 @@ import posixpath
 import re
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from quorate.backup.request import BundleRequest
 from quorate.node.facts.endpoint_pods import is_endpoint_pod
-from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.node.facts.processes import CLUSTER_PROGRAMS, KUBELET_UNIT, NodeProcess
+from quorate.node.facts.static_pod_state import get_parked_path
 from quorate.node.tar_archive import TAR_END, PackedFile, write_tar_member
 from quorate.remote.command import Command
 from quorate.remote.node_output import contain_bad_output
@@ -95,6 +97,35 @@ class NodeBundle:
     @property
     def files(self) -> tuple[str, ...]:
         return tuple(each.path for each in self.packed if each.data is not None)
+
+
+def build_bundle_probe(request: BundleRequest) -> Probe:
+    return request.look | Probe(units=tuple(each for each in request.units if each != KUBELET_UNIT))
+
+
+def assume_usual_processes(seen: NodeState) -> NodeState:
+    """Count the program of a stopped unit as running, and leave out the temporary ones of Quorate.
+
+    A backup may meet a node that is fenced or joins. Its bundle still needs the files that these flags name.
+    """
+    running = (each for each in seen.programs.processes if not each.unit.startswith("quorate-"))
+    stopped = (
+        NodeProcess(program, 0, unit.folder, f"/{name}", unit.argv)
+        for name, unit in seen.units.items()
+        if name.endswith(".service") and unit.argv and not unit.pid
+        if (program := posixpath.basename(unit.argv[0])) in CLUSTER_PROGRAMS
+    )
+    return replace(seen, programs=replace(seen.programs, processes=(*stopped, *running)))
+
+
+def rename_parked_manifests(packed: Iterable[PackedFile], manifests: Iterable[str]) -> tuple[PackedFile, ...]:
+    """Give each parked manifest its usual path, unless a file has that path."""
+    files = {each.path: each for each in packed}
+    for path in manifests:
+        parked, usual = files.pop(get_parked_path(path), None), files.get(path)
+        if parked and parked.data and not (usual and usual.data):
+            files[path] = replace(parked, path=path)
+    return tuple(files.values())
 
 
 def build_unit_query(request: BundleRequest, seen: NodeState) -> Command:

@@ -79,7 +79,7 @@ def is_leader(seen: EtcdStatus | NoAnswer) -> bool:
 
 def list_member_problems(seen: Mapping[str, EtcdStatus | NoAnswer]) -> tuple[str, ...]:
     """List problems of members that do not affect this backup."""
-    gone = find_removed_members(seen)
+    gone = find_members_without_vote(seen)
     silent = [
         f"{name} did not answer: {each}"
         for name, each in seen.items()
@@ -91,9 +91,10 @@ def list_member_problems(seen: Mapping[str, EtcdStatus | NoAnswer]) -> tuple[str
     return (*silent, *mixed, *(f"member {member} has raised the alarm {kind}" for member, kind in sorted(alarms)))
 
 
-def find_removed_members(seen: Mapping[str, EtcdStatus | NoAnswer]) -> frozenset[str]:
-    """Find silent members that the leader no longer lists: a restore has left them out."""
-    rows = next((each.members for each in seen.values() if isinstance(each, EtcdStatus) and each.leads), ())
+def find_members_without_vote(seen: Mapping[str, EtcdStatus | NoAnswer]) -> frozenset[str]:
+    """Find silent members that the leader lists as no voter: a restore has left them out, or they still join."""
+    members = next((each.members for each in seen.values() if isinstance(each, EtcdStatus) and each.leads), ())
+    rows = [row for row in members if not row.learner]
     if not rows or len(rows) >= len(seen):
         return frozenset()
     listed = {row.name for row in rows}

@@ -1,14 +1,19 @@
-"""kubeadm behind a virtual IP loses its site, and kubeadm itself judges the new one."""
+"""kubeadm behind a virtual IP loses its quorum or its site, and kubeadm itself judges the restored cluster."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
 from deploy.lab.node_access import run_checked
 from deploy.lab.virtual_ip import HAPROXY_CONFIG
+from deploy.lab.wreck import wipe_data
+from deploy.lab.write_journal import WriteJournal
 from quorate.ports import CRI_SOCKET_ANNOTATION
 from tests.support.e2e.labs import run_lab
 from tests.tools.soak.outages import KILL_OWNERS
+from tests.tools.year.advice import follow_advice
+from tests.tools.year.first_member import check_restore_way
 from tests.tools.year.run import begin_run
 from tests.tools.year.sequence import Step
 from tests.tools.year.site_loss import lose_site
@@ -25,6 +30,41 @@ def year(request):
         run = begin_run(lab)
         yield run
         run.site.product.down()
+
+
+@pytest.mark.parametrize("year", [3], indirect=True)
+def test_survivor_serves_the_api_first_and_progress_names_the_node_with_the_virtual_address(year):
+    site, lab = year.site, year.site.lab
+    holder = next(each for each in lab.nodes if run_checked(lab, each, "ip", "address", "show", "to", lab.virtual_ip))
+    survivor = next(each for each in lab.nodes if each != holder)
+    lost, journal = [each for each in lab.nodes if each != survivor], WriteJournal(lab)
+    journal.write_keys()
+    assert journal.take_lost_writes() == []
+    for node in lost:
+        wipe_data(lab, node)
+    site.check_overview(lost=lost)
+    assert follow_advice(site, "restore") == ["--from-member", survivor.name]
+
+    with journal.keep_writing():
+        ran = site.product.run(
+            "restore", site.cluster, "--from-member", survivor.name, "--confirm", site.cluster, "-o", "json"
+        )
+
+    assert ran.returncode == 0, ran.stdout + ran.stderr
+    site.last_result = result = json.loads(ran.stdout)
+    done = [each["id"] for each in result["steps"] if each["state"] == "done"]
+    assert done.index("ready") < done.index(f"add:{lost[0].name}")
+    assert f"the virtual address {lab.virtual_ip} is on {holder.name}," in ran.stderr
+    assert (result["worse"], journal.take_lost_writes()) == ([], [])
+    check_restore_way(site, has_quorum=False, is_from_member=True)
+    first_backup = site.require("snapshots", "ls", site.cluster)["snapshots"][0]["snapshot"]
+    files = site.require("snapshots", "show", first_backup)["bundle"]["files"]
+    assert [len(nodes) for path, nodes in files.items() if "/manifests/" in path] == [3] * 6
+    assert [path for path in files if "quorate-" in path] == []
+    site.expected = replace(site.expected, new_cluster=True)
+    year.check_cluster()
+    year.check_quorate()
+    assert site.flaws == []
 
 
 def test_new_worker_runs_a_pod_behind_the_new_endpoint(year):

@@ -41,7 +41,8 @@ class RestoringDrill:
 
     @workflow.query
     def progress(self) -> OperationProgress:
-        return OperationProgress("", "running", "Restore the cluster", (StepRecord("restore", "cluster", "running"),))
+        steps = (StepRecord("restore", "cluster", "running"),)
+        return OperationProgress("", "running", "Restore the cluster", steps, notes=("etcd serves again on <c>",))
 
 
 @dataclass(kw_only=True)

@@ -152,6 +152,12 @@ class TestChoosing:
             "c did not answer: refused",
         )
 
+    @pytest.mark.parametrize("name", ["", "c"])
+    def test_learner_that_still_joins_is_no_backup_finding(self, name: str) -> None:
+        rows = (*(ListedMember(each, each, (), ()) for each in "ab"), ListedMember("c", name, (), (), learner=True))
+        leader = replace(HEALTHY_MEMBERS["a"], members=rows, leader=HEALTHY_MEMBERS["a"].member_id)
+        assert list_member_problems({"a": leader, "b": HEALTHY_MEMBERS["b"], "c": NoAnswer("refused")}) == ()
+
 
 @pytest.mark.parametrize(
     ("nodes", "message"),

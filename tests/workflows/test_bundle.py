@@ -24,7 +24,9 @@ from activities.cluster.bundle_reader import bundle_defect, read_bundle
 from quorate.backup.bundle import (
     NodeFile,
     StoredBundle,
+    assume_usual_processes,
     build_file_listing_command,
+    build_unit_query,
     collect_program_flags,
     group_paths_by_node,
     is_bundle_path,
@@ -37,8 +39,10 @@ from quorate.errors import BadInput, Corrupt, Denied
 from quorate.inventory.backup_policy import UNENCRYPTED_CONSENT
 from quorate.inventory.parser import parse_inventory as parsed
 from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.facts.processes import NodeProcess, NodePrograms
 from quorate.node.tar_archive import build_tar_command, unpack_tar
 from quorate.runbooks.backup import BackupProgress, BackupResult, BackupStepInput, ReadBackResult
+from tests.fakes.machine import Unit
 from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import AGE_CIPHER, BackupRun, seal_record
 from tests.support.backup_with_bundle import (
@@ -75,6 +79,12 @@ def test_flags_of_other_units_are_not_attributed_to_etcd() -> None:
     assert collect_program_flags(NodeState(units=units), "etcd.service") == {"etcd": {"name": "a"}}
 
 
+def test_joining_etcd_of_a_restore_is_no_unit_of_the_bundle() -> None:
+    joining = NodeProcess("etcd", 7, "/", "0::/system.slice/quorate-join-restore-1.service", ("etcd", "--name=b"))
+    seen = assume_usual_processes(NodeState(programs=NodePrograms((joining,))))
+    assert build_unit_query(BUNDLE_REQUEST, seen).argv[-2:] == ("--", "etcd.service")
+
+
 class TestBundleCollection:
     def test_bundle_contains_files_named_by_units_and_flags_of_every_node(self) -> None:
         bundle_backup = BundleBackup()
@@ -94,6 +104,24 @@ class TestBundleCollection:
         assert group_paths_by_node(kept.bundle.files)["b"] == tuple(
             sorted(set(NODE_FILES) - {"/etc/etcd/root.pem", "/etc/kubernetes/pki/ca.key", "/etc/passwd-"})
         )
+
+    def test_bundle_has_a_parked_manifest_under_its_usual_name_and_no_fence(self) -> None:
+        manifest, machines = "/etc/kubernetes/manifests/etcd.yaml", machines_with_files()
+        machines["a"].files[manifest] = machines["b"].files["/etc/kubernetes/etcd.yaml.quorate-fenced"] = "kind: Pod"
+        bundle_backup = BundleBackup(replace(BUNDLE_REQUEST, manifests=(manifest,)), machines=machines)
+        files = bundle_backup.opened(bundle_backup.published())
+        assert files[f"a/rootfs{manifest}"] == files[f"b/rootfs{manifest}"] == b"kind: Pod"
+        assert f"pod 600 root:root {manifest}" in files["b/lay.sh"].decode()
+        assert [path for path in files if "quorate-" in path] == []
+
+    def test_bundle_has_the_files_that_the_flags_of_a_stopped_unit_name(self) -> None:
+        machines, unit = machines_with_files(**{"opt/secrets.key": ENCRYPTION_KEY}), "kube-apiserver.service"
+        argv = ("/usr/bin/kube-apiserver", "--encryption-provider-config=/opt/secrets.key")
+        machines["b"].units[unit] = Unit(argv=argv, state="inactive")
+        bundle_backup = BundleBackup(replace(BUNDLE_REQUEST, units=("etcd.service", unit)), machines=machines)
+        files = bundle_backup.opened(bundle_backup.published())
+        assert files["b/rootfs/opt/secrets.key"].decode() == ENCRYPTION_KEY
+        assert json.loads(files["b/node.json"])["programs"]["kube-apiserver"] == argv[0]
 
     def test_bundle_excludes_authority_keys_under_any_name(self) -> None:
         bundle_backup = BundleBackup()

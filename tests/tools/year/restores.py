@@ -23,6 +23,7 @@ from deploy.lab.process import poll_until
 from deploy.lab.quorate_yaml import edit_cluster
 from deploy.lab.write_journal import WriteJournal
 from tests.tools.year import administrator
+from tests.tools.year.first_member import check_restore_way
 from tests.tools.year.loss_checks import judge_least_loss, judge_loss_order
 from tests.tools.year.site import POLL_S
 
@@ -110,6 +111,7 @@ class JudgedRestore:
         advice = result.result()
         site.expected = replace(site.expected, new_cluster=True)
         administrator.follow_restore(site.lab, advice)
+        check_restore_way(site, has_quorum=not site.wiped, is_from_member=not is_store_source)
 
     def _approve_plan(self, *, is_store_source: bool) -> bool:
         cluster: dict[str, Any] = self.site.ask()[1]["clusters"][0]

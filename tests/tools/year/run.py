@@ -134,8 +134,8 @@ def begin_run(lab: Lab, record: Path | None = None, *, continuous: bool = False)
 def run_scheduled_backup(site: Site) -> str:
     """Let the schedule start its next run now, and return the snapshot once the whole run has ended."""
     code, started = site.ask("schedule", "run-now", site.cluster)
-    if code and site.continuous and started.get("outcome") == "skipped":
-        site.require("backup", site.cluster, outcome="verified")  # it waits for the backup of the change log
+    if code and started.get("outcome") == "skipped":
+        site.require("backup", site.cluster, outcome="verified")  # it waits for that of the change log or a restore
         started = site.require("schedule", "run-now", site.cluster)
     elif code:
         raise CommandError(f"`quorate schedule run-now` ended with exit {code}: {describe_answer(started)}")

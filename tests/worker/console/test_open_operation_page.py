@@ -216,6 +216,7 @@ async def test_drill_leads_to_the_restore_that_it_waits_for(restore, browser):
     await wait_for_answer(is_listed)
     page = await browser.open_page(restore.console, f"/operations/{drill}")
     await expect(page.locator(".verdict")).to_contain_text("Restore the cluster")
+    await expect(page.locator("#reading .callout")).to_have_text("Note: etcd serves again on <c>")
     await page.get_by_role("link", name="Read the plan").click()
     await expect(page.locator("#reading")).to_contain_text(LOSS)
 
