@@ -1,4 +1,4 @@
-"""Two of three nodes are left out of a restore and come back: the daemon keeps them from forming the old cluster."""
+"""Nodes that a restore has left out stay fenced until they join again, so that they cannot form the old cluster."""
 
 import json
 from pathlib import Path
@@ -8,7 +8,8 @@ import pytest
 
 from deploy.lab.lab import node_exec, wreck
 from quorate.node.firewall.block_removed import BLOCK_RULES_FILE
-from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
+from tests.support.e2e.api_servers import UNIT_FILE, is_api_server_ready
+from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers, run_on_node
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.lab
@@ -95,3 +96,35 @@ def on_or_failed(quorate: QuorateCli, number: int) -> bool:
     """Whether systemd has done all that it does at a start."""
     output = node_exec(quorate.lab, quorate.lab.nodes[number].name, ["systemctl", "is-system-running"])[1]
     return output.strip() in {"running", "degraded"}
+
+
+@pytest.mark.long
+def test_skipped_join_fences_blocks_and_unlists_its_node_until_it_is_replaced(whole: QuorateCli) -> None:
+    lab, (broken, _, survivor) = whole.lab, whole.lab.nodes
+    drop_in = "/etc/systemd/system/etcd.service.d/broken.conf"
+    wreck(lab, "quorum-loss")
+    run_on_node(lab, f"printf '[Service]\\nExecStartPre=/bin/false\\n' | install -D /dev/stdin {drop_in}")
+    run_on_node(lab, "systemctl daemon-reload")
+    held = whole.restore("--from-member", survivor.name, exit_code=10)
+    assert [each["id"] for each in held["steps"] if each["state"] == "failed"] == [f"start:{broken.name}"]
+    assert all(is_api_server_ready(whole, number) for number in range(3))
+
+    whole.json("skip", held["operation"])
+    result = whole.json("watch", held["operation"])
+    assert (result["outcome"], result["worse"]) == ("restored", [])
+    assert stopped(whole, 0)
+    assert node_exec(lab, broken.name, ["systemctl", "start", "kube-apiserver"])[0] != 0
+    for number in (1, 2):
+        assert broken.address in run_on_node(lab, "nft list table inet quorate-absent", number)
+        assert broken.client_url not in run_on_node(lab, f"cat {UNIT_FILE}", number)
+        assert is_api_server_ready(whole, number)
+    assert left_out(whole)[broken.name]["next"].endswith(f"replace-member {whole.cluster} {broken.name}")
+
+    run_on_node(lab, f"rm {drop_in}; systemctl daemon-reload")
+    assert whole.json("replace-member", whole.cluster, broken.name, "--confirm", whole.cluster)["worse"] == []
+    for number in range(3):
+        assert set(active(whole, number)) == {"active"}
+        assert "quorate" not in run_on_node(lab, "nft list tables", number)
+        assert list_leftovers(whole, lab.nodes[number]) == []
+    wait_until(lambda: is_api_server_ready(whole, 0), BACK_S, poll_s=0.5)
+    assert whole.json("inspect", whole.cluster)["findings"] == []

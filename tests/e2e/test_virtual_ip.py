@@ -35,6 +35,7 @@ def year(request):
 @pytest.mark.parametrize("year", [3], indirect=True)
 def test_survivor_serves_the_api_first_and_progress_names_the_node_with_the_virtual_address(year):
     site, lab = year.site, year.site.lab
+    assert year.check_quorate(), site.flaws  # its backup stores the restore tool, which some images lack
     holder = next(each for each in lab.nodes if run_checked(lab, each, "ip", "address", "show", "to", lab.virtual_ip))
     survivor = next(each for each in lab.nodes if each != holder)
     lost, journal = [each for each in lab.nodes if each != survivor], WriteJournal(lab)
