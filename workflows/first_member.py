@@ -13,13 +13,15 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.plan import HoldChoice, Plan
     from quorate.engine.record_layout import ADMISSION_FILE
     from quorate.engine.runbook import Outcome
-    from quorate.engine.step_results import MemberChange, SourceAnswer, TakenSnapshot
+    from quorate.engine.step_results import ApiVerification, MemberChange, SourceAnswer, TakenSnapshot
     from quorate.restore import join_recovery
+    from quorate.restore.virtual_address import describe_api_service
     from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
     from quorate.schedule.due_runs import FOLLOWER_ACTOR, SERVING_MEMO, ScheduleSituation
     from workflows import timeouts
     from workflows.child_operations import INDEPENDENT_CHILD, make_operation_id, start_child_operation
     from workflows.planned_operation import PlannedOperation
+    from workflows.virtual_address import note_virtual_address
 
 SITUATION_S = 10.0
 API_STEPS = frozenset({"start-api", "ready"})  # the first write of Kubernetes waits for them, so no backup runs yet
@@ -29,6 +31,7 @@ class FirstMemberOperation(PlannedOperation):
     """It changes nothing for a plan that has no first member."""
 
     protection: "asyncio.Task[None] | None" = None
+    address_look: "asyncio.Task[None] | None" = None
     backup: "workflow.ChildWorkflowHandle[object, BackupResult] | None" = None
     remarks: tuple[str, ...] = ()  # findings about skipped steps
 
@@ -54,6 +57,8 @@ class FirstMemberOperation(PlannedOperation):
             self.plan = replace(plan, taken=TakenSnapshot.read(receipts).snapshot)
         elif step.admits:
             self.notes.append(join_recovery.describe_service(plan, workflow.time()))
+        elif step.key == "ready" and (written_at := ApiVerification.read(receipts).first_write):
+            self.notes.append(describe_api_service(written_at))
         return self.plan
 
     async def run_until_done(
@@ -108,6 +113,8 @@ class FirstMemberOperation(PlannedOperation):
         return [answer.error for answer in answers if answer.error]
 
     def start_protection(self, plan: Plan) -> None:
+        if not (self.address_look or self.request.adopted):
+            self.address_look = asyncio.create_task(note_virtual_address(plan, self.turn, self.actor, self.notes))
         self.protection = self.protection or asyncio.create_task(self.protect_cluster(plan))
 
     async def protect_cluster(self, plan: Plan) -> None:

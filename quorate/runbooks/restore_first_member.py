@@ -81,7 +81,7 @@ def plan_first_member(plan: Plan, aim: RestoreContext) -> Plan | None:
     own = build_node_plan(aim.request, first, seen, source or plan.chosen.rehearsal, aim.gone)
     order = FirstMember(first.name, waiting, tuple(list_api_nodes(settings, seen, first, aim.staying)))
     node_plans = tuple(
-        own if each.member == first.name else equip_to_join(aim, each, order.get_waiting(each.member))
+        drop_grace(own if each.member == first.name else equip_to_join(aim, each, order.get_waiting(each.member)))
         for each in plan.chosen.shares
     )
     steps = order_steps(plan.chosen.steps, order, node_plans, is_in_place=bool(source))
@@ -112,6 +112,11 @@ def equip_to_join(aim: RestoreContext, node_plan: NodePlan, waiting: WaitingNode
     is_copied = waiting.joiner.binary == IMAGE_ETCD
     image = get_etcd_image(aim.settings.etcd, aim.seen.reachable[waiting.member]) if is_copied else ""
     return replace(node_plan, image=image, programs=(IMAGE_ETCD,) if is_copied else (), pushed=None)
+
+
+def drop_grace(node_plan: NodePlan) -> NodePlan:
+    """Without a quorum, an API server can end no request, so it would only use up its grace period."""
+    return replace(node_plan, control=tuple(replace(each, grace_s=0.0) for each in node_plan.control))
 
 
 def order_steps(
