@@ -14,15 +14,17 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.plan import HoldChoice, Plan
     from quorate.engine.record_layout import ADMISSION_FILE
     from quorate.engine.runbook import Outcome
-    from quorate.engine.step_results import MemberChange, SourceAnswer, TakenSnapshot
+    from quorate.engine.step_results import ApiVerification, MemberChange, SourceAnswer, TakenSnapshot
     from quorate.errors import Corrupt, Refusal
     from quorate.restore import join_recovery
-    from quorate.restore.first_member import AdvancedLogs, advise_next_source, mark_running_members
+    from quorate.restore.first_member import AdvancedLogs, advise_next_source, compute_new_id, mark_running_members
+    from quorate.restore.virtual_address import describe_api_service
     from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
     from quorate.schedule.due_runs import FOLLOWER_ACTOR, SERVING_MEMO, ScheduleSituation
     from workflows import timeouts
     from workflows.child_operations import INDEPENDENT_CHILD, make_operation_id, start_child_operation
     from workflows.planned_operation import PlannedOperation
+    from workflows.virtual_address import note_virtual_address
 
 SITUATION_S = 10.0
 API_STEPS = frozenset({"start-api", "ready"})  # the first write of Kubernetes waits for them, so no backup runs yet
@@ -32,6 +34,7 @@ class FirstMemberOperation(PlannedOperation):
     """It changes nothing for a plan that has no first member."""
 
     protection: "asyncio.Task[None] | None" = None
+    address_look: "asyncio.Task[None] | None" = None
     backup: "workflow.ChildWorkflowHandle[object, BackupResult] | None" = None
     remarks: tuple[str, ...] = ()  # findings about skipped steps
 
@@ -44,8 +47,11 @@ class FirstMemberOperation(PlannedOperation):
     async def take_over(self, plan: Plan, adopted: AdoptedOperation) -> str:
         """Let backups run beside an adopted operation too, whose first hold comes before any step."""
         if plan.chosen.first_member and not adopted.undoing and plan.is_admitted_before(plan.get_step(adopted.step)):
-            workflow.upsert_memo({SERVING_MEMO: True})
-        return await super().take_over(plan, adopted)
+            self.start_protection(plan)
+        outcome = await super().take_over(plan, adopted)
+        if self.protection:
+            await self.protection
+        return outcome
 
     async def run_everywhere(self, plan: Plan, step: Step, verb: str) -> list[OperationError]:
         """Fail the step `logs` if a quorum has come back since the plan."""
@@ -100,6 +106,8 @@ class FirstMemberOperation(PlannedOperation):
             self.plan = replace(plan, taken=TakenSnapshot.read(receipts).snapshot)
         elif step.admits:
             self.notes.append(join_recovery.describe_service(plan, workflow.time()))
+        elif step.key == "ready" and (written_at := ApiVerification.read(receipts).first_write):
+            self.notes.append(describe_api_service(written_at))
         return self.plan
 
     async def run_until_done(
@@ -163,7 +171,8 @@ class FirstMemberOperation(PlannedOperation):
                 return errors
             if not MemberChange.read(self.list_receipts(removal.key)).member_id:
                 self.plan = plan = replace(plan, left_out=(*plan.left_out, step.member))
-                errors = await self.run_unplanned(join_recovery.build_fence(plan, step, self.next_ticket()))
+                errors = await self.run_unplanned(join_recovery.build_skip_note(plan, step, self.next_ticket()))
+                errors += await self.run_unplanned(join_recovery.build_fence(plan, step, self.next_ticket()))
                 errors += await self.run_unplanned(join_recovery.build_block(plan, step, self.next_ticket()))
                 errors += await self.run_unplanned(join_recovery.build_unlisting(plan, step, self.next_ticket()))
                 self.remarks += tuple(f"while {step.member} was left out: {each.message}" for each in errors)
@@ -186,6 +195,8 @@ class FirstMemberOperation(PlannedOperation):
         return [answer.error for answer in answers if answer.error]
 
     def start_protection(self, plan: Plan) -> None:
+        if not (self.address_look or self.request.adopted):
+            self.address_look = asyncio.create_task(note_virtual_address(plan, self.turn, self.actor, self.notes))
         self.protection = self.protection or asyncio.create_task(self.protect_cluster(plan))
 
     async def protect_cluster(self, plan: Plan) -> None:
@@ -193,9 +204,7 @@ class FirstMemberOperation(PlannedOperation):
 
         The record comes first: without it, a backup would take the new cluster for an impostor.
         """
-        result = super().build_result(plan, Outcome.HELD, workflow.time())
-        if result.cluster_id:  # else the operation was adopted, and has written the record before
-            await self.write_record("ledger.write", ADMISSION_FILE, encode_result(build_admission(plan, result)))
+        await self.write_record("ledger.write", ADMISSION_FILE, encode_result(build_admission(plan)))
         workflow.upsert_memo({SERVING_MEMO: True})
         if self.request.backup is None:
             return
@@ -222,16 +231,15 @@ class FirstMemberOperation(PlannedOperation):
         return bool(backup and is_over and backup.result().outcome in {"verified", "degraded"})
 
 
-def build_admission(plan: Plan, result: OperationResult) -> OperationResult:
-    """Keep of a result only what links the two cluster ids."""
-    admission = StepRecord("admit", "cluster", "done", workflow.time())
+def build_admission(plan: Plan) -> OperationResult:
+    """Build a result that only links the two cluster ids."""
     return OperationResult(
         plan.operation,
         Outcome.HELD,
-        result.snapshot,
-        result.revision,
+        plan.snapshot.id,
+        plan.snapshot.revision,
         served_revision=plan.snapshot.revision + plan.chosen.bump,
-        steps=(admission,),
-        cluster_id=result.cluster_id,
-        previous_cluster_id=result.previous_cluster_id,
+        steps=(StepRecord("admit", "cluster", "done", workflow.time()),),
+        cluster_id=compute_new_id(plan),
+        previous_cluster_id=plan.chosen.cluster_id or plan.chosen.snapshot.cluster_id,
     )

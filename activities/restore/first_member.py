@@ -27,11 +27,10 @@ from quorate.engine.first_member import LastAnswer
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.engine.step_results import SourceAnswer, TakenSnapshot
 from quorate.errors import CommandFailed, Corrupt, DidNotConverge, NoAnswer, Refusal
+from quorate.etcd.members import get_minor_version
 from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.node.data.own_database import OwnDatabase, find_damage, parse_status_revision
 from quorate.node.facts.probe import NodeState, Probe
-from quorate.node.supervision.freeze_note import format_freeze_note
-from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.node.supervision.systemd import merge_acts
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command
@@ -134,16 +133,12 @@ class FirstMemberActivities:
     def leave_out(self, task: NodeStepInput) -> Receipt:
         """Fence a node whose join a person has skipped, leave it without live data, and release it."""
         joining, units, data = task.member_join, task.all_services, task.data_dir
-        # A thaw returns to the states of this note, also on a machine that has no record of the restore.
-        frozen = (replace(each, before=FROZEN_STATE) for each in units.units)
-        earlier = {each.name: FROZEN_STATE for each in units.units}
-        note = replace(task.freeze_note, text=format_freeze_note(task.operation, frozen, earlier))
 
         def leave_out(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             stop = joining.stop(seen) or units.fence(seen, waited_s)
-            return stop or joining.trial.end(seen) or data.withdraw(seen) or note.write(seen, waited_s)
+            return stop or joining.trial.end(seen) or data.withdraw(seen)
 
-        host = self._open_node(task, joining.look() | joining.trial.look() | units.look() | note.look())
+        host = self._open_node(task, joining.look() | joining.trial.look() | units.look())
         receipt = self._converge(task, host, leave_out).receipt
         self.nodes.unequip(task)
         self.nodes.release(task)
@@ -176,7 +171,9 @@ class FirstMemberActivities:
         self.nodes.replay(task)
         require_success(host.do((task.data_replay.build_stop(),), self.services.tick))
         database = f"{task.data_replay.copy}/member/snap/db"
-        if (index := self._read_index(task, database)) < log.commit:
+        # etcd 3.4 does not save the index of an entry that changes no record, not even when it stops.
+        saves_index = get_minor_version(task.snapshot.etcd_version) != "3.4"
+        if saves_index and (index := self._read_index(task, database)) < log.commit:
             raise DidNotConverge(f"etcd has replayed the log only up to index {index}, and it goes to {log.commit}")
         return database
 

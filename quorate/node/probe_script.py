@@ -23,6 +23,7 @@ def build_probe_script(probe: Probe) -> str:
     )
 
 
+_RECEIVED = r"""set -- *.snap && [ -f "$1" ] && set -- *.snap.db && [ ! -e "$1" ] && printf 'received\t1\n'"""
 _BEGIN = r"""export LC_ALL=C
 read -r x </etc/machine-id; printf 'machine\t%s\n' "$x"
 read -r x </proc/sys/kernel/random/boot_id; printf 'boot\t%s\n' "$x" """
@@ -36,6 +37,10 @@ def _build_file_lines(probe: Probe) -> Iterator[str]:
     yield from (_build_directory_line(path) for path in probe.directories)
     for path in map(shlex.quote, probe.texts):
         yield rf"[ -f {path} ] && {{ printf 'text\t%s\t' {path}; head -c 2048 {path} | tr '\n\t' '  '; echo; }}"
+    if probe.receiver:
+        # etcd saves the database as *.snap.db, then writes *.snap and syncs its log, and only then renames the first.
+        snap = shlex.quote(f"{probe.receiver}/member/snap")
+        yield f"(cd {snap} 2>/dev/null && {_RECEIVED})"
     for unit, path in probe.etcd_configs:
         text = f'"$(base64 -w0 {shlex.quote(path)} 2>/dev/null)"'
         yield rf"printf 'etcd-config\t%s\t%s\n' {shlex.quote(unit)} {text}"

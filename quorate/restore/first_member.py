@@ -10,7 +10,7 @@ from quorate.cluster.state import ClusterState
 from quorate.database.wal import LogPosition
 from quorate.engine.plan import Plan
 from quorate.engine.step_results import StepResult
-from quorate.etcd.members import parse_vendor_version
+from quorate.etcd.members import compute_cluster_id, compute_member_id, parse_vendor_version
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.data.free_space import WAL_BYTES, compute_staging_bytes
@@ -90,8 +90,17 @@ def describe_advanced_logs(planned: Mapping[str, LogPosition], stopped: Mapping[
         name: f"{name} {format_log_position(now)}, and had them up to index {then.index} of term {then.term}"
         for name, now in sorted(stopped.items())
         if now.may_have_writes
-        and (now.term > (then := planned.get(name, furthest)).term or now.commit > max(then.index, furthest.index))
+        and (
+            now.term > (then := planned.get(name, furthest)).term
+            or now.commit > max(then.index, then.commit, furthest.index)
+        )
     }
+
+
+def compute_new_id(plan: Plan) -> str:
+    """Compute the id of the restored cluster, which follows from its first member."""
+    (first,) = plan.list_step_nodes(plan.get_step("start"))
+    return compute_cluster_id([compute_member_id(first.peer_urls, plan.token)])
 
 
 def mark_running_members(plan: Plan, names: Collection[str]) -> Plan:

@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from quorate.advice import advise
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.first_member import format_skip_file
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.node.facts.file_listing import TextSearch
@@ -53,6 +54,14 @@ def build_join_stop(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
 def build_learner_removal(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
     step = Step(held.key, f"Remove the learner: {held.member}", "members.drop_learner", "cluster", member=held.member)
     return UnplannedStep(f"drop:{held.member}", step, plan.build_step_inputs(step, *turn))
+
+
+def build_skip_note(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
+    """Leave a file on the other nodes, from which an adoption knows of the skip."""
+    step = Step(held.key, f"Note the skip on the other nodes: {held.member}", "nodes.claim", patience_s=20)
+    files = ((format_skip_file(held.member), held.member),)
+    inputs = (replace(each, leaves=files) for each in list_node_inputs(plan, step, turn))
+    return UnplannedStep(f"note-skip:{held.member}", step, tuple(inputs))
 
 
 def build_fence(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
@@ -104,7 +113,8 @@ def describe_service(plan: Plan, now: float) -> str:
 def describe_left_out(plan: Plan, receipts: Mapping[str, Sequence[Receipt]]) -> Iterator[str]:
     for name in plan.left_out:
         command = advise("replace-member", plan.chosen.cluster, name)
-        yield f"{name} has not joined: its node stays fenced, and `{command}` makes it a member"
+        fence = "its node stays fenced" if receipts.get(f"leave-out:{name}") else "the daemon keeps its node fenced"
+        yield f"{name} has not joined: {fence}, and `{command}` makes it a member"
         if any(each.ran for each in receipts.get(f"unlist:{name}", ())):
             yield f"{name} was removed from --etcd-servers; add it there again when the member is back"
 

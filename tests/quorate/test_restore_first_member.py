@@ -272,23 +272,10 @@ class TestDataOfWaitingNode:
         assert data.withdraw(self.find(data, "live", has_database=True)) == ()
 
 
-@pytest.mark.parametrize(
-    ("steps", "left_out"),
-    [
-        ({"a": "start-api", "b": "join:b", "c": "check:c"}, ()),
-        ({"a": "start-api", "b": "unbar:b", "c": "join:c"}, ()),
-        ({"a": "start-api", "c": "join:c"}, ("b",)),
-        ({"a": "start-api", "b": "join:b", "c": "join:c"}, ("b",)),
-        ({"a": "kubelets", "b": "kubelets", "c": "start:c"}, ("c",)),
-        ({"a": "release"}, ()),
-    ],
-    ids=["joining", "joined", "skipped", "skipped while silent", "last one skipped", "released at the end"],
-)
-def test_adoption_finds_the_members_whose_join_was_skipped(
-    plan: Plan, steps: dict[str, str], left_out: tuple[str, ...]
+@pytest.mark.parametrize("skipped", [(), ("c",)])
+def test_adoption_takes_only_a_noted_skip_for_one_and_not_a_silent_voter(
+    plan: Plan, skipped: tuple[str, ...]
 ) -> None:
-    claims = {
-        name: ClaimRecord(plan.operation, list_keys(plan).index(key), 1, key, plan.get_step(key).verb)
-        for name, key in steps.items()
-    }
-    assert find_adoption_point(NodeTraces(claims, encode_plan(plan)), "demo").plan.left_out == left_out
+    claims = {"a": ClaimRecord(plan.operation, 30, 1, "release", "nodes.release")}
+    traces = NodeTraces(claims, encode_plan(plan), skipped=skipped)
+    assert find_adoption_point(traces, "demo").plan.left_out == skipped

@@ -66,6 +66,7 @@ def test_every_workflow_has_a_runbook_page_and_vice_versa() -> None:
     helpers = {
         "planned-operation",
         "first-member",
+        "virtual-address",
         "before-and-after",
         "admission",
         "linear",

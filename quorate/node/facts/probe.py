@@ -47,6 +47,7 @@ class Probe:
     running: bool = False  # of `programs`, only running processes and manifests
     etcd_configs: tuple[tuple[str, str], ...] = ()  # (unit, file with the flags of the etcd that it runs)
     keepalived: bool = False
+    receiver: str = ""  # the data directory of an etcd that waits for the database of its leader
 
     def __or__(self, other: "Probe") -> "Probe":
         return Probe(
@@ -60,6 +61,7 @@ class Probe:
             programs=self.programs or other.programs,
             keepalived=self.keepalived or other.keepalived,
             signs=self.signs or other.signs,
+            receiver=self.receiver or other.receiver,
             dials=drop_repeats(self.dials + other.dials),
             directories=drop_repeats(self.directories + other.directories),
             mentions=tuple(dict.fromkeys(self.mentions + other.mentions)),
@@ -189,6 +191,7 @@ class NodeState:
     directories: dict[str, DirectoryState] = field(default_factory=dict)
     kept: dict[str, int] = field(default_factory=dict)  # size in bytes of copies that earlier operations keep
     has_set_aside: bool = False  # a restore has kept the node's data, or has noted that it had none
+    has_received: bool = False  # the `receiver` of the probe has its leader's database, and its log names it
     mentions: frozenset[TextSearch] = frozenset()  # those found, of the texts searched for
     images: frozenset[str] = frozenset()  # in containerd; a survey reads them if there are static pods
     image_problem: str = ""  # why etcd's image yields no program; only `doctor` and the plan of a restore try that
@@ -246,6 +249,7 @@ def parse_probe_output(output: str) -> NodeState:
         claim=only.get("claim", ""),
         is_sudo_logged=bool(only.get("sudo-log")),
         has_set_aside="set-aside" in only,
+        has_received="received" in only,
         cpus=int(only.get("cpus", "0") or 0),
         memory_bytes=1024 * int(only.get("memory", "0") or 0),
         habits=diagnostics.parse_cron_backups(rows),

@@ -95,10 +95,18 @@ class MemberJoin:
         return MemberJoinTrial(joiner.binary, joiner.user, joiner.flags, self.operation, directory, self.db)
 
     def look(self) -> Probe:
-        return self.data.look() | Probe(units=(self.unit,)) | build_process_probe(self.joiner.process)
+        return (
+            self.data.look()
+            | Probe(units=(self.unit,), receiver=self.data.part)
+            | build_process_probe(self.joiner.process)
+        )
 
     def join(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
-        """Run etcd until it has published itself in the cluster, stop it, and give its data the staged name."""
+        """Run etcd until it has the data of the cluster, stop it, and give its data the staged name.
+
+        It is not waited for once it has the leader's database. It would index all keys, which its usual start does
+        again, and wait 7 s for an entry of its own that this database already contains.
+        """
         data, unit = self.data, seen.units.get(self.unit, UnitState(self.unit))
         if data.has_new_data(seen):
             return ()
@@ -110,7 +118,7 @@ class MemberJoin:
             raise CommandFailed(f"{self.joiner.binary} could not join the cluster with an empty directory")
         if unit.gone:
             return (*self._rooms(), *self._empty(seen), self._run())
-        if unit.state != "active":
+        if unit.state != "active" and not seen.has_received:
             return Wait("etcd joins the cluster and receives its data", POLL_S)
         return Command(("systemctl", "stop", self.unit)), *data.finished(self.db, self.wal, seen)
 
