@@ -124,7 +124,9 @@ def equip_to_join(aim: RestoreContext, node_plan: NodePlan, waiting: WaitingNode
 
 def drop_grace(node_plan: NodePlan) -> NodePlan:
     """Without a quorum, an API server can end no request, so it would only use up its grace period."""
-    return replace(node_plan, control=tuple(replace(each, grace_s=0.0) for each in node_plan.control))
+    return replace(
+        node_plan, control=tuple(replace(each, grace_s=min(each.grace_s, 0.1)) for each in node_plan.control)
+    )
 
 
 def order_steps(

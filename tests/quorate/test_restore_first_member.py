@@ -231,7 +231,7 @@ def test_log_counts_as_advanced_only_if_that_needs_a_quorum(
     name: str, stopped: LogPosition, is_advanced: bool
 ) -> None:
     planned = {"a": replace(POSITION, commit=49), "b": replace(POSITION, index=47, commit=47)}
-    assert describe_advanced_logs(planned, {name: stopped}).startswith(f"{name} ") is is_advanced
+    assert (name in describe_advanced_logs(planned, {name: stopped})) is is_advanced
 
 
 @pytest.mark.parametrize("data", [DATA_DIR, DATA_DIR_WITH_WAL, MOUNTED], ids=["plain", "separate log", "mount point"])

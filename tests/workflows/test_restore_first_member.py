@@ -112,9 +112,9 @@ async def test_files_with_less_than_the_survivor_has_answered_are_not_started(fa
 
 async def test_quorum_that_has_come_back_since_the_plan_undoes_the_restore(fakes: FirstMemberOnFakes) -> None:
     fakes.machines["b"].files[LOG] = build_log(replace(POSITION, term=3, index=52, commit=52))
-    before = fakes.state
+    before = fakes.live
     result = await fakes.restore()
-    assert (result.outcome, fakes.state) == (Outcome.UNDONE, before)
+    assert (result.outcome, fakes.live, fakes.list_running("etcd")) == (Outcome.UNDONE, before, "ab")
     assert [each.id for each in result.steps if each.state == "failed"] == ["logs"]
 
 
