@@ -34,6 +34,7 @@ from quorate.diagnosis.remedy_wait import add_remedy_wait
 from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.diagnosis.startup import START_WAIT_S, describe_awaited
 from quorate.drill.coverage import DrillCoverage
+from quorate.engine.operation_lock import moves_backups
 from quorate.engine.runbook import Outcome
 from quorate.errors import Failed, NoAnswer
 from quorate.etcd.data_loss import LossEstimate
@@ -234,7 +235,9 @@ def add_daemon_state(health: ClusterHealth, daemon: DaemonPresence, runs: Mappin
     if not daemon.is_running:
         has_schedule = bool(context.settings.backup.schedule)
         return replace(health, findings=add_missing_daemon(health.findings, has_schedule=has_schedule))
-    if runs is not None and context.claim and health.name not in runs:
+    running = (runs or {}).get(health.name, "")
+    # A backup claims no node, and may run on after the restore that has started it was aborted.
+    if runs is not None and context.claim and (not running or moves_backups(running.rpartition("-")[0])):
         restore = advise_restore_despite_claim(context)
         return replace(health, findings=advise_adoption(health.findings, health.name, context.claim, restore))
     return mark_running_claim(health, (runs or {}).get(health.name))
