@@ -67,6 +67,7 @@ async def test_survivor_is_restored_in_place_and_the_others_join_it(fakes: First
         )
 
 
+@pytest.mark.long
 async def test_writes_that_only_the_log_has_are_replayed_on_a_copy(fakes: FirstMemberOnFakes) -> None:
     survivor = fakes.machines["a"]
     survivor.files[DATABASE] = behind = build_database(REVISION - 3, POSITION.commit - 3)
@@ -78,6 +79,7 @@ async def test_writes_that_only_the_log_has_are_replayed_on_a_copy(fakes: FirstM
 
 
 @pytest.mark.parametrize(("name", "command"), [("a", "snapshot restore"), ("a", KEEP_DATA), ("c", KEEP_DATA)])
+@pytest.mark.long
 async def test_failure_before_the_start_is_undone_on_all_nodes(
     fakes: FirstMemberOnFakes, name: str, command: str
 ) -> None:
@@ -95,6 +97,7 @@ async def test_nothing_is_stopped_on_a_survivor_that_has_another_file_open(fakes
     assert not [line for line in fakes.machines["a"].ran if "systemctl stop" in line]
 
 
+@pytest.mark.long
 async def test_damaged_page_undoes_the_restore(fakes: FirstMemberOnFakes) -> None:
     fakes.machines["a"].files[DATABASE] += DAMAGED_PAGE
     before = fakes.state
@@ -102,6 +105,7 @@ async def test_damaged_page_undoes_the_restore(fakes: FirstMemberOnFakes) -> Non
     assert (result.outcome, result.error and result.error.kind, fakes.state) == (Outcome.UNDONE, "corrupt", before)
 
 
+@pytest.mark.long
 async def test_files_with_less_than_the_survivor_has_answered_are_not_started(fakes: FirstMemberOnFakes) -> None:
     fakes.etcd.revision += 10
     before = fakes.state
@@ -118,6 +122,7 @@ async def test_quorum_that_has_come_back_since_the_plan_undoes_the_restore(fakes
     assert [each.id for each in result.steps if each.state == "failed"] == ["logs"]
 
 
+@pytest.mark.long
 async def test_rollback_before_clients_are_in_returns_every_node_to_its_data(fakes: FirstMemberOnFakes) -> None:
     before = fakes.live
     result = await run_to_end(fakes, endings.rolled_back)
@@ -125,6 +130,7 @@ async def test_rollback_before_clients_are_in_returns_every_node_to_its_data(fak
     assert (fakes.list_running("etcd"), fakes.list_running("kube-apiserver")) == ("a", "abc")
 
 
+@pytest.mark.long
 async def test_failed_trial_of_the_third_node_holds_before_the_second_joins(fakes: FirstMemberOnFakes) -> None:
     fakes.machines["c"].breaks = TRIAL_COMMAND
     async with fakes.worker():
@@ -142,6 +148,7 @@ async def test_failed_trial_of_the_third_node_holds_before_the_second_joins(fake
 
 
 @pytest.mark.parametrize("command", [JOIN_COMMAND, START_ETCD], ids=["join", "start"])
+@pytest.mark.long
 async def test_skip_removes_the_learner_and_leaves_its_node_fenced(fakes: FirstMemberOnFakes, command: str) -> None:
     before = fakes.live
     fakes.machines["b"].breaks = command
@@ -172,6 +179,7 @@ async def test_skip_keeps_a_member_whose_promotion_has_only_lost_its_answer(fake
     assert fakes.list_running("etcd") == "abc"
 
 
+@pytest.mark.long
 async def test_retry_starts_a_voter_that_has_ended(fakes: FirstMemberOnFakes) -> None:
     fakes.machines["c"].breaks = JOIN_COMMAND
     async with fakes.worker():
@@ -183,6 +191,7 @@ async def test_retry_starts_a_voter_that_has_ended(fakes: FirstMemberOnFakes) ->
     assert (hold.step, result.outcome, fakes.list_running("etcd")) == ("join:c", Outcome.RESTORED, "abc")
 
 
+@pytest.mark.long
 async def test_adoption_goes_on_with_a_join_and_keeps_the_skipped_node_out(fakes: FirstMemberOnFakes) -> None:
     fakes.machines["b"].breaks = fakes.machines["c"].breaks = JOIN_COMMAND
     async with fakes.worker():
@@ -196,6 +205,7 @@ async def test_adoption_goes_on_with_a_join_and_keeps_the_skipped_node_out(fakes
     assert (fakes.joined, is_fenced(fakes, "b"), fakes.machines["b"].claim) == ({"c": "voter"}, True, None)
 
 
+@pytest.mark.long
 async def test_plan_that_has_waited_for_approval_is_made_again_in_its_way(fakes: FirstMemberOnFakes) -> None:
     fakes.machines["a"].breaks = "plan.json"
     async with fakes.worker():
