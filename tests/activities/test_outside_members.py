@@ -54,6 +54,8 @@ class OtherMachines(FakeHosts):
     database: bytes = b""
 
     def read(self, node: Node, command: Command) -> Iterator[bytes]:
+        if not command.argv[-1].isdigit():  # the guess of the pages finds none, so each is read by itself
+            return
         first, size_bytes = map(int, command.argv[-2:])
         yield self.database[first - 1 :][:size_bytes]
 

@@ -10,7 +10,7 @@ from quorate.admission.requests import AnyRequest, admit_adoption, admit_request
 from quorate.backup.request import build_backup_request
 from quorate.drill.authorization import build_drill_request
 from quorate.engine.operation import AdoptedOperation, OperationRequest, apply_authority, consent_to_sudo_log
-from quorate.engine.options import CertificateOptions, MembershipOptions, RestoreOptions
+from quorate.engine.options import NO_OPTIONS, CertificateOptions, MembershipOptions, RestoreOptions
 from quorate.errors import Refusal
 from quorate.inventory.models import Inventory
 from quorate.restore.removed_members import RemovedMember
@@ -71,7 +71,7 @@ def test_request_keeps_the_choices_of_the_person_and_gets_the_references_of_the_
         ("restore drill", {"approval": {"approvers": [{**KIM, "name": "ann"}]}}, "approval"),
         ("restore drill backup", {"members": [entry("a"), entry("b"), entry("c", host="10.9.9.9")]}, "members"),
         ("restore drill backup", {"backup": {"recipients": [OTHER_RECIPIENT]}}, "backup.recipients"),
-        ("restore backup", {"backup": {"copies": ["second", "foreign"]}}, "backup.copies"),
+        ("backup", {"backup": {"copies": ["second", "foreign"]}}, "backup.copies"),
         (" ".join(BUILDERS), {"backup": {"store": "foreign"}}, "backup.store"),
         ("prune", {"backup": {"retention": {"daily": 1}}}, "backup.retention"),
     ],
@@ -82,6 +82,13 @@ def test_request_from_a_different_inventory_is_refused_with_the_field(
     for kind in kinds.split():
         with pytest.raises(Refusal, match=f"differs from the daemon's inventory in {field} of demo"):
             admit_request(BUILDERS[kind](build_inventory(**edit)), OWN)
+
+
+def test_other_copies_refuse_an_operation_that_takes_a_backup_first_but_no_restore() -> None:
+    asked = request_restore(build_inventory(backup={"copies": ["second", "foreign"]}))
+    assert admit_request(asked, OWN) == request_restore(OWN)
+    with pytest.raises(Refusal, match=r"in backup\.copies of demo"):
+        admit_request(replace(asked, options=NO_OPTIONS), OWN)
 
 
 def test_backup_of_a_member_that_the_daemon_lacks_is_refused() -> None:
