@@ -95,7 +95,8 @@ class PlannedOperation(PlanExecution):
         except ActivityError as error:
             return self.build_refusal(build_operation_error(request.cluster, error))
         record = self.write_record("ledger.write", "plan.json", encode_plan(plan))
-        if self.is_recovery and not plan.had_quorum and workflow.patched(RECORD_BESIDE_PATCH):
+        is_approved = (request.confirmed or request.approved) and plan.chosen.people == 1  # else approvers read it
+        if self.is_recovery and not plan.had_quorum and is_approved and workflow.patched(RECORD_BESIDE_PATCH):
             self.plan_record = asyncio.create_task(record)  # a distant or silent store does not prolong the outage
         else:
             await record

@@ -11,6 +11,7 @@ from temporalio.testing import ActivityEnvironment, WorkflowEnvironment
 from activities.cluster.claim_scan import ClaimScan
 from activities.restore.member_replacement import MemberReplacementActivities
 from quorate.cluster.state import ClusterState
+from quorate.converge import Wait
 from quorate.engine.plan import Gate, HoldChoice, Plan
 from quorate.engine.runbook import Outcome
 from quorate.engine.step_input import ClusterStepInput
@@ -383,7 +384,15 @@ class TestJoining:
             self.joining().join(self.seen(process="active"), 0)
 
     def test_join_is_done_after_data_was_swapped(self) -> None:
-        assert self.joining().join(self.seen("", f"{LIVE}.before-replace-member-1"), 0) == ()
+        swapped = self.seen("", f"{LIVE}.before-replace-member-1", LIVE, f"{LIVE}/member/snap/db")
+        assert self.joining().join(swapped, 0) == ()
+
+    def test_joining_etcd_is_stopped_as_soon_as_it_has_received_the_database(self) -> None:
+        waiting = self.seen("activating", self.joining().data.part)
+        assert isinstance(self.joining().join(waiting, 0), Wait)
+        acts = self.joining().join(replace(waiting, has_received=True), 0)
+        assert not isinstance(acts, Wait)
+        assert acts[0].argv == ("systemctl", "stop", self.joining().unit)
 
     def test_join_supports_separate_wal_directory(self) -> None:
         wal = "/var/lib/wal/log"

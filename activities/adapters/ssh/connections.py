@@ -47,6 +47,7 @@ WEAK_ALGORITHMS = {
 }
 SILENT_MACHINE_ERRORS = ("Error reading SSH protocol banner", "No existing session")
 SILENT_MACHINE = "it accepts the connection but sends nothing"
+ACCEPT_S = 1.0
 CHANNEL_TIMEOUT_ERROR = "Timeout opening channel"
 
 
@@ -151,16 +152,26 @@ class SshConnections:
                 self.open_session(node, "commands").close()
 
     def ping(self, node: Node) -> bool:
-        """Wait for an answer of sshd, without a command. False after a time-out, or if the connection breaks."""
+        """Wait for an answer of sshd, without a command. False after a time-out, or if the connection breaks.
+
+        An sshd that hangs still accepts connections. That says nothing against the link, so its error is raised.
+        """
         try:
             with map_ssh_errors(node):
                 transport = self.transport(node, "survey")
                 transport.global_request(KEEPALIVE)
                 return transport.is_active()
         except Unreachable as error:
-            if error.late or isinstance(error.__cause__, TimeoutError):
+            if (error.late or isinstance(error.__cause__, TimeoutError)) and not self._accepts_connection(node):
                 return False
             raise
+
+    def _accepts_connection(self, node: Node) -> bool:
+        try:
+            self._open_stream(node, self.links.get_link(node.host).extend_wait(ACCEPT_S)).close()
+        except (QuorateError, paramiko.SSHException, OSError):
+            return False
+        return node.ssh.is_direct or bool(node.ssh.hops)  # a proxy command starts even if the link is down
 
     def is_logged_in(self, node: Node) -> bool:
         """Tell whether a login has succeeded and its connection is still open. Nothing is sent."""
