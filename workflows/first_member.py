@@ -8,6 +8,7 @@ from temporalio.exceptions import ActivityError, WorkflowAlreadyStartedError
 
 with workflow.unsafe.imports_passed_through():
     from quorate.advice import advise
+    from quorate.comparison.announcements import Announcement
     from quorate.engine.approved_plan import Step
     from quorate.engine.operation import AdoptedOperation, OperationError, OperationResult, StepRecord
     from quorate.engine.operation_records import encode_result
@@ -82,7 +83,8 @@ class FirstMemberOperation(PlannedOperation):
         return result
 
     async def add_comparison(self, plan: Plan, result: OperationResult) -> OperationResult:
-        """After an abort among the joins, only a diagnosis tells whether an adoption can repair what is worse."""
+        """Expect skipped nodes to be stopped. After an abort, only a diagnosis tells what repairs what is worse."""
+        plan = plan.with_announcements(Announcement(node=name) for name in plan.left_out)
         result = await super().add_comparison(plan, result)
         if not (self.protection and result.outcome == Outcome.HELD and result.error):
             return result

@@ -125,6 +125,7 @@ def test_skipped_join_fences_blocks_and_unlists_its_node_until_it_is_replaced(wh
     for number in range(3):
         assert set(active(whole, number)) == {"active"}
         assert "quorate" not in run_on_node(lab, "nft list tables", number)
-        assert list_leftovers(whole, lab.nodes[number]) == []
+        learner_data = [f"/var/lib/etcd/default.quorate-{held['operation']}-g1"]  # etcd has run on it, so it stays
+        assert list_leftovers(whole, lab.nodes[number]) == ([] if number else learner_data)
     wait_until(lambda: is_api_server_ready(whole, 0), BACK_S, poll_s=0.5)
     assert whole.json("inspect", whole.cluster)["findings"] == []
