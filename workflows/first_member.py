@@ -1,4 +1,4 @@
-"""What a restore of one member first adds to the course of an operation: joins that can be skipped, and a backup."""
+"""The workflow of a restore of one member first: its joins can be skipped, and a backup runs beside them."""
 
 import asyncio
 from dataclasses import replace
@@ -32,7 +32,7 @@ API_STEPS = frozenset({"start-api", "ready"})  # the first write of Kubernetes w
 
 
 class FirstMemberOperation(PlannedOperation):
-    """It changes nothing for a plan that has no first member."""
+    """An operation that may start one member first. Any other plan runs as in `PlannedOperation`."""
 
     protection: "asyncio.Task[None] | None" = None
     address_look: "asyncio.Task[None] | None" = None
@@ -115,7 +115,7 @@ class FirstMemberOperation(PlannedOperation):
     async def run_until_done(
         self, plan: Plan, step: Step, verb: str, choices: tuple[HoldChoice, ...], note: str = ""
     ) -> HoldChoice | None:
-        """Once clients are in, a retry first starts the voters again, and a skipped join leaves its node out."""
+        """Run a step until it is done. After `admit`, `retry` first starts the voters, and `skip` fences a node."""
         if not (plan.chosen.first_member and verb == step.verb and plan.is_admitted_before(step)):
             return await super().run_until_done(plan, step, verb, choices, note)
         if step.key not in API_STEPS:

@@ -154,15 +154,19 @@ def build_database_reader(hosts: RemoteNodes, node: Node, path: str) -> ReadAt:
     return read_part
 
 
+def read_log_end(hosts: RemoteNodes, node: Node, log: str) -> LogPosition:
+    """Read the position from the two ends of the last segment. If they do not tell it, read the whole segment."""
+    return read_log_ends(b"".join(hosts.read(node, build_log_ends_command(log)))) or read_log_position(
+        decompress_any(hosts.read(node, build_last_segment_command(log)), f"the log of {node.name}")
+    )
+
+
 def read_data_position(hosts: RemoteNodes, node: Node, *, log: str, database: ReadAt) -> LogPosition:
     """Read the end of a log, with the highest possible revision: the database's plus one for each later entry."""
     with AttemptThreads(1) as pool:
         search = pool.submit(try_asking, find_last_revision, database)
         try:
-            ends = read_log_ends(b"".join(hosts.read(node, build_log_ends_command(log))))
-            position = ends or read_log_position(
-                decompress_any(hosts.read(node, build_last_segment_command(log)), f"the log of {node.name}")
-            )
+            position = read_log_end(hosts, node, log)
         except Refusal as error:  # a log that may not be read is unknown, and not lost
             raise Unreachable(str(error), next=error.advice) from error
     if isinstance(last := search.result(), NoAnswer):

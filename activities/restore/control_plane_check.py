@@ -67,12 +67,12 @@ class ControlPlaneActivities:
         """Return the virtual address by the member whose node has it now. A silent node is passed over."""
         node_plans = {each.member: each for each in task.shares}
 
-        def find(name: str) -> str:
+        def read_address(name: str) -> str:
             query = virtual_address.build_address_query(node_plans[name], task.api_urls)
             output = b"".join(self.services.hosts.read(node_plans[name].node, query))
             return virtual_address.parse_virtual_address(output.decode(errors="replace"))
 
-        answers = ask_all(node_plans, find, task.patience_s)
+        answers = ask_all(node_plans, read_address, task.patience_s)
         return {name: each for name, each in answers.items() if isinstance(each, str) and each}
 
     def _at(self, task: ClusterStepInput, stack: ExitStack) -> dict[str, ApiServerClient]:

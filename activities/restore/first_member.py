@@ -1,34 +1,26 @@
-"""The steps that only a restore of one member first has: its own database, the logs, and a node that is left out."""
+"""Activities of a restore of one member first: read the logs, restore the own database, and leave a node out."""
 
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 
 from activities.attempt import AttemptThreads
-from activities.cluster.outage_survey import build_database_reader
+from activities.cluster.outage_survey import build_database_reader, read_log_end
 from activities.cluster.queries import try_asking
 from activities.engine.services import Services
 from activities.restore.cluster_verification import run_for_each
 from activities.restore.node_activities import NodeActivities, build_node_ticket, build_restored, define_activity
 from activities.restore.quorum_watch import QuorumWatch
-from activities.streams.compression import decompress_any
 from activities.streams.pipeline import run_both
-from quorate.converge import ActRun, ConvergeResult, Decide, Receipt, RemainingActs, converge, require_success
+from quorate.converge import ActRun, Receipt, RemainingActs, require_success
 from quorate.database.last_revision import read_consistent_index
-from quorate.database.wal import (
-    LogPosition,
-    build_last_segment_command,
-    build_log_ends_command,
-    read_log_ends,
-    read_log_position,
-)
+from quorate.database.wal import LogPosition
 from quorate.engine.approved_plan import NodePlan, SnapshotRef
 from quorate.engine.first_member import LastAnswer
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.engine.step_results import SourceAnswer, TakenSnapshot
 from quorate.errors import CommandFailed, Corrupt, DidNotConverge, NoAnswer, Refusal
 from quorate.etcd.members import get_minor_version
-from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.node.data.own_database import OwnDatabase, find_damage, parse_status_revision
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.supervision.systemd import merge_acts
@@ -49,15 +41,15 @@ class FirstMemberActivities:
         """Note how far the member's data goes, and how many keys it has. A member that is silent has no answer."""
         started, began = self.services.clock.time(), self.services.clock.monotonic()
 
-        def ask() -> LastAnswer:
+        def read_answer() -> LastAnswer:
             assert task.source, "this step exists only in a plan with a source"
             target = task.get_node_plan(task.source.member).target
             with self.services.etcds.at(target, build_node_ticket(task)) as etcd:
                 status = etcd.look()
                 return LastAnswer(status.revision, status.raft_applied, etcd.count("", status.revision))
 
-        # Without a leader, a member cannot check a password.
-        answer = try_asking(ask) if task.last_answer and not task.shares[0].target.user else None
+        # A member cannot check a password while it has no leader.
+        answer = try_asking(read_answer) if task.last_answer and not task.shares[0].target.user else None
         facts = SourceAnswer(None if isinstance(answer, NoAnswer) else answer).encode()
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
@@ -92,7 +84,7 @@ class FirstMemberActivities:
         """Restore the stopped member's database. If it lacks committed entries, etcd first replays a copy."""
         started, began = self.services.clock.time(), self.services.clock.monotonic()
         data, path, ran = task.data_dir, task.share.database, tuple[ActRun, ...]()
-        host = self._open_node(task, data.look() | task.data_replay.look() | Probe(paths=(path,)))
+        host = self.nodes.open_node(task, data.look() | task.data_replay.look() | Probe(paths=(path,)))
         with AttemptThreads(1) as pool:
             positions, seen = pool.submit(self._read_positions, task), host.look()
         data.require_surveyed_data(seen, task.share.data_inode)  # a missing file must not count as a damaged one
@@ -104,7 +96,7 @@ class FirstMemberActivities:
         database = OwnDatabase(path, seen.paths[path].size_bytes, data)
         if not database.is_staged(seen):
             if build_removal(task, seen, 0.0):
-                seen = self._converge(task, host, partial(build_removal, task)).seen
+                seen = self.nodes.converge_node(task, host, partial(build_removal, task)).seen
             if index < log.commit:
                 database = replace(database, path=self._replay(task, host, log))
             done = host.do(database.build_restore(build_restored(task), seen), self.services.tick)
@@ -112,7 +104,7 @@ class FirstMemberActivities:
                 raise damage
             ran, seen = require_success(done).ran, done.seen or host.look()
         if task.data_replay.forget(seen, 0.0):
-            seen = self._converge(task, host, task.data_replay.forget).seen
+            seen = self.nodes.converge_node(task, host, task.data_replay.forget).seen
         if not database.is_staged(seen):
             raise DidNotConverge(f"{path} was not restored, because a file or the claim is missing")
         snapshot = describe_own_data(task, database, seen, max(index, log.commit), started)
@@ -120,14 +112,15 @@ class FirstMemberActivities:
 
     @define_activity("nodes.discard_own")
     def discard_own(self, task: NodeStepInput) -> Receipt:
-        host = self._open_node(task, task.data_dir.look() | task.data_replay.look())
-        return self._converge(task, host, partial(build_removal, task)).receipt
+        host = self.nodes.open_node(task, task.data_dir.look() | task.data_replay.look())
+        return self.nodes.converge_node(task, host, partial(build_removal, task)).receipt
 
     @define_activity("nodes.stop_join")
     def stop_join(self, task: NodeStepInput) -> Receipt:
         """Stop the etcd of a join, which has the ports of the member. A later attempt continues with its data."""
         joining = task.member_join
-        return self._converge(task, self._open_node(task, joining.look()), lambda seen, _: joining.stop(seen)).receipt
+        host = self.nodes.open_node(task, joining.look())
+        return self.nodes.converge_node(task, host, lambda seen, _: joining.stop(seen)).receipt
 
     @define_activity("nodes.leave_out")
     def leave_out(self, task: NodeStepInput) -> Receipt:
@@ -138,8 +131,8 @@ class FirstMemberActivities:
             stop = joining.stop(seen) or units.fence(seen, waited_s)
             return stop or joining.trial.end(seen) or data.withdraw(seen)
 
-        host = self._open_node(task, joining.look() | joining.trial.look() | units.look())
-        receipt = self._converge(task, host, leave_out).receipt
+        host = self.nodes.open_node(task, joining.look() | joining.trial.look() | units.look())
+        receipt = self.nodes.converge_node(task, host, leave_out).receipt
         self.nodes.unequip(task)
         self.nodes.release(task)
         return receipt
@@ -155,10 +148,7 @@ class FirstMemberActivities:
         return run_both(partial(self._read_log, task.share), partial(self._read_index, task, task.share.database))
 
     def _read_log(self, node_plan: NodePlan) -> LogPosition:
-        hosts, node, log = self.services.hosts, node_plan.node, node_plan.log_directory
-        return read_log_ends(b"".join(hosts.read(node, build_log_ends_command(log)))) or read_log_position(
-            decompress_any(hosts.read(node, build_last_segment_command(log)), f"the log of {node.name}")
-        )
+        return read_log_end(self.services.hosts, node_plan.node, node_plan.log_directory)
 
     def _read_index(self, task: NodeStepInput, database: str) -> int:
         try:
@@ -176,15 +166,6 @@ class FirstMemberActivities:
         if saves_index and (index := self._read_index(task, database)) < log.commit:
             raise DidNotConverge(f"etcd has replayed the log only up to index {index}, and it goes to {log.commit}")
         return database
-
-    def _converge(
-        self, task: NodeStepInput, host: RemoteNode, decide: Decide[NodeState, Command]
-    ) -> ConvergeResult[NodeState]:
-        patience_s = host.link.extend_wait(task.patience_s, SURVEY_ROUND_TRIPS)
-        return converge(host, decide, patience_s, self.services.clock, self.services.tick)
-
-    def _open_node(self, task: NodeStepInput, look: Probe) -> RemoteNode:
-        return self.services.hosts.at(task.share.node, look, build_node_ticket(task))
 
 
 def build_removal(task: NodeStepInput, seen: NodeState, waited_s: float) -> RemainingActs[Command]:

@@ -120,7 +120,7 @@ class KeyListActivities:
             return KeyListing(loss=loss, unlisted=newest.reason).encode()
         compared_revision = max(kept_revision, lost.last_revision)
 
-        def compare() -> tuple[KeyDifference, ...]:
+        def compare_kept_keys() -> tuple[KeyDifference, ...]:
             if compared_revision < task.snapshot.revision:  # newer keys would count as older ones
                 raise Failed(
                     f"the newest kept database that can be read ends at revision {kept_revision}, "
@@ -132,7 +132,7 @@ class KeyListActivities:
                 return self._compare_keys(task, ticket, former, tick)
             return self._compare_keys(task, ticket, lost.late_keys, tick, is_partial=True) if lost.late_keys else ()
 
-        differences = try_asking(compare)
+        differences = try_asking(compare_kept_keys)
         if isinstance(differences, NoAnswer):
             return KeyListing(loss=loss, unlisted=differences.reason).encode()
         return KeyListing(loss=loss, differs=differences, listed_at=compared_revision).encode()

@@ -137,7 +137,7 @@ def list_processes(out: LeftOutNode, seen: NodeState) -> tuple[SupervisedProcess
 
 
 def is_fenced(out: LeftOutNode, seen: NodeState) -> bool:
-    """Whether all processes are stopped and cannot start. A skipped node may still have the restore's claim."""
+    """Tell whether all processes are stopped and cannot start, and the restore has released the node."""
     return seen.holder != out.left.operation and all(each.frozen(seen) for each in list_processes(out, seen))
 
 

@@ -83,7 +83,7 @@ class NodeActivities:
         ticket = build_node_ticket(task)
         former = replace(ticket, operation=task.share.inherits, turn=LAST_TURN)
         host = self.services.hosts.at_on_behalf_of(task.share.node, task.inherited_claim.look(), ticket, former)
-        return self._loop(task, host, task.inherited_claim.release).receipt
+        return self.converge_node(task, host, task.inherited_claim.release).receipt
 
     @define_activity("nodes.release")
     def release(self, task: NodeStepInput) -> Receipt:
@@ -108,7 +108,7 @@ class NodeActivities:
                 [() if frozen else task.freeze_note.remove(seen, waited_s), task.claim.release(seen, waited_s)]
             )
 
-        done = self._loop(task, self._host(task, look), left)
+        done = self.converge_node(task, self.open_node(task, look), left)
         down = task.all_services.down(done.seen)
         return replace(
             done.receipt, facts=NodeRelease(f"{task.share.node.name}: {', '.join(down)}" if down else None).encode()
@@ -145,18 +145,18 @@ class NodeActivities:
             | task.data_dir.look_for_room()
             | task.data_dir.get_incoming(task.snapshot.size_bytes).look()
         )
-        host = self._host(task, look)
+        host = self.open_node(task, look)
         seen = host.look()
         task.data_dir.require_surveyed_data(seen, task.share.data_inode)
         if task.data_dir.needs_snapshot(seen, task.snapshot.size_bytes):
             self._send(task, host, seen)
         restored = build_restored(task)
 
-        def stage(now: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        def decide_staging(now: NodeState, _waited_s: float) -> RemainingActs[Command]:
             arrival = task.data_dir.name_snapshot(now, task.snapshot.size_bytes)
             return merge_acts([arrival, task.operation_files.write(now), task.data_dir.stage(restored, now)])
 
-        done = self._loop(task, host, stage, seen)
+        done = self.converge_node(task, host, decide_staging, seen)
         self._settle(task.data_dir.folders, host, done)
         facts = StagedData(done.seen.texts.get(task.data_dir.digest, "")).encode()
         return Receipt(done.receipt.ran, started, self.services.clock.monotonic() - began, facts)
@@ -172,7 +172,7 @@ class NodeActivities:
         Reloading systemd and reading the disk then do not prolong the outage.
         """
         clients, units = task.share.clients, task.all_services
-        host = self._host(task, units.look() | clients.look())
+        host = self.open_node(task, units.look() | clients.look())
 
         def bar(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             witness = clients.add_witness(seen) if task.swaps_data and task.share.etcd.runs_control_plane else ()
@@ -180,7 +180,7 @@ class NodeActivities:
                 task, seen, merge_acts([units.bar(seen, waited_s), clients.close(seen, waited_s), witness])
             )
 
-        done = self._loop(task, host, bar)
+        done = self.converge_node(task, host, bar)
         if not task.snapshot.key:  # nothing is staged, or the member's snapshot is not taken yet
             return done.receipt
         if not task.had_quorum:  # the outage has begun, so one more reading would prolong it
@@ -210,10 +210,10 @@ class NodeActivities:
 
     @define_activity("nodes.fence")
     def fence(self, task: NodeStepInput) -> Receipt:
-        def fence(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+        def decide_fence(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             return protect_source(task, seen, task.step_services.fence(seen, waited_s))
 
-        return self._durably(task, task.step_services.look(), fence, task.step_services.folders)
+        return self._durably(task, task.step_services.look(), decide_fence, task.step_services.folders)
 
     @define_activity("nodes.resume")
     def resume(self, task: NodeStepInput) -> Receipt:
@@ -243,7 +243,7 @@ class NodeActivities:
         """
         if not task.undoes_restore:
             return
-        if needs_start(task, self._host(task, build_exit_probe(task)).look(), has_own_bar=has_own_bar):
+        if needs_start(task, self.open_node(task, build_exit_probe(task)).look(), has_own_bar=has_own_bar):
             node_plan = replace(task.share, peers=None)  # after a slow start, no later step would open the peer ports
             with suppress(CommandFailed, DidNotConverge, Refusal):
                 self.resume(
@@ -270,9 +270,7 @@ class NodeActivities:
         data = task.data_dir
 
         def swap(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
-            if (
-                task.snapshot and not task.replaced
-            ):  # a member that joins gets its data from the others, whatever it had
+            if task.snapshot and not task.replaced:  # a joining member gets its data from the others
                 data.require_surveyed_data(seen, task.share.data_inode)
             if task.is_waiting and not task.replaced:
                 return *task.operation_files.write(seen), *data.set_aside(seen)
@@ -313,7 +311,7 @@ class NodeActivities:
         if not task.control:
             self._require_silent_ports(task)
             self._note_restore(task, is_admitted=False)
-        host = self._host(task, task.step_services.look() | task.share.clients.look() | task.data_dir.look())
+        host = self.open_node(task, task.step_services.look() | task.share.clients.look() | task.data_dir.look())
 
         def start(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             if not task.control:
@@ -326,7 +324,7 @@ class NodeActivities:
             return load_client_block(task, seen) or starts or open_peers(task, seen)
 
         try:
-            done = self._loop(task, host, start)
+            done = self.converge_node(task, host, start)
         except (DidNotConverge, CommandFailed) as error:
             said = host.do((task.step_services.journal(),), self.services.tick).ran[0].tail
             raise type(error)(f"{error}; its journal ends: {said}") from error
@@ -356,11 +354,11 @@ class NodeActivities:
     @define_activity("nodes.replay")
     def replay(self, task: NodeStepInput) -> Receipt:
         """Start a temporary etcd on a copy. If it cannot replay the log, the error quotes its journal."""
-        host = self._host(task, task.data_replay.look())
+        host = self.open_node(task, task.data_replay.look())
         if task.data_replay.scratch.release:
             self._send_etcd(task, host)
         try:
-            return self._loop(task, host, task.data_replay.start).receipt
+            return self.converge_node(task, host, task.data_replay.start).receipt
         except (DidNotConverge, CommandFailed) as error:
             queries = (task.data_replay.journal(), task.data_replay.build_fatal_query())
             journal, fatal_lines = (host.do((each,), self.services.tick).ran[0].tail for each in queries)
@@ -396,9 +394,9 @@ class NodeActivities:
     def check(self, task: NodeStepInput) -> Receipt:
         """Test space, program, flags and files, which would otherwise fail after the point of no return."""
         started, began, joining = self.services.clock.time(), self.services.clock.monotonic(), task.member_join
-        ran = require_success(self._host(task, joining.look()).do(joining.checks(), self.services.tick)).ran
+        ran = require_success(self.open_node(task, joining.look()).do(joining.checks(), self.services.tick)).ran
         trial = joining.trial
-        host = self._host(task, trial.look())
+        host = self.open_node(task, trial.look())
         ran += self._end(host, trial)
         # A member that the others still block is admitted right before the removal, and cannot ask them until then.
         for tried in (trial.serve(),) if task.absent else (trial.serve(), trial.ask()):
@@ -422,11 +420,11 @@ class NodeActivities:
     def join(self, task: NodeStepInput) -> Receipt:
         """Start the new member. If it cannot join, the error quotes its journal."""
         joining = task.member_join
-        host = self._host(task, joining.look())
+        host = self.open_node(task, joining.look())
         if left := joining.forget(host.look()):
             require_success(host.do(left, self.services.tick))
         try:
-            done = self._loop(task, host, joining.join)
+            done = self.converge_node(task, host, joining.join)
         except (DidNotConverge, CommandFailed) as error:
             said = host.do((joining.journal(),), self.services.tick).ran[0].tail
             raise DidNotConverge(f"{error}; its journal ends: {said}") from error
@@ -437,14 +435,14 @@ class NodeActivities:
         return self._converge(task, task.member_join.look(), task.member_join.undo)
 
     def _converge(self, task: NodeStepInput, look: Probe, decide: Decide[NodeState, Command]) -> Receipt:
-        return self._loop(task, self._host(task, look), decide).receipt
+        return self.converge_node(task, self.open_node(task, look), decide).receipt
 
     def _durably(
         self, task: NodeStepInput, look: Probe, decide: Decide[NodeState, Command], folders: tuple[str, ...]
     ) -> Receipt:
         """Run the loop, then sync these directories, so that all renames in them are on disk."""
-        host = self._host(task, look)
-        done = self._loop(task, host, decide)
+        host = self.open_node(task, look)
+        done = self.converge_node(task, host, decide)
         return replace(done.receipt, ran=done.receipt.ran + self._settle(folders, host, done))
 
     def _settle(
@@ -453,26 +451,26 @@ class NodeActivities:
         left = list_missing_syncs(folders, done.receipt.ran)
         return require_success(host.do(left, self.services.tick)).ran if left else ()
 
-    def _loop(
+    def converge_node(
         self, task: NodeStepInput, host: RemoteNode, decide: Decide[NodeState, Command], seen: NodeState | None = None
     ) -> ConvergeResult[NodeState]:
         patience_s = host.link.extend_wait(task.patience_s, SURVEY_ROUND_TRIPS)
         tick = QuorumWatch(self.services, task.voters, build_node_ticket(task)).tick
         return converge(host, decide, patience_s, self.services.clock, tick, seen=seen)
 
-    def _host(self, task: NodeStepInput, look: Probe) -> RemoteNode:
+    def open_node(self, task: NodeStepInput, look: Probe) -> RemoteNode:
         return self.services.hosts.at(task.share.node, look, build_node_ticket(task))
 
     def _push(self, task: NodeStepInput, pushed: UploadedTool) -> tuple[ActRun, ...]:
         """Send the restore tool. It is verified while it is read from the store, and again on the node."""
-        host, ticket = self._host(task, pushed.look()), build_node_ticket(task)
+        host, ticket = self.open_node(task, pushed.look()), build_node_ticket(task)
         if (tool := pushed.tool).is_local:
             program = ReleaseProgram(tool.program, tool.size_bytes, tool.sha256)
             chunks = self.services.releases.read_program(tool.key, program)
             send_program(host, pushed, chunks, self.services.tick)
-            return self._loop(task, host, pushed.proved).receipt.ran
+            return self.converge_node(task, host, pushed.proved).receipt.ran
         placed = send_restore_tool(host, pushed, self.services.stores.at(task.store, ticket), self.services.tick)
-        return (*placed, *self._loop(task, host, pushed.proved).receipt.ran)
+        return (*placed, *self.converge_node(task, host, pushed.proved).receipt.ran)
 
     def _note_restore(self, task: NodeStepInput, *, is_admitted: bool) -> None:
         """Tell the follower what the cluster begins with. It recognises that state only by its raised revision."""

@@ -35,7 +35,7 @@ class FirstMember:
 
 @dataclass(frozen=True, slots=True)
 class LastAnswer:
-    """What the member whose data is restored has last said about that data."""
+    """The last answer of the member whose data is restored."""
 
     revision: int
     applied_index: int

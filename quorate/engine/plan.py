@@ -20,7 +20,7 @@ from quorate.etcd.members import EtcdTarget
 from quorate.link import Link
 from quorate.text.released_strings import parse_loss_extent
 
-READ_S_PER_GIB = 300.0  # on a slow disk
+SLOW_DISK_S_PER_GIB = 300.0  # to read a database, or to copy and replay it
 
 
 class HoldChoice(StrEnum):
@@ -393,7 +393,7 @@ class Plan:
 
     def _build_cluster_input(self, step: Step, turn: int, actor: str) -> ClusterStepInput:
         # A comparison may have to read the whole database. The step has no time for that, so that digests stay.
-        reading_s = READ_S_PER_GIB * (self.snapshot.size_bytes >> 30) if step.verb == "nodes.same" else 0.0
+        reading_s = SLOW_DISK_S_PER_GIB * (self.snapshot.size_bytes >> 30) if step.verb == "nodes.same" else 0.0
         present = (*self.list_voters(step), step.member)
         is_for_all = not self.chosen.first_member or step.verb == "members.read_logs"
         if self.chosen.first_member and step.verb.startswith("kubernetes."):

@@ -15,13 +15,13 @@ def describe_data_locations(plan: Plan, steps: Iterable[StepRecord]) -> tuple[st
     for node_plan in plan.chosen.shares:
         name, data = node_plan.node.name, node_plan.get_data_dir(plan.operation)
         started = ("start", name) in states
-        said = describe_node_data(data, states.get(("swap", name)), states.get(("undo-swap", name)), started=started)
+        place = describe_node_data(data, states.get(("swap", name)), states.get(("undo-swap", name)), started=started)
         is_waiting = plan.chosen.first_member and plan.chosen.first_member.member != node_plan.member
         if is_waiting and ("undo-swap", name) not in states and states.get(("swap", name)) == "done":
             has_joined = states.get((f"swap:{node_plan.member}", name)) == "done"
-            said = said if has_joined else f"the previous data is in {data.kept}, and the member has not joined"
-        alike.setdefault(said, []).append(name)
-    return tuple(f"{', '.join(names)}: {said}" for said, names in alike.items())
+            place = place if has_joined else f"the previous data is in {data.kept}, and the member has not joined"
+        alike.setdefault(place, []).append(name)
+    return tuple(f"{', '.join(names)}: {place}" for place, names in alike.items())
 
 
 def describe_node_data(data: DataDir, swapped: str | None, put_back: str | None, *, started: bool) -> str:

@@ -1,4 +1,4 @@
-"""What a restore of one member first does after a failed join, and what it says about its joins.
+"""Steps that follow a failed join in a restore of one member first, and the messages about its joins.
 
 No plan lists these steps. On the nodes they carry the key of the held step, so that an adoption goes on there.
 """
@@ -47,8 +47,8 @@ def list_choices_without_quorum(*, is_retried: bool) -> tuple[HoldChoice, ...]:
 def build_join_stop(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
     """Stop a joining etcd before an abort. No later operation knows its unit."""
     step = Step(held.key, f"Stop the join: {held.member}", "nodes.stop_join", patience_s=20, member=held.member)
-    inputs = plan.build_step_inputs(step, *turn) if held.verb == "nodes.join" else ()
-    return UnplannedStep(f"stop-join:{held.member}", step, inputs)
+    inputs = list_node_inputs(plan, step, turn) if held.verb == "nodes.join" else ()
+    return UnplannedStep(f"stop-join:{held.member}", step, tuple(inputs))
 
 
 def build_learner_removal(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
@@ -66,7 +66,7 @@ def build_skip_note(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
 
 def build_fence(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
     step = Step(held.key, f"Fence the node: {held.member}", "nodes.leave_out", patience_s=20, member=held.member)
-    return UnplannedStep(f"leave-out:{held.member}", step, plan.build_step_inputs(step, *turn))
+    return UnplannedStep(f"leave-out:{held.member}", step, tuple(list_node_inputs(plan, step, turn)))
 
 
 def build_block(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
@@ -100,7 +100,9 @@ def build_unlisting(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
 
 
 def list_node_inputs(plan: Plan, step: Step, turn: Turn) -> Iterator[NodeStepInput]:
-    return (each for each in plan.build_step_inputs(step, *turn) if isinstance(each, NodeStepInput))
+    """List inputs without voters, so that a lost quorum does not end the step."""
+    inputs = plan.build_step_inputs(step, *turn)
+    return (replace(each, voters=()) for each in inputs if isinstance(each, NodeStepInput))
 
 
 def describe_service(plan: Plan, now: float) -> str:

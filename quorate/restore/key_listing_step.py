@@ -1,4 +1,4 @@
-"""Whether a restore saves the names of the keys before the stop. Without a quorum, that would prolong the outage."""
+"""The step that saves the names of the keys. A restore without a quorum omits it, because it prolongs the outage."""
 
 from dataclasses import replace
 

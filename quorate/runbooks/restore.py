@@ -33,7 +33,7 @@ from quorate.continuous.moment_text import describe_moment_in_utc
 from quorate.engine.approved_plan import ApprovedPlan, BundleRef, NodePlan, SnapshotRef, Step
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import RestoreOptions
-from quorate.engine.plan import Plan, split_gates
+from quorate.engine.plan import SLOW_DISK_S_PER_GIB, Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Outcome, Runbook
 from quorate.errors import BadInput, NoAnswer, Refusal, Unreachable
 from quorate.etcd.data_loss import LossAccount, RestoreSource
@@ -80,7 +80,6 @@ from quorate.restore.node_plans import build_node_plan, list_url_ports
 from quorate.restore.untried_distributions import UNTRIED_GATE
 
 GIB = 2**30
-COPY_S_PER_GIB = 300.0  # for each GiB that is copied and replayed on a slow disk
 
 # Steps that other runbooks use too.
 CLAIM_STEP = Step("claim", "Claim every node", "nodes.claim", undo="nodes.release", patience_s=30)
@@ -643,7 +642,7 @@ def extend_step_times(steps: tuple[Step, ...], aim: RestoreContext) -> Iterator[
         if step.key == "verify" and needs_canary_writes(aim):
             yield replace(step, patience_s=step.patience_s + CANARY_S)
         elif step.verb == "nodes.replay":
-            yield replace(step, patience_s=max(step.patience_s, aim.origin.size_bytes // GIB * COPY_S_PER_GIB))
+            yield replace(step, patience_s=max(step.patience_s, aim.origin.size_bytes // GIB * SLOW_DISK_S_PER_GIB))
         else:
             yield step
 

@@ -58,8 +58,10 @@ JOIN_STEPS = (
 )
 AGREE_STEP = replace(_REPLACE_STEPS["verify"], key="agree", title="Compare the members", patience_s=300)
 FIRST_MEMBER_KEYS = frozenset({"equip", "stage", "start", "admit", "start-api", "unbar"})
-DROPPED_KEYS = frozenset(
-    {"compare", "list", "unequip", STOP_SOURCE_STEP.key, *(step.key for step in MEMBER_SNAPSHOT_STEPS)}
+# These steps of the usual order are not needed, or get another place.
+MOVED_KEYS = frozenset(
+    {"compare", *(each.key for each in (EQUIP_STEP, UNEQUIP_STEP, DISCARD_FOLD_STEP, STOP_SOURCE_STEP))}
+    | {each.key for each in MEMBER_SNAPSHOT_STEPS}
 )
 
 
@@ -123,7 +125,7 @@ def equip_to_join(aim: RestoreContext, node_plan: NodePlan, waiting: WaitingNode
 
 
 def drop_grace(node_plan: NodePlan) -> NodePlan:
-    """Without a quorum, an API server can end no request, so it would only use up its grace period."""
+    """Stop the control plane at once. An API server can end no request without a quorum, so waiting is useless."""
     return replace(
         node_plan, control=tuple(replace(each, grace_s=min(each.grace_s, 0.1)) for each in node_plan.control)
     )
@@ -134,8 +136,8 @@ def order_steps(
 ) -> tuple[Step, ...]:
     """Leave before `admit` only what the first member needs."""
     by_member = {each.member: each for each in node_plans}
-    first, later = by_member[order.member], {*DROPPED_KEYS, EQUIP_STEP.key, DISCARD_FOLD_STEP.key}
-    steps = tuple(assign_to_first(step) for step in usual if step.key not in later)
+    first = by_member[order.member]
+    steps = tuple(assign_to_first(step) for step in usual if step.key not in MOVED_KEYS)
     if first.image or first.pushed:
         steps = insert_after("claim", assign_to_first(EQUIP_STEP), steps)
     if is_in_place:

@@ -124,7 +124,7 @@ class Wiring(StoreWiring):
     @cached_property
     def link_surveyor(self) -> LinkSurveyor:
         hosts = self.hosts
-        return LinkSurveyor(self.links, partial(measure_rate, hosts), hosts.measure_round_trip, hosts.ping)
+        return LinkSurveyor(self.links, partial(measure_rate, hosts), hosts.measure_round_trip, hosts.ping_node)
 
     @cached_property
     def etcds(self) -> ForwardedEtcds:

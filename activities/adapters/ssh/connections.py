@@ -151,7 +151,7 @@ class SshConnections:
             for _ in range(0 if transport.link.round_trip_s else 2):
                 self.open_session(node, "commands").close()
 
-    def ping(self, node: Node) -> bool:
+    def ping_node(self, node: Node) -> bool:
         """Wait for an answer of sshd, without a command. False after a time-out, or if the connection breaks.
 
         An sshd that hangs still accepts connections. That says nothing against the link, so its error is raised.
