@@ -6,6 +6,7 @@ from functools import cache
 
 from activities.attempt import AttemptThreads
 from activities.cluster.queries import ask_all, try_asking
+from activities.engine.audited import AuditedHosts
 from activities.streams.compression import decompress_any
 from quorate.backup.snapshot_file import FoundSnapshot
 from quorate.backup.snapshot_search import build_snapshot_search, parse_found_snapshots
@@ -154,7 +155,7 @@ def build_database_reader(hosts: RemoteNodes, node: Node, path: str) -> ReadAt:
     return read_part
 
 
-def read_log_end(hosts: RemoteNodes, node: Node, log: str) -> LogPosition:
+def read_log_end(hosts: RemoteNodes | AuditedHosts, node: Node, log: str) -> LogPosition:
     """Read the position from the two ends of the last segment. If they do not tell it, read the whole segment."""
     return read_log_ends(b"".join(hosts.read(node, build_log_ends_command(log)))) or read_log_position(
         decompress_any(hosts.read(node, build_last_segment_command(log)), f"the log of {node.name}")
