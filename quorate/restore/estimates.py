@@ -26,9 +26,9 @@ class StepCost(NamedTuple):
 STEP_COSTS = {
     **dict.fromkeys(("claim", "bar", "fence", "swap", "admit", "unbar", "release", "forget"), StepCost(0.4, 2)),
     "take": StepCost(0.5, 16, 20),
-    "fold": StepCost(1, 10, 30),
+    "fold": StepCost(1, 10, 15),
     "replay": StepCost(3, 4, 5),
-    "stage": StepCost(0.7, 12, 25),
+    "stage": StepCost(0.7, 12, 12),
     "compare": StepCost(0.2, 1),
     "list": StepCost(0.3, 16, 1),
     "start": StepCost(1.5, 3, 2),
