@@ -311,6 +311,8 @@ class RestoreSurveyor(ClusterSurveyor):
         return replace(plan, quorum=(*describe_order(plan), *plan.quorum))
 
     def _name_unread_stores(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> Iterator[str]:
+        if seen.store_error:
+            yield f"No store can be read, so this data was not compared with the backups: {seen.store_error}"
         yield from (describe_unread_store(*each) for each in seen.backups.unread_stores.items())
         stores = self.separate_stores
         if stores and request.settings.backup.copies and len(stores.list_stores(request.cluster, request.store)) == 1:

@@ -1,6 +1,7 @@
 """Write an operation's record and its audit trail here and to the store."""
 
 from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import wait
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -8,6 +9,7 @@ from typing import Protocol
 
 from temporalio import activity
 
+from activities.engine.store_watch import start_call
 from activities.private_directory import make_private_directory
 from quorate.advice import Advice
 from quorate.engine.operation_records import RecordFile
@@ -52,6 +54,7 @@ class RecordWriter:
     )  # notes what the daemon has to remember of a record
     deferring_stores: ObjectStores | None = None  # for the files that the store does not take
     list_stores: Callable[[str], Mapping[str, Store]] = lambda _cluster: {}  # by cluster
+    store_s: float = 20.0  # for all files of one record; after that they wait in the state directory
 
     @activity.defn(name="ledger.write")
     def write_record(self, entry: RecordFile) -> str:
@@ -93,9 +96,7 @@ class RecordWriter:
         refusal = ""
         for stores in filter(None, (self.stores, self.deferring_stores)):
             try:
-                store = stores.at(entry.store)
-                for name in names:
-                    self._put_file(store, entry, name)
+                self._put_files(stores, entry.store, entry, names)
                 break
             except QuorateError as error:
                 refusal = refusal or str(error)
@@ -107,9 +108,15 @@ class RecordWriter:
         for settings in self.list_stores(entry.cluster).values():
             if settings.place != entry.store.place:
                 with suppress(QuorateError):
-                    for name in names:
-                        self._put_file(self.stores.at(settings), entry, name)
+                    self._put_files(self.stores, settings, entry, names)
                     return
+
+    def _put_files(self, stores: ObjectStores, settings: Store, entry: RecordFile, names: tuple[str, ...]) -> None:
+        """Give up a silent store in time. Its library waits longer than the step may take, which would never end."""
+        call = start_call(lambda: [self._put_file(stores.at(settings), entry, name) for name in names])
+        if not wait([call], self.store_s).done:
+            raise Unreachable(f"the store {settings.url} did not take the record within {self.store_s:g} s")
+        call.result()
 
     def _put_file(self, store: ObjectStore, entry: RecordFile, name: str) -> None:
         data = (self.root / entry.operation / name).read_bytes()

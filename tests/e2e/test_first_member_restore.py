@@ -9,12 +9,15 @@ import pytest
 from deploy.lab.lab import digest, load, node_exec, wreck
 from deploy.lab.link import read_carried_bytes, run_link
 from deploy.lab.spec import Link
+from tests.support.e2e.backup_policy import find_stored_objects
 from tests.support.e2e.etcd_auth import OLD_PASSWORD, run_etcdctl, write_password
 from tests.support.e2e.etcd_keys import etcdctl_argv, put_key
 from tests.support.e2e.lost_quorum import DATA_DIR, LostQuorum, list_steps, run_cluster
 from tests.support.e2e.node_programs import TOOL_PATH, slow_restore_tool
 from tests.support.e2e.quorate_cli import list_leftovers
 from tests.support.e2e.running_operations import wait_for_operation, wait_for_result
+from tests.support.e2e.two_stores import StoreServer
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 MARKED_KEY = "/journal-of-a-damaged-page"
@@ -161,6 +164,24 @@ def test_cancel_after_the_stop_and_a_rollback_leave_a_survivor_that_is_restored_
     assert "logs" in list_steps(result)
     cluster.assert_kept_files(result["operation"])
     cluster.assert_whole_cluster()
+
+
+@pytest.mark.parametrize("has_daemon", [True, False], ids=["plan-of-the-command", "plan-of-the-operation"])
+def test_survivor_is_restored_while_the_only_store_is_frozen(cluster: LostQuorum, has_daemon: bool) -> None:
+    cli = cluster.cli
+    cluster.lose_majority()
+    if not has_daemon:
+        cli.down()
+    with StoreServer(cluster.lab.folder / "s3", cluster.lab.s3).freeze():
+        plan = cli.json("plan", "restore", cli.cluster, *cluster.source)
+        assert any("No store can be read" in each for each in plan["losses"])
+        cli.json("plan", "restore", cli.cluster, exit_code=6)
+        result = cli.restore(*cluster.source)
+        assert any("waits in the state directory" in each for each in result["findings"])
+        assert result["next"].endswith(f" backup {cli.cluster}")
+        cluster.assert_whole_cluster()
+    wait_until(lambda: find_stored_objects(cluster.lab, f"{result['operation']}/outcome.json"), 180, poll_s=1)
+    wait_until(lambda: cli.run("backup", cli.cluster).returncode == 0, 180, poll_s=1)
 
 
 def test_survivor_with_passwords_is_restored_with_its_users(cluster: LostQuorum) -> None:

@@ -11,7 +11,7 @@ from activities.continuous.spool import SPOOL_FOLDER, StoreWithSpool
 from activities.engine.damage_marks import StoreWithDamageMarks
 from activities.engine.store_group import OpenStore, StoreGroup, ask_stores
 from activities.engine.store_watch import StoreProbe, WatchedStore
-from activities.engine.store_wrappers import ANSWER_S, CacheInvalidatingStore, TimeLimitedStore, TrackedStore
+from activities.engine.store_wrappers import CacheInvalidatingStore, TimeLimitedStore, TrackedStore
 from activities.engine.unsent_objects import StoreWithUnsent, get_unsent_directory, send_objects
 from activities.links import MeasuredLinks
 from quorate.backup.merged_index import describe_unread_store
@@ -53,7 +53,7 @@ class ConfiguredStores:
     state: Path
     get_inventory: Callable[[], Inventory]
     load_key: Callable[[], KeySigner]  # signs the marks of damage
-    is_interactive: bool = False  # a user waits at a terminal
+    answer_s: float | None = None  # the time limit for each answer to a read; None leaves that to the library
     hung_at: dict[str, float] = field(default_factory=dict)  # when a store last gave no answer, by place
     defers_writes: bool = False  # new objects wait in the state directory
     joins_copies: bool = False  # the first store of a cluster stands for all its stores
@@ -128,9 +128,9 @@ class ConfiguredStores:
 
     def _open_store(self, settings: Store) -> ObjectStore:
         store = self._watch_store(self.open_adapter(settings), settings)
-        if self.is_interactive:
+        if self.answer_s:
             # After a drop of a long link, TCP pauses for about as long again before it repeats a packet.
-            timeout_s = self.links.extend_wait(ANSWER_S, 2 * SURVEY_ROUND_TRIPS)
+            timeout_s = self.links.extend_wait(self.answer_s, 2 * SURVEY_ROUND_TRIPS)
             store = TimeLimitedStore(store, settings.place, timeout_s, self.hung_at)
         return CacheInvalidatingStore(store, self.cache, settings.place)
 

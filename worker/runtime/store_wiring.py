@@ -12,6 +12,7 @@ from activities.adapters.crypto.signing_key import Ed25519SigningKey, find_publi
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.stores.kinds import StoreAdapters
 from activities.engine.store_watch import StoreProbe
+from activities.engine.store_wrappers import ANSWER_S
 from activities.links import LINKS_FILE, MeasuredLinks
 from quorate.backup.signers import TrustedSigners
 from quorate.inventory.stores import Store
@@ -68,7 +69,7 @@ class StoreWiring:
             state=self.settings.state,
             get_inventory=lambda: self.settings.inventory,
             load_key=lambda: self.signing_key,
-            is_interactive=self.chain == CLI_CHAIN,
+            answer_s=ANSWER_S if self.chain == CLI_CHAIN else None,
             links=self.links,
             probes=self.store_probes,
         )

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 
+from activities.engine.store_wrappers import ANSWER_S
 from quorate.errors import Unreachable
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore
@@ -23,7 +24,7 @@ def open_survey_wiring(shared: Wiring, store_error: str = "") -> Iterator[Wiring
     wiring.store_cache, wiring.links = shared.store_cache, shared.links
     wiring.revision_samples, wiring.left_out_records = shared.revision_samples, shared.left_out_records
     open_adapter = partial(refuse_store, store_error) if store_error else shared.stores.open_adapter
-    wiring.stores = replace(shared.stores, open_adapter=open_adapter, is_interactive=True)
+    wiring.stores = replace(shared.stores, open_adapter=open_adapter, answer_s=ANSWER_S)
     wiring.hosts = hosts = replace(shared.hosts, pool={}, locks={}, failed={}, used_at={})
     weakref.finalize(hosts, replace(hosts, failed={}).close)  # a slow login may succeed after the survey has ended
     try:

@@ -101,6 +101,7 @@ PROBE_TIMEOUT_S = 1.0  # for each answer to the probe of a drill
 TERMINAL_TIMEOUTS = SurveyTimeouts(node_s=10.0, store_s=10.0, outage_s=15.0, settle_s=0.0)
 # Longer, because an operation would be refused if a busy node were taken for a dead one.
 OPERATION_TIMEOUTS = SurveyTimeouts(node_s=30.0, store_s=30.0, outage_s=30.0)
+STORE_ANSWER_S = 30.0  # for each answer of a store while an operation plans
 
 
 @dataclass(eq=False)
@@ -397,7 +398,7 @@ class Wiring(StoreWiring):
 
     @cached_property
     def plan_activities(self) -> "PlanActivities":
-        return self._build_planning(self.surveyor)
+        return self._build_planning(self._limit_store_answers(self.timeout_s))
 
     @cached_property
     def fresh_plans(self) -> "FreshPlans":
@@ -418,19 +419,25 @@ class Wiring(StoreWiring):
         self, stores: ConfiguredStores, timeout_s: float, report_progress: Callable[[str], None]
     ) -> "PlanActivities":
         """Build planners with the connections of this process, and the time limits of a command."""
-        stores = replace(stores, joins_copies=True)
-        surveyor = replace(
-            self.surveyor,
-            stores=stores,
-            separate_stores=stores,
-            forget_silent_stores=stores.hung_at.clear,
-            timeouts=OPERATION_TIMEOUTS,
-            report_progress=report_progress,
-        )
+        surveyor = self._replace_survey_stores(replace(stores, joins_copies=True))
+        surveyor = replace(surveyor, timeouts=OPERATION_TIMEOUTS, report_progress=report_progress)
         return self._build_planning(surveyor.extend_timeouts(self._build_patient_clients(timeout_s), timeout_s))
 
     def _build_patient_planning(self, timeout_s: float) -> "PlanActivities":
-        return self._build_planning(self.surveyor.extend_timeouts(self._build_patient_clients(timeout_s), timeout_s))
+        surveyor = self._limit_store_answers(timeout_s)
+        return self._build_planning(surveyor.extend_timeouts(self._build_patient_clients(timeout_s), timeout_s))
+
+    def _limit_store_answers(self, timeout_s: float) -> RestoreSurveyor:
+        """Let a plan go on without a silent store, whose library would wait longer than the step may take."""
+        if self.joined_stores.answer_s:
+            return self.surveyor
+        stores = replace(self.joined_stores, answer_s=max(STORE_ANSWER_S, timeout_s), hung_at={})
+        return self._replace_survey_stores(stores)
+
+    def _replace_survey_stores(self, stores: ConfiguredStores) -> RestoreSurveyor:
+        return replace(
+            self.surveyor, stores=stores, separate_stores=stores, forget_silent_stores=stores.hung_at.clear
+        )
 
     def _build_planning(self, surveyor: RestoreSurveyor) -> "PlanActivities":
         from activities.cluster.certificate_survey import CertificateSurveyor

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 import structlog
 from temporalio import activity
 
+from activities.engine.store_wrappers import ANSWER_S
 from quorate.engine.before_and_after import LOOK_S
 from quorate.engine.operation import OperationError
 from quorate.engine.operation_lock import Lock
@@ -71,10 +72,11 @@ class PlanAnswerActivity:
     def make_plan(self, query: PlanQuery, messages: list[str]) -> Plan:
         """Plan with the time limits of a command, and keep the plan for an operation that starts at once.
 
-        It is not kept if such a limit may have ended a wait, because an operation's own survey waits longer.
+        It is not kept if such a limit may have ended a wait, because an operation's own survey waits longer. But the
+        restore of a member's data needs no store, so its outage does not wait for a silent one twice.
         """
         wiring, request, runbook = self.wiring, query.request, get_runbook(query.runbook)
-        stores = replace(wiring.stores, is_interactive=True, hung_at={})
+        stores = replace(wiring.stores, answer_s=ANSWER_S, hung_at={})
         planning = wiring.build_command_planning(stores, request.timeout_s, messages.append)
         if not query.starts_at_once:
             return planning.plan(runbook, request)
@@ -83,6 +85,7 @@ class PlanAnswerActivity:
         plan = planning.plan(runbook, replace(request, may_scan=True))  # the operation makes no plan of its own
         # A slow survey always has a message. Without one, the time went into other work, such as reading the log.
         is_late = bool(messages) and time.monotonic() - began >= (planning.surveyor.limits.node_s or math.inf)
-        if not (plan.refusals or stores.hung_at or is_late):
+        lacks_store = stores.hung_at and (plan.had_quorum or not plan.chosen.source)
+        if not (plan.refusals or lacks_store or is_late):
             wiring.fresh_plans.keep_plan(approve_shown_plan(request, plan, request.timeout_s), plan, look)
         return plan
