@@ -227,13 +227,19 @@ def describe_uncommitted(reach: LogPosition, log: str = "its log") -> str:
     return f"the last {reach.uncommitted} entries of {log} (index {reach.commit + 1} to {reach.index})"
 
 
+def find_lowest_revision(holdings: MemberHoldings, seen: ClusterState) -> int:
+    """Return the revision that a member's data has at least; 0 if it is unknown."""
+    position = seen.log_positions.get(holdings.member)
+    return max(holdings.revision, position.applied_revision if isinstance(position, LogPosition) else 0)
+
+
 def build_member_source(source: MemberSource, holdings: MemberHoldings, seen: ClusterState) -> RestoreSource:
     """Say which writes are lost if a member's data is restored."""
-    data, position = (seen, holdings.cluster_id, holdings.revision), seen.log_positions.get(source.member)
+    data = seen, holdings.cluster_id, holdings.revision
     return replace(
         name_member_source(source.member, revisions=count_revisions_since(*data) if holdings.revision else 0),
         other_losses=tuple(describe_member_risks(source, seen)),
-        revision=max(holdings.revision, position.applied_revision if isinstance(position, LogPosition) else 0),
+        revision=find_lowest_revision(holdings, seen),
         revisions_text=describe_lost_revisions(*data) if holdings.revision else "",
     )
 

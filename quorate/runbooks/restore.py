@@ -14,6 +14,7 @@ from quorate.cluster.data_source import (
     MemberSource,
     RestoreOrigin,
     describe_member_losses,
+    find_lowest_revision,
     find_member_source,
     format_log_position,
 )
@@ -490,13 +491,12 @@ def describe_v2_loss(aim: RestoreContext) -> Iterator[str]:
 
 
 def compute_restore_bump(aim: RestoreContext) -> int:
-    """Return by how much the restore tool raises the revision.
-
-    The revision of a member's own data is unknown until its snapshot is taken.
-    """
+    """Return by how much the restore tool raises the revision. Of a member's data, only a lower bound is known."""
     if list_old_tools(aim.settings, aim.seen):
         return 0
-    return compute_revision_bump(0 if aim.source else aim.origin.revision, aim.seen.high_water())
+    origin = aim.origin
+    revision = find_lowest_revision(origin, aim.seen) if isinstance(origin, MemberHoldings) else origin.revision
+    return compute_revision_bump(revision, aim.seen.high_water())
 
 
 def describe_restore_costs(aim: RestoreContext, now: float) -> Iterator[str]:

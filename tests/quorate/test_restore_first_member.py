@@ -100,12 +100,11 @@ class TestChoiceOfTheWay:
     @pytest.mark.parametrize(
         ("name", "changes"),
         [
-            ("a", {"read_only": frozenset({LIVE})}),
             ("a", {"spaces": {LIVE: 200 * MIB}}),
             ("b", {"is_sudo_logged": True}),
             ("c", {"tools": {"/usr/local/bin/etcdutl": "3.5.9"}}),
         ],
-        ids=["read-only disk", "full disk", "logging sudo", "tool that cannot raise the revision"],
+        ids=["full disk", "logging sudo", "tool that cannot raise the revision"],
     )
     def test_hindered_node_makes_all_members_start_together(self, lost: LostQuorum, name: str, changes: dict) -> None:
         assert lost.plan_one_first(change_node(lost.survey(), name, **changes)) is None
@@ -279,3 +278,24 @@ def test_adoption_takes_only_a_noted_skip_for_one_and_not_a_silent_voter(
     claims = {"a": ClaimRecord(plan.operation, 30, 1, "release", "nodes.release")}
     traces = NodeTraces(claims, encode_plan(plan), skipped=skipped)
     assert find_adoption_point(traces, "demo").plan.left_out == skipped
+
+
+@pytest.mark.parametrize(
+    ("answered", "on_disk", "bump"),
+    [
+        pytest.param(3_000_000_044, 0, 1_000_000_000, id="member that answers"),
+        pytest.param(0, 3_000_000_040, 1_000_000_000, id="stopped member"),
+        pytest.param(0, 40, 3_010_000_000, id="member from before three restores"),
+        pytest.param(0, 0, 3_010_000_000, id="unknown revision"),
+    ],
+)
+def test_member_of_a_restored_cluster_is_raised_only_as_far_as_needed(
+    lost: LostQuorum, answered: int, on_disk: int, bump: int
+) -> None:
+    state = change_state(
+        lost.survey(),
+        etcd={"a": etcd_status(leader="", revision=answered) if answered else SILENCE, "b": SILENCE, "c": SILENCE},
+        disks={"a": replace(POSITION, applied_revision=on_disk)},
+        clock={"c1": 3_000_000_044},
+    )
+    assert lost.plan_one_first(state).chosen.bump == bump
