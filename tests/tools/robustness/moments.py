@@ -122,10 +122,10 @@ class Trail:
 
     def has_reached_in_order(self, moment: Moment) -> bool:
         """Follow a plan whose steps run on different numbers of nodes. A step is over when a later one has begun."""
-        steps, names = self.plan["steps"], self.list_steps()
+        names = self.list_steps()
         if moment.step not in names:
             return False
-        at = names.index(moment.step)
+        steps, at = self.plan["steps"], names.index(moment.step)
         intents = [each for each in self.records if each["event"] == "intent"]
         if moment.when == "after":
             later = dropwhile(lambda step: step.get("is_beside"), steps[at + 1 :])
