@@ -51,8 +51,8 @@ def can_start_one_member(settings: Cluster, seen: ClusterState) -> bool:
         return False
     versions = list_etcd_versions(settings, seen)
     # The logs are read after the stop, and sudo would record them.
-    is_hindered = any(node.is_sudo_logged or node.read_only for node in seen.reachable.values())
-    return bool(versions) and all(map(is_single_member_safe, versions)) and not is_hindered
+    is_logged = any(node.is_sudo_logged for node in seen.reachable.values())
+    return bool(versions) and all(map(is_single_member_safe, versions)) and not is_logged
 
 
 def can_restore_in_place(settings: Cluster, seen: ClusterState, source: MemberSource, origin: RestoreOrigin) -> bool:

@@ -304,6 +304,8 @@ def check_layout(case: RestoreCase) -> str:
 def find_mount_problem(cluster: Cluster, node: NodeState) -> str:
     where = node.directories.get(cluster.etcd.data_dir)
     wal = node.directories.get(cluster.etcd.wal_dir or "")
+    if read_only := [each for each in cluster.etcd.directories if each in node.read_only]:
+        return f"the disk of {' and '.join(read_only)} is read-only"
     if where and where.member_mounted:
         return f"{where.real}/member is a mount point, so neither it nor its parent directory can be swapped"
     if wal and wal.mounted:

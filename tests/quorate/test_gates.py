@@ -64,6 +64,7 @@ RECORDED = change_state(CLUSTER_DOWN, manifests=(manifest().model_copy(update={"
         (RECORDED, ["config-differs"]),
         (cluster_down_with(a=replace(RESTORABLE_NODE, spaces={LIVE: 100 * 2**20})), ["no-space"]),
         (cluster_down_with(a=MEMBER_MOUNTED), ["layout"]),
+        (cluster_down_with(a=replace(RESTORABLE_NODE, read_only=frozenset({LIVE}))), ["layout"]),
         (
             cluster_down_with(a=replace(RESTORABLE_NODE, directories={LIVE: DirectoryState("/disk", mounted=True)})),
             [],
