@@ -102,6 +102,12 @@ def describe_lost_revisions(seen: ClusterState, cluster_id: str, revision: int) 
     return f"at least {lost} revision{'' if lost == 1 else 's'}{detail}"
 
 
+def describe_later_restore(seen: ClusterState, cluster_id: str) -> tuple[str, ...]:
+    """Name the restore that has replaced the cluster of this data. A new restore of the data takes it back too."""
+    later = [link.operation for link in seen.lineages if link.is_admitted and link.before == cluster_id]
+    return tuple(f"what {each} has changed, and every write since then: this data is older" for each in later[-1:])
+
+
 def describe_setback_loss(seen: ClusterState, *, is_suspect: bool) -> tuple[str, ...]:
     """Name the writes of the other history, which a source from before or after a setback gives up."""
     if not (setback := find_cluster_setback(seen)):

@@ -30,10 +30,11 @@ def find_write_stop(seen: ClusterState, earlier: WriteStop | None = None) -> Wri
 
 
 def find_last_service(seen: ClusterState) -> float:
-    """Return the last time at which a verified backup or the change log proves a quorum; 0 if there is none."""
+    """Return the last time at which a backup, the change log or a restore shows a quorum; 0 if there is none."""
     moment = get_answer(seen.writes.latest_moment, None)
     # A backup without a quorum, or with a wrong clock, is degraded.
     times = [each.complete_at for each in seen.counting if each.outcome == "verified" and not each.is_imported]
+    times += [link.ended_at for link in seen.lineages if link.is_admitted]
     return max(
         (each for each in (*times, moment.not_before if moment else 0.0) if each <= seen.asked_at), default=0.0
     )

@@ -24,6 +24,7 @@ from quorate.cluster.revision_loss import (
     account_backup_loss,
     account_member_loss,
     account_moment_loss,
+    describe_later_restore,
     describe_lost_revisions,
     describe_setback_loss,
 )
@@ -625,7 +626,8 @@ def describe_losses(
     point = describe_moment_in_utc(survey.moment) if survey else ""
     since_backup, *others = build_backup_source(origin, seen, now, point=point).list_losses()
     details = moments.describe_lost_writes(survey, seen) if survey else moments.describe_saved_writes(origin, seen)
-    return (since_backup, *details, *others)
+    cluster_id = survey.origin.cluster_id if survey else origin.cluster_id
+    return (since_backup, *details, *others, *describe_later_restore(seen, cluster_id))
 
 
 def needs_canary_writes(aim: RestoreContext) -> bool:

@@ -6,13 +6,14 @@ import pytest
 from pydantic import TypeAdapter
 
 from quorate.cluster.revision_loss import account_backup_loss, account_member_loss, account_moment_loss
-from quorate.cluster.state import BackupListing, LastWrites, OutageDetails, WriteStop
+from quorate.cluster.state import BackupListing, LastWrites, Lineage, OutageDetails, WriteStop
 from quorate.cluster.write_stop import VALID_S, find_write_stop, is_stop_current
 from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.database.wal import LogPosition
 from quorate.errors import NoAnswer
 from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.revision_clock import NO_QUORUM, RevisionSample
+from quorate.runbooks.restore import describe_losses
 from tests.support.cluster_states import HEALTHY, QUORUM_LOST
 from tests.support.manifests import manifest
 from tests.support.moment_on_fakes import MOMENT
@@ -46,6 +47,14 @@ def test_loss_of_a_lost_quorum_does_not_grow_between_commands_without_a_daemon(t
     assert figures == [60] * 4
     files.write("demo", find_write_stop(HEALTHY, files.read("demo")))
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize(("is_admitted", "most_s"), [(True, 200), (False, 60)])
+def test_loss_includes_a_restored_cluster_that_has_served_between_two_looks(is_admitted, most_s):
+    restore = Lineage("restore-1", BACKUP.cluster_id, "c2", 10**9, is_admitted=is_admitted, ended_at=TAKEN_AT + 130)
+    seen = replace(look(200, earlier_stop=find_write_stop(look(60))), lineages=(restore,))
+    assert estimate_loss(seen).most_s == most_s
+    assert any("restore-1" in each for each in describe_losses(BACKUP, None, seen)) is is_admitted
 
 
 @pytest.mark.parametrize(("after_s", "index"), [(200, 91), (61 + VALID_S, 90), (30, 90)])
