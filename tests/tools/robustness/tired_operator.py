@@ -145,8 +145,9 @@ class Operator:
             drill = next((each for each in running if each["kind"] == DRILL), waiting)["operation"]
             self.ask("cancel", drill)
             self.ask("watch", drill, *WAIT, is_quiet=True)
-        else:
-            plan = self.ask("operations", "show", operation)[1]["plan"]
+        elif waiting["kind"] != DRILL:  # a drill waits for its child, which the next listing shows as waiting too
+            if not (plan := (shown := self.ask("operations", "show", operation)[1]).get("plan")):
+                raise DeadEndError(f"{operation} waits for an approval, and shows no plan: {shown}")
             if plan["losses"]:
                 self.consents[operation] = Consent(plan["chosen"]["snapshot"]["revision"], time.monotonic())
             self.ask("approve", operation, "--digest", waiting["approval"]["digest"])
