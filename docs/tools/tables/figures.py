@@ -350,6 +350,7 @@ VALUES: dict[str, Sequence[Figure | Choice]] = {
 }
 RUNS_WITH_FAULTS = (
     "robustness",
+    "robustness-runs-30",
     "robustness-runs-100",
     "robustness-runs-10-link-edge",
     "year",
