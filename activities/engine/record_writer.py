@@ -113,7 +113,12 @@ class RecordWriter:
 
     def _put_files(self, stores: ObjectStores, settings: Store, entry: RecordFile, names: tuple[str, ...]) -> None:
         """Give up a silent store in time. Its library waits longer than the step may take, which would never end."""
-        call = start_call(lambda: [self._put_file(stores.at(settings), entry, name) for name in names])
+
+        def put_all() -> None:
+            for name in names:
+                self._put_file(stores.at(settings), entry, name)
+
+        call = start_call(put_all)
         if not wait([call], self.store_s).done:
             raise Unreachable(f"the store {settings.url} did not take the record within {self.store_s:g} s")
         call.result()
