@@ -429,10 +429,8 @@ class Wiring(StoreWiring):
 
     def _limit_store_answers(self, timeout_s: float) -> RestoreSurveyor:
         """Let a plan go on without a silent store, whose library would wait longer than the step may take."""
-        if self.joined_stores.answer_s:
-            return self.surveyor
         stores = replace(self.joined_stores, answer_s=max(STORE_ANSWER_S, timeout_s), hung_at={})
-        return self._replace_survey_stores(stores)
+        return self.surveyor if self.joined_stores.answer_s else self._replace_survey_stores(stores)
 
     def _replace_survey_stores(self, stores: ConfiguredStores) -> RestoreSurveyor:
         return replace(
