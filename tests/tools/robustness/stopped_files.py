@@ -19,12 +19,12 @@ if TYPE_CHECKING:
 
 FOLDER, DROP_IN = "/run/lab-sums", "/run/systemd/system/etcd.service.d/lab-sums.conf"
 SUMS = "find . -type f -exec cksum {} + | sort"
-NOTE = f"cd {LIVE} && {SUMS} > {FOLDER}/$(stat -c %i .)"
-# The note has a unit of its own, because a restore kills all processes of etcd's unit after a short grace.
-RUN_NOTE = f"/usr/bin/systemd-run --quiet --wait --collect /bin/sh {FOLDER}/note"
+NOTE = f"cd {LIVE} && {SUMS} > {FOLDER}/part && mv {FOLDER}/part {FOLDER}/$(stat -c %i .)"
+# After a short grace, a restore kills all processes of etcd's unit, also a hook. So there are two, and one survives.
+HOOKS = 2 * f"ExecStopPost=-+/bin/sh {FOLDER}/note\\n"
 WATCH = f"""
 rm -rf {FOLDER}; mkdir -p {FOLDER} $(dirname {DROP_IN}); printf %s "$1" > {FOLDER}/note
-printf '[Service]\\nExecStopPost=-+{RUN_NOTE}\\n' > {DROP_IN}; systemctl daemon-reload
+printf '[Service]\\n{HOOKS}' > {DROP_IN}; systemctl daemon-reload
 """
 # This is a part of the look at a node.
 COMPARE = f"""
