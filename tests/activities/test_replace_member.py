@@ -376,6 +376,10 @@ class TestJoining:
         assert self.acts(self.seen("active", joining.data.part))[:2] == ["systemctl", "chown"]
         assert joining.join(self.seen("", joining.data.staged), 0) == ()
 
+    def test_etcd_that_dies_with_all_data_leaves_no_failed_unit(self) -> None:
+        (act,) = self.joining().join(self.seen("failed", self.joining().data.staged), 0)
+        assert act.argv == ("systemctl", "reset-failed", self.joining().unit)
+
     def test_interrupted_join_continues_with_its_data(self) -> None:
         assert self.acts(self.seen("", self.joining().data.part)) == ["sh", "systemd-run"]
 

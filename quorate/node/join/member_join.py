@@ -109,7 +109,7 @@ class MemberJoin:
         """
         data, unit = self.data, seen.units.get(self.unit, UnitState(self.unit))
         if data.has_new_data(seen):
-            return ()
+            return self.forget(seen)  # etcd may have died after it had received the data
         if not seen.units.get(self.joiner.process, UnitState(self.joiner.process)).gone:
             raise Refusal(f"{self.joiner.process} runs, and would write to the directory of the new member")
         if data.wal and data.wal.staged in seen.paths:
@@ -136,7 +136,7 @@ class MemberJoin:
         return (*self._rooms(), Command((self.joiner.binary, "--version")))
 
     def forget(self, seen: NodeState) -> tuple[Command, ...]:
-        """Reset the failed unit of an earlier attempt, so that the next one can start."""
+        """Reset the unit if it has failed. Otherwise systemd keeps it, and no other attempt can start."""
         failed = seen.units.get(self.unit, UnitState(self.unit)).state == "failed"
         return (Command(("systemctl", "reset-failed", self.unit)),) if failed else ()
 
