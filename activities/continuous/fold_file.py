@@ -16,7 +16,7 @@ from pathlib import Path
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from activities.private_directory import make_private_directory
+from activities.durable_files import make_private_directory
 from activities.streams.pipeline import prefetch_chunks
 from quorate.advice import Advice
 from quorate.converge import Heartbeat

@@ -6,8 +6,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from activities.durable_files import PART_SUFFIX, make_private_directory, replace_file
 from activities.engine.store_wrappers import StoreWrapper, merge_listings
-from activities.private_directory import make_private_directory
 from quorate.continuous.segment import HEAD_BYTES_MAX, LOG_FOLDER, SegmentHeader, parse_segment_key, split_segment
 from quorate.errors import Corrupt
 from quorate.ports import StoredObject
@@ -28,22 +28,15 @@ class Spool:
 
     def list_files(self) -> list[Path]:
         """List the segments in their order, and remove what a killed daemon has left half written."""
-        for partial in self.directory.glob("*.part"):
+        for partial in self.directory.glob(f"*{PART_SUFFIX}"):
             partial.unlink(missing_ok=True)
         return sorted(self.directory.glob("*.seg"))
 
     def write_segment(self, *, chain: str, revision: int, data: bytes) -> Path:
         make_private_directory(self.directory)
         path = self.directory / format_spool_name(chain, revision)
-        partial = path.with_suffix(".part")
-        try:
-            with partial.open("wb") as file:
-                file.write(data)
-                file.flush()
-                os.fsync(file.fileno())
-            return partial.replace(path)
-        finally:
-            partial.unlink(missing_ok=True)
+        replace_file(path, data)
+        return path
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,8 +9,8 @@ from typing import Protocol
 
 from temporalio import activity
 
+from activities.durable_files import make_private_directory, replace_file
 from activities.engine.store_watch import start_call
-from activities.private_directory import make_private_directory
 from quorate.advice import Advice
 from quorate.engine.operation_records import RecordFile
 from quorate.engine.record_layout import CLUSTER_FILE, get_record_directory
@@ -83,14 +83,9 @@ class RecordWriter:
         """Write a file, and the name of the cluster, which not every outcome contains."""
         with map_record_errors(entry.operation, self.root):
             for name, text in ((CLUSTER_FILE, entry.cluster), (entry.name, entry.text)):
-                self._replace_file(entry.operation, name, text)
-
-    def _replace_file(self, operation: str, name: str, text: str) -> None:
-        path = self.root / operation / name
-        make_private_directory(path.parent)
-        partial_path = path.with_suffix(".part")
-        partial_path.write_text(text)
-        partial_path.rename(path)
+                path = self.root / entry.operation / name
+                make_private_directory(path.parent)
+                replace_file(path, text.encode())
 
     def _copy_to_store(self, entry: RecordFile, names: tuple[str, ...]) -> str:
         refusal = ""

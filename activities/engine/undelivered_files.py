@@ -1,7 +1,6 @@
 """The records of what the stores lack, as files in the state directory. Each has a file of its own."""
 
 import json
-import os
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -9,11 +8,10 @@ from dataclasses import asdict, dataclass
 from hashlib import sha256
 from pathlib import Path
 from typing import TypeVar
-from uuid import uuid4
 
 from pydantic import TypeAdapter, ValidationError
 
-from activities.private_directory import make_private_directory
+from activities.durable_files import make_private_directory, replace_file
 from quorate.backup.undelivered import StoreGap, UndeliveredBackup, UndeliveredLog, list_store_gaps
 from quorate.errors import Failed
 
@@ -28,18 +26,10 @@ class UndeliveredFiles:
     def write_record(self, record: UndeliveredBackup | UndeliveredLog) -> None:
         """Write a record so that it survives a loss of power. Failed if the disk does not take it."""
         path = self._get_path(record)
-        partial = path.with_suffix(f".{uuid4().hex}.part")
         try:
             make_private_directory(path.parent)
-            with partial.open("w") as file:
-                json.dump(asdict(record), file)
-                file.flush()
-                os.fsync(file.fileno())
-            partial.replace(path)
-            sync_directory(path.parent)
+            replace_file(path, json.dumps(asdict(record)).encode())
         except OSError as error:
-            with suppress(OSError):
-                partial.unlink()
             raise Failed(f"{path} cannot be written: {error}") from error
 
     def remove_record(self, record: UndeliveredBackup | UndeliveredLog) -> None:
@@ -74,11 +64,3 @@ class UndeliveredFiles:
         kind, subject = ("backup", record.directory) if isinstance(record, UndeliveredBackup) else ("log", "")
         name = sha256(f"{record.store} {subject}".encode()).hexdigest()[:32]
         return self.state / UNDELIVERED_FOLDER / record.cluster / f"{kind}-{name}.json"
-
-
-def sync_directory(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -137,7 +137,8 @@ def test_silent_store_prevents_backups_only_if_no_other_store_answers(daemon: Pa
 
 
 def test_full_disk_is_notified_once_although_nothing_can_be_written(daemon: PagedDaemon) -> None:
-    (daemon.site.settings.state / "notices.part").mkdir()
+    (daemon.site.settings.state / "notices.json").unlink(missing_ok=True)
+    (daemon.site.settings.state / "notices.json").mkdir()
     readiness = daemon.exporter.monitor.readiness
     readiness.machine_obstacle = FULL_DISK
     assert daemon.send() + daemon.send() == [("trigger", "state-disk")]

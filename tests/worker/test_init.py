@@ -19,7 +19,7 @@ from tests.support.visited_nodes import visited_node
 from worker.__main__ import run_command_line
 from worker.cli.common.init_questions import TerminalDialog
 from worker.service.setup.discovery import InitOptions, build_draft_input, format_content
-from worker.service.setup.files import create_file
+from worker.service.setup.files import create_readable_file
 from worker.service.setup.host_keys import ask_about_host_keys
 
 pytestmark = pytest.mark.slow
@@ -109,12 +109,10 @@ def test_init_drafts_different_id_for_each_inventory(tmp_path: Path, cluster: st
 
 
 def test_init_writes_files_atomically(tmp_path: Path) -> None:
-    create_file(tmp_path / "a", b"one", 0o600)
+    create_readable_file(tmp_path / "a", b"one")
     with pytest.raises(BadInput, match="a: File exists"):
-        create_file(tmp_path / "a", b"two", 0o600)
-    assert [(path.name, path.read_bytes(), path.stat().st_mode & 0o777) for path in tmp_path.iterdir()] == [
-        ("a", b"one", 0o600)
-    ]
+        create_readable_file(tmp_path / "a", b"two")
+    assert [(path.name, path.read_bytes()) for path in tmp_path.iterdir()] == [("a", b"one")]
 
 
 def test_init_without_terminal_needs_fingerprint_and_prints_it(init: Init, machine: Sshd) -> None:

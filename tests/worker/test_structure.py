@@ -17,6 +17,44 @@ DAEMON_MODULES = {"temporalio.worker", "worker.daemon", "worker.console", "struc
 ADAPTER_MODULES = {"worker.runtime.wiring", "paramiko", "botocore", "cryptography", "pyrage", "zstandard"}
 CLUSTER_MODULES = {"worker.runtime.wiring", "paramiko", "grpc", "temporalio", "activities.cluster.survey"}
 PLAN_MODULES = {"quorate.engine.plan", "quorate.cluster.state", "quorate.backup.catalogue"}
+WRITING_CALL = re.compile(
+    r"\.(write_text|write_bytes|touch|rename|hardlink_to|symlink_to)\(|\.replace\([^,()=]+\)|"
+    r"\bos\.(replace|link|symlink|O_WRONLY|O_RDWR|O_CREAT)\b|\bshutil\.(move|copy\w*)\(|"
+    r"\b(open|FileIO)\(.*\"([wax]b?\+?|rb?\+)\""
+)
+# These write by themselves, because a power cut may take what they write.
+OTHER_WRITERS = {
+    "activities/adapters/local/sqlite_store_cache.py": "a cache",
+    "activities/backup/kept_backup.py": "a cache",
+    "activities/drill/site_proof.py": "a temporary file",
+    "activities/links.py": "a cache",
+    "activities/undelete/handover.py": "a temporary file",
+    "worker/__main__.py": "the null device",
+    "worker/cli/common/approval_signature.py": "a temporary file",
+    "worker/daemon/process/logging_setup.py": "a log",
+    "worker/daemon/process/machine_checks.py": "a probe of the disk",
+    "worker/daemon/temporal/database_trial.py": "a temporary file, and a log",
+    "worker/private_network.py": "a file of /proc",
+    "worker/runtime/boot_unit.py": "a symbolic link, whose directory it syncs",
+    "worker/runtime/daemon_status.py": "a lock",
+    "worker/runtime/health_file.py": "the state of a running daemon",
+    "worker/runtime/temporal_server.py": "a log",
+    "worker/service/backups/browse.py": "a temporary file",
+    "worker/service/daemon/start.py": "a log",
+    "worker/service/records/operation_history.py": "a record on its way out",
+    "worker/service/setup/etcd_fetch.py": "a temporary file",
+    "worker/state/follower_states.py": "a cache",
+}
+
+
+def test_only_named_modules_write_files_without_the_durable_helper() -> None:
+    writers = {
+        str(path.relative_to(ROOT))
+        for package in ("quorate", "activities", "workflows", "worker")
+        for path in (ROOT / package).rglob("*.py")
+        if WRITING_CALL.search(path.read_text())
+    }
+    assert writers == {"activities/durable_files.py", *OTHER_WRITERS}
 
 
 def test_only_model_and_adapters_know_the_kind_of_a_store() -> None:

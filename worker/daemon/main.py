@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 import structlog
 
-from activities.private_directory import make_private_directory
+from activities.durable_files import make_private_directory
 from quorate.errors import Busy, Unreachable
 from quorate.inventory.daemon_settings import Metrics
 from worker.daemon.console_endpoint import ConsoleEndpoint

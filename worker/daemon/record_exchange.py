@@ -18,8 +18,8 @@ from temporalio.api.enums.v1 import EventType
 from temporalio.client import Client, WorkflowHistory
 from temporalio.service import RPCError
 
+from activities.durable_files import make_private_directory, replace_file
 from activities.engine.chain_heads import collect_heads
-from activities.private_directory import make_private_directory
 from quorate.audit import find_broken_records, is_chain_sealed
 from quorate.engine.record_files import OPERATION_BYTES_MAX, list_record_files
 from quorate.engine.record_layout import OUTCOME_KEY, get_record_directory
@@ -153,10 +153,4 @@ def upload_chain(store: ObjectStore, key: str, path: Path) -> None:
 
 def download_chain(store: ObjectStore, key: str, path: Path) -> None:
     make_private_directory(path.parent)
-    temporary = path.with_suffix(".part")
-    try:
-        with temporary.open("wb") as file:
-            file.writelines(limit_chunks(store.get(key), OPERATION_BYTES_MAX, key, Corrupt))
-        temporary.rename(path)
-    finally:
-        temporary.unlink(missing_ok=True)
+    replace_file(path, limit_chunks(store.get(key), OPERATION_BYTES_MAX, key, Corrupt))

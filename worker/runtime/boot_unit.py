@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from activities.durable_files import PRIVATE_MODE, replace_file, sync_directory
 from quorate.backup.recovery_kit import list_secret_references
 from worker.inventory_file import Settings
 from worker.runtime.daemon_service import BOOT_UNIT_PREFIX, find_owning_unit
@@ -98,12 +99,12 @@ class BootUnit:
             target=self.target,
         )
         with suppress(OSError, subprocess.TimeoutExpired):
-            environment_path.touch(0o600)
-            environment_path.write_text(format_environment(environment), errors="surrogateescape")
+            replace_file(environment_path, os.fsencode(format_environment(environment)), PRIVATE_MODE)
             self.link.parent.mkdir(parents=True, exist_ok=True)
-            self.path.write_text(text)
+            replace_file(self.path, os.fsencode(text))
             self.link.unlink(missing_ok=True)
             self.link.symlink_to(self.path)
+            sync_directory(self.link.parent)
             if not self.starts_without_login:
                 linger = ("loginctl", "--no-ask-password", "enable-linger")
                 subprocess.run(linger, stdin=subprocess.DEVNULL, capture_output=True, timeout=LINGER_S, check=False)

@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
+from activities.durable_files import replace_file
 from quorate.advice import advise
 from quorate.errors import Busy
 from worker.inventory_file import HasState, Settings
-from worker.runtime import temporal_server
 
 STATUS_FILE, LOCK_FILE, LOG_FILE = "daemon.json", "daemon.lock", "daemon.log"  # relative to the state directory
 RESTART_ADVICE = advise("down", comment="then", then=advise("up", "--detach"))
@@ -62,7 +62,7 @@ def lock_state_directory(settings: Settings) -> Iterator[None]:
             "config": str(settings.path),
             "ready": False,
         }
-        temporal_server.replace_file(settings.state / STATUS_FILE, json.dumps(record))
+        replace_file(settings.state / STATUS_FILE, json.dumps(record).encode())
         try:
             yield
         finally:
@@ -135,4 +135,4 @@ def write_ready(settings: Settings) -> None:
 
 def write_status(settings: Settings, **fields: object) -> None:
     record = {**read_daemon_record(settings), **fields}
-    temporal_server.replace_file(settings.state / STATUS_FILE, json.dumps(record))
+    replace_file(settings.state / STATUS_FILE, json.dumps(record).encode())

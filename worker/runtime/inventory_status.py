@@ -6,12 +6,12 @@ from pathlib import Path
 
 from pydantic import TypeAdapter, ValidationError
 
+from activities.durable_files import append_to_file, replace_file
 from quorate.advice import Advice, advise
 from quorate.diagnosis.finding import Finding
 from quorate.inventory.fields import join_some
 from worker.inventory_file import HasState, salvage_settings
 from worker.runtime.daemon_status import RESTART_ADVICE, get_log_path, is_daemon_running, read_status_file
-from worker.runtime.temporal_server import replace_file
 
 STATUS_FILE, REQUEST_FILE, HISTORY_FILE = "inventory.json", "reload.json", "daemon.reloads.jsonl"
 APPLIED, UNCHANGED, WAITING, BROKEN, FAILED = "applied", "unchanged", "waiting", "broken", "failed"
@@ -60,7 +60,7 @@ class ReloadRequest:
 
 
 def write_inventory_status(state: Path, status: InventoryStatus) -> None:
-    replace_file(state / STATUS_FILE, json.dumps(asdict(status)))
+    replace_file(state / STATUS_FILE, json.dumps(asdict(status)).encode())
 
 
 def read_inventory_status(state: Path) -> InventoryStatus | None:
@@ -72,12 +72,11 @@ def read_inventory_status(state: Path) -> InventoryStatus | None:
 
 
 def append_reload_record(state: Path, record: dict[str, object]) -> None:
-    with (state / HISTORY_FILE).open("a") as history:
-        history.write(json.dumps(record, sort_keys=True) + "\n")
+    append_to_file(state / HISTORY_FILE, f"{json.dumps(record, sort_keys=True)}\n".encode())
 
 
 def write_reload_request(state: Path, request: ReloadRequest) -> None:
-    replace_file(state / REQUEST_FILE, json.dumps(asdict(request)))
+    replace_file(state / REQUEST_FILE, json.dumps(asdict(request)).encode())
 
 
 def read_reload_request(state: Path) -> ReloadRequest:

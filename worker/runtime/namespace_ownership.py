@@ -4,10 +4,10 @@ import json
 import secrets
 from dataclasses import dataclass
 
+from activities.durable_files import replace_file
 from quorate.schedule.temporal_names import ServerNames
 from worker.inventory_file import HasState, Settings
 from worker.runtime.daemon_status import read_status_file
-from worker.runtime.temporal_server import replace_file
 
 OWNERSHIP_FILE = "namespace.json"
 SIGNING_KEY_FILE = "signing.key"  # created by the first daemon
@@ -52,6 +52,5 @@ def prepare_ownership(settings: Settings) -> NamespaceOwnership:
 
 
 def write_ownership(settings: Settings, ownership: NamespaceOwnership) -> None:
-    replace_file(
-        settings.state / OWNERSHIP_FILE, json.dumps({"owner": ownership.owner, "id": ownership.names.inventory})
-    )
+    record = {"owner": ownership.owner, "id": ownership.names.inventory}
+    replace_file(settings.state / OWNERSHIP_FILE, json.dumps(record).encode())

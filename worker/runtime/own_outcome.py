@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from activities.durable_files import replace_file
 from quorate.errors import Failed, QuorateError
 
 if TYPE_CHECKING:
@@ -30,7 +31,6 @@ def seal_outcome(
     finally:
         directory = root / operation
         if directory.exists():
-            partial_file = directory / "outcome.part"
-            partial_file.write_text(json.dumps({**fields, **failure, "operation": operation, "outcome": outcome}))
-            partial_file.rename(directory / "outcome.json")
+            record = {**fields, **failure, "operation": operation, "outcome": outcome}
+            replace_file(directory / "outcome.json", json.dumps(record).encode())
             journals.at(operation).seal()

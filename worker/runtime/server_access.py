@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from activities.private_directory import make_private_directory
+from activities.durable_files import make_private_directory, replace_file
 from quorate.advice import Advice, advise
 from quorate.errors import BadInput, Refusal
 from worker import private_network
@@ -64,7 +64,7 @@ def explain_no_other_users(state: Path) -> str:
 def record_statement(state: Path) -> None:
     try:
         make_private_directory(state)
-        (state / STATEMENT_FILE).touch()
+        replace_file(state / STATEMENT_FILE, b"")
     except OSError as error:
         raise BadInput(f"{state}: {error.strerror}") from error
 

@@ -20,6 +20,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import IO
 
+from activities.durable_files import replace_file
 from quorate.advice import Advice
 from quorate.errors import NoDaemon, Refusal, Unreachable
 from worker import private_network
@@ -151,7 +152,7 @@ def start_server(
         process = launch_server(command, state, port, log, is_private=is_private)
     server = TemporalServer(process.pid, read_start_time(process.pid), port, version, is_private)
     record = {**asdict(server), "address": server.address, "namespace": namespace}
-    replace_file(state / "temporal.json", json.dumps(record))
+    replace_file(state / "temporal.json", json.dumps(record).encode())
     wait_for_server(process, state, server, state / "temporal.log")
     return server
 
@@ -342,11 +343,3 @@ def reserve_port(port: int, *, is_own: bool = False) -> bool:
         # TCP lets a socket connect to itself. If a firewall forbids it, the port is still free, but not reserved.
         holder.connect_ex(address)
     return True
-
-
-def replace_file(path: Path, *parts: str) -> None:
-    """Write the file by a rename, so that no reader finds half of it."""
-    temporary = path.with_suffix(".part")
-    with temporary.open("w") as file:
-        file.writelines(parts)
-    temporary.rename(path)

@@ -1,12 +1,12 @@
 """The keys that decrypt backups: list the recipients, test an identity, create a key."""
 
-import os
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from activities.durable_files import create_file
 from activities.streams.checksums import drain_stream
 from activities.streams.snapshot_reader import read_snapshot
 from quorate.advice import NO_ADVICE, Advice, advise
@@ -123,10 +123,7 @@ def create_key(wiring: Wiring, cluster: str, file: Path) -> NewKey:
 def write_key_file(path: Path, text: str) -> None:
     """Write the key to disk in a new file that only its owner can read. Never overwrite a file."""
     try:
-        with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
-            file.write(text)
-            file.flush()
-            os.fsync(file.fileno())
+        create_file(path, text.encode())
     except FileExistsError as error:
         raise BadInput(f"{path} already exists; nothing was written") from error
     except OSError as error:

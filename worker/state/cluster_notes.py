@@ -1,13 +1,13 @@
 """Small files in which this machine notes one fact for each cluster, such as since when it takes no writes."""
 
-import os
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from threading import get_ident
 from typing import Generic, TypeVar
 
 from pydantic import TypeAdapter, ValidationError
+
+from activities.durable_files import remove_file, replace_file
 
 T = TypeVar("T")
 
@@ -31,11 +31,9 @@ class ClusterNotes(Generic[T]):
         path = self._get_path(cluster)
         with suppress(OSError):
             if note is None:
-                path.unlink(missing_ok=True)
-                return
-            part = path.with_suffix(f".{os.getpid()}-{get_ident()}.part")
-            part.write_bytes(self.adapter.dump_json(note))
-            part.replace(path)
+                remove_file(path)
+            else:
+                replace_file(path, self.adapter.dump_json(note))
 
     def _get_path(self, cluster: str) -> Path:
         return self.state / f"{self.name}-{cluster}.json"

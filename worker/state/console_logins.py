@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from activities.private_directory import make_private_directory
+from activities.durable_files import PRIVATE_MODE, make_private_directory, rename_file, replace_file
 
 KEY_BYTES = 32
 
@@ -63,7 +63,7 @@ class ConsoleLogins:
     def end_session(self, session: LoginGrant) -> None:
         """End a session for good. A rename needs no free space."""
         try:
-            (self.directory / f"open-{session.id}.json").rename(self.directory / f"ended-{session.id}.json")
+            rename_file(self.directory / f"open-{session.id}.json", self.directory / f"ended-{session.id}.json")
         except FileNotFoundError:
             self._write_grant(f"ended-{session.id}.json", session)
 
@@ -72,10 +72,8 @@ class ConsoleLogins:
 
     def write_file(self, name: str, data: bytes) -> Path:
         make_private_directory(self.directory)
-        temporary = self.directory / f"{name}.part"
-        temporary.touch(0o600)
-        temporary.write_bytes(data)
-        return temporary.rename(self.directory / name)
+        replace_file(self.directory / name, data, PRIVATE_MODE)
+        return self.directory / name
 
     def _write_grant(self, name: str, grant: LoginGrant) -> None:
         """Write a grant, and remove those that have expired."""

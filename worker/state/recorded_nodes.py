@@ -7,7 +7,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from activities.private_directory import make_private_directory
+from activities.durable_files import append_to_file, make_private_directory
 from quorate.diagnosis.kept_data import RecordedNode, is_overdue, select_last_records
 from quorate.engine.runbook import Outcome
 from quorate.inventory.machines import OwnSsh
@@ -59,8 +59,7 @@ class RecordedNodes:
         """OSError if the state directory cannot be written."""
         for node in nodes:
             make_private_directory(self.state / SETTLED_DIRECTORY)
-            with (self.state / SETTLED_DIRECTORY / node.operation).open("a") as file:
-                file.write(f"{node.key}\n")
+            append_to_file(self.state / SETTLED_DIRECTORY / node.operation, f"{node.key}\n".encode())
 
     def _is_settled(self, node: RecordedNode) -> bool:
         with suppress(OSError):

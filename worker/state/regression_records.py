@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from activities.private_directory import make_private_directory
+from activities.durable_files import append_to_file, make_private_directory
 from quorate.comparison.descriptions import Regression
 from quorate.engine.operation import OperationResult
 from quorate.engine.operation_lock import Lock, get_lock
@@ -68,8 +68,7 @@ class RegressionRecords:
         """Record that these regressions are mended or accepted; OSError if the state directory cannot be written."""
         for regression in regressions:
             make_private_directory(self.state / CLOSED_DIRECTORY)
-            with (self.state / CLOSED_DIRECTORY / regression.operation).open("a") as file:
-                file.write(f"{regression.line}\n")
+            append_to_file(self.state / CLOSED_DIRECTORY / regression.operation, f"{regression.line}\n".encode())
 
 
 @cache

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from pydantic import TypeAdapter, ValidationError
 
+from activities.durable_files import remove_file, replace_file
 from quorate.diagnosis.remedy_wait import RemedyWait
 
 FRESH_S = 900.0  # while a fault lasts, a daemon that runs writes at least every 5 minutes
@@ -21,10 +22,9 @@ def write_remedy_waits(state: Path, cluster: str, waits: Iterable[RemedyWait]) -
     path, entries = get_waits_path(state, cluster), tuple(waits)
     with suppress(OSError):
         if entries:
-            path.with_suffix(".part").write_bytes(WAITS.dump_json(entries))
-            path.with_suffix(".part").replace(path)
+            replace_file(path, WAITS.dump_json(entries))
         else:
-            path.unlink(missing_ok=True)
+            remove_file(path)
 
 
 def read_remedy_waits(state: Path, cluster: str, now: float) -> tuple[RemedyWait, ...]:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from pydantic import TypeAdapter, ValidationError
 
+from activities.durable_files import replace_file
 from quorate.engine.approved_plan import Step
 from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import get_type_adapter
@@ -76,9 +77,7 @@ class RemovedMemberNotes:
             notes = dict(previous_notes)
             yield notes
             if (notes := {cluster: each for cluster, each in notes.items() if each}) != previous_notes:
-                temporary = (self.state / NOTE_FILE).with_suffix(".part")
-                temporary.write_bytes(NOTES_ADAPTER.dump_json(notes))
-                temporary.rename(self.state / NOTE_FILE)
+                replace_file(self.state / NOTE_FILE, NOTES_ADAPTER.dump_json(notes))
 
 
 def read_ended_operation(directory: Path) -> tuple[Plan, OperationResult] | None:

@@ -4,6 +4,8 @@ import json
 from collections import Counter
 from pathlib import Path
 
+from activities.durable_files import replace_file
+
 REMOVED_FILE = "removed-records.json"  # relative to the state directory
 RunCounts = Counter[tuple[str, str, str]]  # by cluster, kind and outcome
 
@@ -18,6 +20,4 @@ def read_removed_counts(state: Path) -> RunCounts:
 
 def add_removed_counts(state: Path, counts: RunCounts) -> None:
     total = read_removed_counts(state) + counts
-    temporary = (state / REMOVED_FILE).with_suffix(".part")
-    temporary.write_text(json.dumps([[*key, count] for key, count in sorted(total.items())]))
-    temporary.rename(state / REMOVED_FILE)
+    replace_file(state / REMOVED_FILE, json.dumps([[*key, count] for key, count in sorted(total.items())]).encode())

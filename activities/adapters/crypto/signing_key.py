@@ -1,6 +1,5 @@
 """The signing key of a machine: Ed25519, in an OpenSSH key file that only its owner can read."""
 
-import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -14,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import (
     load_ssh_private_key,
 )
 
-from activities.private_directory import make_private_directory
+from activities.durable_files import create_file, make_private_directory
 from quorate.errors import Denied
 from quorate.ssh_signatures import SshSignature, format_signature
 
@@ -61,16 +60,9 @@ def load_signing_key(path: Path) -> Ed25519SigningKey:
 def create_signing_key(path: Path) -> bytes:
     """Create the file completely or not at all. If two processes create it, the first one wins."""
     make_private_directory(path.parent)
-    part = path.with_name(f".{path.name}.{os.getpid()}")
     text = Ed25519PrivateKey.generate().private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
-    with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
     try:
-        os.link(part, path)
+        create_file(path, text)
     except FileExistsError:
         return path.read_bytes()
-    finally:
-        part.unlink()
     return text

@@ -1,17 +1,15 @@
 """The audit trail as files: one chain for each process and operation. Each record is on disk before its action."""
 
 import json
-import os
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from io import FileIO
 from pathlib import Path
 from typing import Any
 from weakref import WeakValueDictionary
 
-from activities.private_directory import make_private_directory
+from activities.durable_files import USUAL_MODE, append_to_file, create_file, make_private_directory
 from quorate.audit import GENESIS_HASH, AuditedAct, build_intent_record, canonical_json, chain_record
 from quorate.converge import ActRun
 from quorate.errors import Failed
@@ -87,13 +85,7 @@ class FileJournal:
 
     def _begin_chain(self) -> None:
         """Write the first record. After an error there is no chain, and the next action starts it."""
-        follows = read_chain_heads(self.directory)
-        self.path.touch(exist_ok=False)
-        try:
-            self._write_records({"event": "begin", "chain": self.chain, "follows": follows})
-        except OSError:
-            self.path.unlink()
-            raise
+        self._write_records({"event": "begin", "chain": self.chain, "follows": read_chain_heads(self.directory)})
 
     def _write_records(self, *records: dict[str, Any]) -> range:
         """Write all records with one sync, and return their numbers."""
@@ -102,7 +94,10 @@ class FileJournal:
         for seq, record in zip(numbers, records, strict=True):
             linked = chain_record({**record, "seq": seq, "time": at}, last)
             last, lines = linked["hash"], lines + canonical_json(linked).encode() + b"\n"
-        append_lines(self.path, lines)
+        if self.seq:
+            append_to_file(self.path, lines)
+        else:
+            create_file(self.path, lines, USUAL_MODE)
         self.seq, self.last = numbers.stop, last
         return numbers
 
@@ -112,20 +107,6 @@ def build_outcome_record(seq: int, ran: ActRun | BaseException) -> dict[str, Any
     if isinstance(ran, BaseException):
         return {**record, "error": f"{type(ran).__name__}: {ran}"[:4096]}
     return {**record, "exit": ran.exit, "tail": ran.tail[-4096:], "duration_s": round(ran.duration_s, 3)}
-
-
-def append_lines(path: Path, lines: bytes) -> None:
-    """Write the lines completely or not at all: an incomplete one would break the chain after it."""
-    with FileIO(path, "ab") as file:
-        size_bytes = file.tell()
-        try:
-            left = memoryview(lines)
-            while left:
-                left = left[file.write(left) :]
-            os.fsync(file.fileno())
-        except OSError:
-            file.truncate(size_bytes)
-            raise
 
 
 @dataclass(slots=True)

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 from typing import Self
 
+from activities.durable_files import open_part
 from activities.user_files import read_user_file
 from quorate.errors import BadInput, Denied
 from quorate.etcd.members import get_minor_version
@@ -121,9 +122,9 @@ def unpack_programs(archive: str, directory: str) -> None:
     try:
         Path(directory).mkdir(parents=True, exist_ok=True)
         for name, data in read_programs(archive):
-            part = Path(directory) / f"{name}.part"
-            part.write_bytes(data)
-            part.chmod(0o755)
-            part.replace(part.with_name(name))
+            with open_part(Path(directory) / name) as part:
+                part.write_content(data)
+                part.path.chmod(0o755)
+                part.replace_target()
     except OSError as error:
         raise Denied(f"{directory} is no directory that can be written: {error.strerror}") from error

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from activities.private_directory import make_private_directory
+from activities.durable_files import make_private_directory, replace_file
 from quorate.errors import Failed
 
 
@@ -35,7 +35,7 @@ class FileUploads:
         """
         with map_upload_errors(f"{self.folder} cannot be written"):
             make_private_directory(self.folder)
-            self._path(place, key).write_text(json.dumps({"place": place, "key": key}))
+            replace_file(self._path(place, key), json.dumps({"place": place, "key": key}).encode())
         with self._lock:
             self._live.add((place, key))
         try:

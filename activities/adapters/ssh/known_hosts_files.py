@@ -1,12 +1,9 @@
 """Files of pinned host keys. Each is replaced completely or not at all."""
 
-import fcntl
-import os
-import shutil
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable
 from pathlib import Path
 
+from activities.durable_files import lock_directory, replace_file, replace_file_like
 from activities.user_files import read_user_file
 from quorate.errors import BadInput, Denied
 from quorate.text.encoding import decode_file_text
@@ -27,19 +24,15 @@ class LocalKnownHosts:
         """Replace the file, and keep the old one under the returned name. Readers see the old or the new file."""
         file = Path(path).resolve()  # keep a symbolic link, and replace its target
         kept = file.with_name(f"{file.name}.before-{keep}")
-        part = file.with_name(f"{file.name}.{keep}.part")
         try:
-            with lock_folder(file.parent):
-                text = change(self.read(str(file)))
+            with lock_directory(file.parent):
+                content = change(self.read(str(file))).encode(errors=KEEP_BYTES)
                 if file.exists():
-                    shutil.copy2(file, kept)
-                    sync_folder(kept)
-                write_like(part, text, like=file)
-                part.replace(file)
-                sync_folder(file.parent)
+                    replace_file_like(kept, file.read_bytes(), model=file)
+                    replace_file_like(file, content, model=file)
+                else:
+                    replace_file(file, content)
         except OSError as error:
-            with suppress(OSError):
-                part.unlink()
             raise Denied(f"{path} cannot be written and was not changed: {error}") from error
         return str(kept) if kept.exists() else ""
 
@@ -49,35 +42,3 @@ def read_known_hosts(path: Path) -> str:
     data = read_user_file(path) if path.exists() else b""
     is_wide = b"\0" in data[:4]
     return decode_file_text(data, str(path)) if is_wide else data.decode(errors=KEEP_BYTES)
-
-
-@contextmanager
-def lock_folder(folder: Path) -> Iterator[None]:
-    """Lock the directory, so that two processes pin keys one after the other."""
-    handle = os.open(folder, os.O_RDONLY)
-    try:
-        fcntl.flock(handle, fcntl.LOCK_EX)
-        yield
-    finally:
-        os.close(handle)
-
-
-def write_like(path: Path, text: str, like: Path) -> None:
-    """Write the file to disk, with the mode and the owner of the file that it replaces."""
-    with path.open("w", encoding="utf-8", errors=KEEP_BYTES) as file:
-        if like.exists():
-            shutil.copymode(like, path)
-            there = like.stat()
-            if (there.st_uid, there.st_gid) != (os.geteuid(), os.getegid()):
-                os.chown(path, there.st_uid, there.st_gid)
-        file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
-
-
-def sync_folder(path: Path) -> None:
-    handle = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)

@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from activities.durable_files import replace_file
 from quorate.advice import Advice
 from quorate.errors import Unreachable
 
@@ -58,7 +59,7 @@ class DirectoryMarker:
         """Write the marker into a store that is about to be written to."""
         if not self.marker.exists():
             with suppress(OSError):  # the write that follows reports what is wrong, or needs no right at the root
-                self.marker.write_text(MARKER_TEXT)
+                replace_file(self.marker, MARKER_TEXT.encode())
             self._write_note(marked=self.marker.exists())
 
     def note_earlier_use(self, has_cached_backups: Callable[[], bool]) -> None:
@@ -78,4 +79,4 @@ class DirectoryMarker:
 
     def _write_note(self, *, marked: bool) -> None:
         with suppress(OSError):  # a restore must not depend on the state directory; the next use tries again
-            self.note.write_text(json.dumps({"directory": str(self.root), "marked": marked}))
+            replace_file(self.note, json.dumps({"directory": str(self.root), "marked": marked}).encode())

@@ -5,15 +5,14 @@ import math
 import os
 import shutil
 from collections.abc import Collection, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from datetime import datetime
 from io import FileIO
 from pathlib import Path
-from uuid import uuid4
 
 from activities.adapters.stores.directory_marker import MARKER_FILE, DirectoryMarker
-from activities.private_directory import make_private_directory
+from activities.durable_files import PART_SUFFIX, get_part_target, make_private_directory, open_part, sync_directory
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, BadInput, Denied, Missing, NoSpace, QuorateError, Unreachable
 from quorate.incomplete_uploads import IncompleteUpload
@@ -21,7 +20,6 @@ from quorate.inventory.fields import LockMode
 from quorate.ports import CREATE_ONLY, StoredObject
 
 READ_BYTES = 1 << 20
-PART_SUFFIX = ".part"
 
 ERROR_KINDS: dict[int, type[QuorateError]] = {
     errno.ENOENT: Missing,
@@ -59,18 +57,20 @@ class DirectoryStore:
     def put(self, key: str, chunks: Iterable[bytes], tick: Heartbeat) -> StoredObject:
         """Store an object under a new name."""
         target = self._path(key)
-        part = target.with_name(f".{target.name}.{uuid4().hex}{PART_SUFFIX}")
-        with map_disk_errors(f"put {target}"):
-            self._prepare_write(target.parent)
-        try:
-            size_bytes = self._write(part, chunks, tick)
-            with map_disk_errors(f"put {target}"):
-                unchecked = publish_file(part, target)
-                sync_directory(target.parent)
-        finally:
-            with suppress(OSError):  # the first error is the one to report
-                part.unlink()
-        return StoredObject(key, size_bytes, unchecked=unchecked)
+        what, size_bytes = f"put {target}", 0
+        with ExitStack() as stack:  # an error of `chunks` or `tick` is not one of this disk
+            with map_disk_errors(what):
+                self._prepare_write(target.parent)
+                part = stack.enter_context(open_part(target))
+            for chunk in chunks:
+                with map_disk_errors(what):
+                    if self.reserve_bytes and shutil.disk_usage(part.path).free - len(chunk) < self.reserve_bytes:
+                        raise NoSpace(f"{what}: {self.reserve_bytes >> 20} MiB of this disk have to stay free")
+                    part.write_content(chunk)
+                size_bytes += len(chunk)
+                tick(f"{size_bytes >> 20} MiB stored")
+            with map_disk_errors(what):
+                return StoredObject(key, size_bytes, unchecked=() if part.create_target() else (CREATE_ONLY,))
 
     def get(self, key: str) -> Iterator[bytes]:
         path = self._path(key)
@@ -93,16 +93,13 @@ class DirectoryStore:
         with map_disk_errors(f"ls {self.root / prefix}"):
             parts = [path for path in self._list_files(prefix) if path.name.endswith(PART_SUFFIX)]
             return tuple(
-                IncompleteUpload(self._whole(path), self._key(path), get_last_write(path)) for path in sorted(parts)
+                IncompleteUpload(self._key(get_part_target(path)), self._key(path), get_last_write(path))
+                for path in sorted(parts)
             )
 
     def abandon(self, upload: IncompleteUpload) -> None:
         with map_disk_errors(f"abandon {self.root / upload.id}"):
             self._path(upload.id).unlink(missing_ok=True)
-
-    def _whole(self, part: Path) -> str:
-        """Return the final key of an incomplete file."""
-        return self._key(part.with_name(part.name.removesuffix(PART_SUFFIX).rpartition(".")[0].removeprefix(".")))
 
     def remove(self, key: str) -> None:
         """Remove an object, and the directories that become empty."""
@@ -139,28 +136,8 @@ class DirectoryStore:
         with map_disk_errors(f"directory {self.root}"):
             self._require_store()
             self._prepare_write(self.root)
-            probe = self.root / f".{uuid4().hex}{PART_SUFFIX}"
-            probe.touch(0o600)
-            probe.unlink()
-
-    def _write(self, part: Path, chunks: Iterable[bytes], tick: Heartbeat) -> int:
-        size_bytes = 0
-        what = f"write {part}"
-        with map_disk_errors(what):
-            file = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
-        try:
-            for chunk in chunks:
-                with map_disk_errors(what):
-                    if self.reserve_bytes and shutil.disk_usage(part).free - len(chunk) < self.reserve_bytes:
-                        raise NoSpace(f"{what}: {self.reserve_bytes >> 20} MiB of this disk have to stay free")
-                    write_all(file, chunk)
-                size_bytes += len(chunk)
-                tick(f"{size_bytes >> 20} MiB stored")
-            with map_disk_errors(what):
-                os.fsync(file)
-        finally:
-            os.close(file)
-        return size_bytes
+            with open_part(self.root / "probe"):
+                pass
 
     def _list_files(self, prefix: str, skip: str = "") -> Iterator[Path]:
         """Yield the files in the prefix's directory, and in those of its folders that match the prefix."""
@@ -184,29 +161,12 @@ class DirectoryStore:
                 DirectoryMarker(self.root, self.state).require_store()
 
     def _prepare_write(self, folder: Path) -> None:
-        make_durable_directory(folder)
+        make_private_directory(folder)
         if self.state:
             DirectoryMarker(self.root, self.state).mark_store()
 
     def _key(self, path: Path) -> str:
         return path.relative_to(self.root).as_posix()
-
-
-def publish_file(part: Path, target: Path) -> tuple[str, ...]:
-    """Give a file its name, and return the guarantees that were missing.
-
-    A hard link, unlike a rename, never overwrites. exFAT and some shares have none.
-    """
-    try:
-        os.link(part, target)
-    except OSError as error:
-        if error.errno not in {errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS}:
-            raise
-        if target.exists():
-            raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST)) from error
-        part.rename(target)
-        return (CREATE_ONLY,)
-    return ()
 
 
 def raise_unless_absent(error: OSError) -> None:
@@ -231,26 +191,3 @@ def read_chunks(path: Path, file: FileIO) -> Iterator[bytes]:
     with map_disk_errors(f"read {path}"), file:
         while chunk := file.read(READ_BYTES):
             yield chunk
-
-
-def write_all(file: int, chunk: bytes) -> None:
-    """Write the whole chunk: on an almost full disk one write may take only a part."""
-    left = memoryview(chunk)
-    while left:
-        left = left[os.write(file, left) :]
-
-
-def make_durable_directory(path: Path) -> None:
-    """Create the directory, and sync its parent so that the new name is on disk."""
-    missing = [each for each in (path, *path.parents) if not each.exists()]
-    make_private_directory(path)
-    for each in missing:
-        sync_directory(each.parent)
-
-
-def sync_directory(path: Path) -> None:
-    file = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(file)
-    finally:
-        os.close(file)

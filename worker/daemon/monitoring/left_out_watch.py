@@ -11,6 +11,7 @@ from functools import partial
 
 import structlog
 
+from activities.durable_files import replace_file
 from activities.engine.audited import AuditedHosts
 from activities.restore.left_out_fence import LeftOutFence, LeftOutNode, is_fenced
 from quorate.cluster.left_out_members import LeftOutMember
@@ -113,9 +114,7 @@ class LeftOutWatch:
         )
         outcome = {"operation": operation, "cluster": self.name, "outcome": "fenced", "member": member, "note": note}
         for name, text in ((CLUSTER_FILE, self.name), ("outcome.json", json.dumps({**outcome, "findings": [note]}))):
-            temporary = directory / f"{name}.part"
-            temporary.write_text(text)
-            temporary.rename(directory / name)
+            replace_file(directory / name, text.encode())
         self.wiring.journals.at(operation).seal()
         log.warning("fenced", cluster=self.name, member=member, operation=operation, left_out_by=left_out.operation)
 

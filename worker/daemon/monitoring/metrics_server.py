@@ -23,12 +23,12 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.exposition import generate_latest, gzip_accepted
 from prometheus_client.registry import Collector
 
+from activities.durable_files import replace_file
 from quorate.backup.catalogue import Manifest
 from quorate.errors import Unreachable
 from quorate.monitoring.metric_definitions import METRICS
 from quorate.monitoring.metrics import MetricSample
 from worker.daemon.process.health import DaemonReadiness, add_health_paths
-from worker.runtime import temporal_server
 from worker.runtime.limited_server import LimitedHandler, LimitedServer
 
 if TYPE_CHECKING:
@@ -171,7 +171,7 @@ class SavedCatalogueSamples:
                 self.has_changes = False
                 entries = self.entries.copy().items()
                 parts = [part for name, entry in entries for part in (", ", json.dumps(name), ": ", entry)]
-                temporal_server.replace_file(self.path, "{", *parts[1:], "}")  # joined, they would take megabytes
+                replace_file(self.path, map(str.encode, ("{", *parts[1:], "}")))  # joined, they would take megabytes
 
     def load(self, label: str) -> tuple[Manifest | None, tuple[MetricSample, ...]]:
         """Return the newest backup and the samples that were saved. Samples of another version are left out."""

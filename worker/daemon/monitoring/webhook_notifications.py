@@ -10,6 +10,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
+from activities.durable_files import replace_file
 from quorate.errors import Denied, Failed, QuorateError
 from quorate.inventory.daemon_settings import Webhook
 from quorate.monitoring.metrics import MetricSample
@@ -21,7 +22,6 @@ from quorate.monitoring.notifications import (
     build_webhook_body,
 )
 from quorate.ports import SecretResolver, WebhookSender
-from worker.runtime import temporal_server
 
 OUTBOX_FILE = "notices.json"  # in the state directory
 GIVE_UP_AFTER_S = 86400.0  # older notifications are dropped
@@ -90,7 +90,7 @@ class NotificationOutbox:
     def _save(self) -> None:
         self.has_unsaved_changes = True
         with suppress(OSError):  # the next use tries again
-            temporal_server.replace_file(self.path, json.dumps(self.receivers))
+            replace_file(self.path, json.dumps(self.receivers).encode())
             self.has_unsaved_changes = False
 
 

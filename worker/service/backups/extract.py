@@ -1,6 +1,5 @@
 """Write one namespace of a backup as files for `kubectl`. An API server in the sandbox reads the objects."""
 
-import os
 import shutil
 from collections.abc import Callable, Iterable
 from dataclasses import asdict, dataclass, replace
@@ -9,6 +8,7 @@ from typing import Any
 
 from activities.drill.sandbox_objects import NamespaceObjects
 from activities.drill.sandbox_session import SESSION_TITLES
+from activities.durable_files import create_file, make_private_directory, sync_directory
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup.catalogue import BackupIndex
 from quorate.continuous.changes import Moment
@@ -169,11 +169,9 @@ def write_files(directory: Path, files: dict[str, str]) -> int:
         directory.mkdir(mode=0o700)
         try:
             for name, text in files.items():
-                path = directory / name
-                path.parent.mkdir(mode=0o700, exist_ok=True)
-                descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-                with os.fdopen(descriptor, "w", encoding="utf-8") as file:
-                    file.write(text)
+                make_private_directory((directory / name).parent)
+                create_file(directory / name, text.encode())
+            sync_directory(directory.parent)
         except BaseException:
             shutil.rmtree(directory, ignore_errors=True)
             raise

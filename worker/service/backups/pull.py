@@ -1,8 +1,7 @@
 """Fetch the snapshot or the bundle of a backup, verify it, and write it into a new file."""
 
-import os
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
@@ -10,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from activities.cluster.bundle_reader import read_bundle
+from activities.durable_files import create_file, remove_parts
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
@@ -82,21 +82,9 @@ def pull_backup(wiring: Wiring, pull: Pull, progress: Progress, fields: dict[str
 def write_new_file(path: Path, pieces: Iterator[bytes]) -> None:
     """Write the file to disk completely before it gets its name; never overwrite another."""
     require_new_file(path)
-    part = path.with_name(f".{path.name}.part")
     with map_write_errors(path):
-        try:
-            part.unlink(missing_ok=True)  # an existing file would keep its owner and its mode
-            with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-                for piece in pieces:
-                    file.write(piece)
-                file.flush()
-                os.fsync(file.fileno())
-        except BaseException:
-            with suppress(OSError):
-                part.unlink()
-            raise
-        os.link(part, path)
-        part.unlink()
+        remove_parts(path)
+        create_file(path, pieces)
 
 
 def require_new_file(path: Path) -> None:

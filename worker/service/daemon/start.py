@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from activities.private_directory import make_private_directory
+from activities.durable_files import make_private_directory
 from quorate.advice import Advice, advise, decode_advice
 from quorate.errors import BadInput, NoDaemon, QuorateError, StillRunning, list_error_kinds
 from worker.inventory_file import Settings

@@ -9,12 +9,12 @@ from typing import Any, Literal
 
 from pydantic import BaseModel, TypeAdapter, ValidationError
 
+from activities.durable_files import replace_file
 from worker.inventory_file import HasState, Settings, UnparsedSettings
 from worker.inventory_versions import WatchedFiles
 from worker.runtime.daemon_status import is_daemon_running, is_standby, read_daemon_record
 from worker.runtime.inventory_status import STATUS_FILE, read_inventory_status
 from worker.runtime.operation_status import OperationStatus
-from worker.runtime.temporal_server import replace_file
 from worker.service.health.cluster_summary import ClusterSummary
 from worker.service.health.fleet import FEW_CLUSTERS, Fleet, FleetFilter
 from worker.service.health.overview import Overview, build_fleet_overview, build_server_state, find_machine_findings
@@ -62,7 +62,7 @@ def write_fleet_file(settings: Settings, fleet: Fleet) -> None:
         include=settings.include,
         console_url=settings.console_url,
     )
-    replace_file(settings.state / FLEET_FILE, contents.model_dump_json(ensure_ascii=True))
+    replace_file(settings.state / FLEET_FILE, contents.model_dump_json(ensure_ascii=True).encode())
 
 
 def read_fleet_file(state: Path) -> FleetFile | None:

@@ -2,7 +2,6 @@
 
 import hashlib
 import io
-import os
 import zipfile
 import zlib
 from collections.abc import Iterable
@@ -11,6 +10,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from activities.durable_files import create_file
 from activities.streams.compression import decompress_zstd
 from activities.user_files import read_open_file, read_user_file
 from activities.zip_files import IndexReader, open_zip
@@ -244,13 +244,7 @@ def describe_content(data: bytes) -> KitFile:
 
 def write_kit(target: Path, data: bytes) -> None:
     """Write the file completely or not at all; never overwrite another."""
-    part = target.with_name(f".{target.name}.{os.getpid()}.part")
     try:
-        with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-            file.write(data)
-            os.fsync(file.fileno())
-        os.link(part, target)
+        create_file(target, data)
     except OSError as error:
         raise BadInput(f"{target}: {error.strerror}") from error
-    finally:
-        part.unlink(missing_ok=True)

@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from activities.durable_files import replace_file
 from activities.user_files import read_user_file
 from quorate.advice import Advice
 from quorate.errors import BadInput, Corrupt, QuorateError
@@ -49,10 +50,8 @@ def require_new_report_file(file: Path) -> None:
 
 def write_report_file(file: Path, text: str) -> None:
     """Write the whole report, or no file of this name."""
-    partial_file = file.with_name(f"{file.name}.part")
     try:
-        partial_file.write_text(text, encoding="utf-8")
-        partial_file.rename(file)
+        replace_file(file, text.encode())
     except OSError as error:
         raise BadInput(f"{file} cannot be written: {error.strerror}") from error
 

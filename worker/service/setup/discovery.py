@@ -44,7 +44,7 @@ from worker.service.setup.access import NodeAccess
 from worker.service.setup.ca_keys import choose_ca_keys
 from worker.service.setup.destinations import Destinations
 from worker.service.setup.dialog import SetupDialog, advise_repeat
-from worker.service.setup.files import SecretFiles, create_file, replace_inventory, write_secret_files
+from worker.service.setup.files import SecretFiles, create_readable_file, replace_inventory, write_secret_files
 from worker.service.setup.further_members import ask_for_member_hosts
 from worker.service.setup.host_keys import HostKeyPins
 from worker.service.setup.keys import create_signing_key, record_signer
@@ -200,14 +200,14 @@ def save_inventory(options: InitOptions, content: InventoryContent, files: Secre
     if content.data != options.existing:
         files.keep_with(main, content.data)
         if options.existing is None:
-            create_file(main, content.data, 0o644)
+            create_readable_file(main, content.data)
         else:
             replace_inventory(main, options.existing, content.data)
     if content.cluster_file:
         path, data = content.cluster_file
         if content.data == options.existing:
             files.keep_with(Path(path), data)
-        create_file(Path(path), data, 0o644)
+        create_readable_file(Path(path), data)
 
 
 def make_inventory_id(options: InitOptions) -> str:
@@ -225,7 +225,7 @@ def record_init(wiring: InitWiring, options: InitOptions) -> Iterator[None]:
         wiring.hosts.close()
         if wiring.record_directory.exists():
             record = {"operation": wiring.operation, "cluster": options.cluster.value, "outcome": outcome}
-            create_file(wiring.record_directory / "outcome.json", json.dumps(record).encode(), 0o644)
+            create_readable_file(wiring.record_directory / "outcome.json", json.dumps(record).encode())
             wiring.journals.at(wiring.operation).seal()
 
 

@@ -1,17 +1,19 @@
 """The files that `quorate init` writes. Each is written completely or not at all, and none is overwritten."""
 
-import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from activities.adapters.ssh.known_hosts_files import lock_folder, sync_folder
-from activities.private_directory import make_private_directory
+from activities.durable_files import (
+    append_to_file,
+    create_file,
+    lock_directory,
+    make_private_directory,
+    replace_file_like,
+)
 from quorate.errors import BadInput
 from worker.service.setup.dialog import advise_repeat
-
-SECRET_MODE = 0o600
 
 
 @dataclass(slots=True)
@@ -32,7 +34,7 @@ class SecretFiles:
                     next=advise_repeat(comment="after you moved that file away"),
                 )
             make_private_directory(path.parent)
-        create_file(path, content, SECRET_MODE)
+            create_file(path, content)
         self.new_paths.append(path)
 
     def keep_with(self, path: Path, content: bytes) -> None:
@@ -75,38 +77,17 @@ def map_file_errors(path: Path) -> Iterator[None]:
         raise BadInput(f"{path}: {error.strerror}") from error
 
 
-@contextmanager
-def write_part(path: Path, content: bytes, mode: int) -> Iterator[Path]:
-    """Write the content to disk beside `path`, under a name that is removed afterwards."""
-    part = path.with_name(f".{path.name}.{os.getpid()}.part")
+def create_readable_file(path: Path, content: bytes) -> None:
     with map_file_errors(path):
-        try:
-            with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
-                file.write(content)
-                file.flush()
-                os.fsync(file.fileno())
-            yield part
-            sync_folder(path.parent)
-        finally:
-            part.unlink(missing_ok=True)
-
-
-def create_file(path: Path, content: bytes, mode: int) -> None:
-    """Create the file. A hard link, unlike a rename, never overwrites a file."""
-    with write_part(path, content, mode) as part:
-        path.hardlink_to(part)
+        create_file(path, content, 0o644)
 
 
 def replace_inventory(path: Path, before: bytes, after: bytes) -> None:
     """Replace the file and keep its mode and owner, unless somebody has changed it in the meantime."""
-    with write_part(path, after, SECRET_MODE) as part, lock_folder(path.parent):
+    with map_file_errors(path), lock_directory(path.parent):
         if path.read_bytes() != before:
             raise BadInput(f"{path} was changed while init ran, so the cluster was not added", next=advise_repeat())
-        old, new = path.stat(), part.stat()
-        if (old.st_uid, old.st_gid) != (new.st_uid, new.st_gid):
-            os.chown(part, old.st_uid, old.st_gid)
-        part.chmod(old.st_mode)
-        part.replace(path)
+        replace_file_like(path, after, model=path)
 
 
 def append_line(path: Path, line: str) -> None:
@@ -115,6 +96,5 @@ def append_line(path: Path, line: str) -> None:
         content = path.read_bytes() if path.exists() else b""
         if b"\0" in content[:4]:
             raise BadInput(f"{path} is not UTF-8, so no key can be added: save it as UTF-8")
-        with path.open("a") as file:
-            file.write("\n" if content and not content.endswith(b"\n") else "")
-            file.write(f"{line}\n")
+        separator = "\n" if content and not content.endswith(b"\n") else ""
+        append_to_file(path, f"{separator}{line}\n".encode())

@@ -8,7 +8,7 @@ from pathlib import Path
 from activities.adapters.crypto.age import PyrageCipher, list_native_recipients
 from activities.adapters.crypto.signing_key import load_signing_key
 from activities.adapters.local.local_secrets import LocalSecrets
-from activities.private_directory import make_private_directory
+from activities.durable_files import make_private_directory
 from quorate.errors import BadInput, Denied
 from quorate.ssh_signatures import format_fingerprint
 from worker.inventory_file import Settings
