@@ -1,27 +1,65 @@
-"""A name in the store never leads out of the folder of its record."""
+"""What the daemon and the commands take from the copy of a record in the store."""
 
 from pathlib import Path
 from typing import cast
 
+import pytest
 from temporalio.client import Client
 
+from quorate.errors import Corrupt
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.daemon_workers import scheduled_settings
 from worker.daemon.record_exchange import RecordExchange
 from worker.runtime.operations_client import OperationRun, OperationsClient
 from worker.runtime.wiring import Wiring
+from worker.service.records.record_lookup import find_record
+from worker.service.records.reports import build_sealed_report
+
+RUN = OperationRun("restore-1", "demo", "restore", "ann", "", "", 0.0, "completed")
+OUTCOME = b'{"outcome": "restored"}'
+
+
+def build_wiring(tmp_path: Path, *, stored: dict[str, bytes], local: dict[str, bytes]) -> Wiring:
+    wiring, store = Wiring(scheduled_settings(tmp_path), "test"), MemoryStore()
+    vars(wiring)["joined_stores"] = MemoryStores(store)  # like S3, it accepts any name
+    for name, data in stored.items():
+        store.put(f"demo/operations/restore-1/{name}", iter([data]), lambda *_: None)
+    for name, data in local.items():
+        (wiring.settings.operations / "restore-1").mkdir(parents=True, exist_ok=True)
+        (wiring.settings.operations / "restore-1" / name).write_bytes(data)
+    return wiring
+
+
+def complete_record(wiring: Wiring) -> Path:
+    home = wiring.settings.operations / "restore-1"
+    RecordExchange(wiring, OperationsClient(wiring.settings, cast("Client", None))).complete_record(RUN, home)
+    return home
 
 
 def test_only_files_of_a_record_are_fetched(tmp_path: Path) -> None:
-    settings, store = scheduled_settings(tmp_path), MemoryStore()
-    for name in ("outcome.json", "audit/one.jsonl", "../other", "audit/../../other", f"{tmp_path}/other", ".."):
-        store.put(f"demo/operations/restore-1/{name}", iter([b"{}"]), lambda *_: None)
-    wiring = Wiring(settings, "test")
-    vars(wiring)["joined_stores"] = MemoryStores(store)  # like S3, it accepts any name
-    exchange = RecordExchange(wiring, OperationsClient(settings, cast("Client", None)))
-    home = settings.operations / "restore-1"
-    exchange.complete_record(OperationRun("restore-1", "demo", "restore", "ann", "", "", 0.0, "completed"), home)
+    names = ("outcome.json", "audit/one.jsonl", "../other", "audit/../../other", f"{tmp_path}/other", "..")
+    home = complete_record(build_wiring(tmp_path, stored=dict.fromkeys(names, b"{}"), local={}))
     assert {each for each in tmp_path.rglob("*") if each.is_file()} == {
         home / "outcome.json",
         home / "audit/one.jsonl",
     }
+
+
+@pytest.mark.parametrize("left", [b"", OUTCOME[:9], bytes(len(OUTCOME))], ids=["empty", "cut", "zeros"])
+def test_damaged_file_is_read_from_the_store_and_repaired_by_the_daemon(tmp_path: Path, left: bytes) -> None:
+    stored = {"outcome.json": OUTCOME, "plan.json": b'{"from": "store"}'}
+    wiring = build_wiring(tmp_path, stored=stored, local={"outcome.json": left, "plan.json": b"{}", "cluster": b""})
+    record = find_record(wiring, "restore-1")
+    assert (record.outcome, record.plan) == ({"outcome": "restored"}, {})
+    assert {each.name: each.read_bytes() for each in complete_record(wiring).iterdir()} == {
+        "cluster": b"demo",
+        "outcome.json": OUTCOME,
+        "outcome.json.damaged": left,
+        "plan.json": b"{}",
+    }
+
+
+def test_damaged_record_without_a_copy_gets_no_report(tmp_path: Path) -> None:
+    wiring = build_wiring(tmp_path, stored={}, local={"outcome.json": b""})
+    with pytest.raises(Corrupt, match=r"no store gave a whole copy: outcome\.json"):
+        build_sealed_report(wiring, "restore-1", "html", "ann")

@@ -8,7 +8,7 @@ import asyncio
 import re
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -18,17 +18,19 @@ from temporalio.api.enums.v1 import EventType
 from temporalio.client import Client, WorkflowHistory
 from temporalio.service import RPCError
 
-from activities.durable_files import make_private_directory, replace_file
+from activities.durable_files import link_file, make_private_directory, replace_file
 from activities.engine.chain_heads import collect_heads
 from quorate.audit import find_broken_records, is_chain_sealed
 from quorate.engine.record_files import OPERATION_BYTES_MAX, list_record_files
-from quorate.engine.record_layout import OUTCOME_KEY, get_record_directory
+from quorate.engine.record_layout import CLUSTER_FILE, OUTCOME_KEY, get_record_directory
 from quorate.errors import AlreadyThere, Corrupt, QuorateError, Unreachable
 from quorate.operation_ids import is_operation_id
 from quorate.ports import ObjectStore
 from quorate.size_limits import limit_chunks
 from worker.runtime.operations_client import OperationRun, OperationsClient
 from worker.runtime.wiring import Wiring
+from worker.service.records.record_lookup import read_local_record
+from worker.state.operation_record import read_operation_cluster
 
 COMPLETED = EventType.EVENT_TYPE_ACTIVITY_TASK_COMPLETED
 ANSWER_S = 20.0
@@ -66,7 +68,7 @@ def make_heads_reader(client: Client) -> Callable[[], Mapping[str, str]]:
 
 @dataclass(slots=True)
 class RecordExchange:
-    """Completes the records of operations that another daemon has ended."""
+    """Completes the records of operations that another daemon has ended, and repairs damaged ones."""
 
     wiring: Wiring
     operations: OperationsClient
@@ -117,9 +119,13 @@ class RecordExchange:
     def complete_record(self, run: OperationRun, directory: Path) -> bool:
         """Fetch and add missing chains, and return whether every chain of the seal is here.
 
-        No existing file is replaced.
+        Only a damaged file is replaced, and what it has is kept as `NAME.damaged`.
         """
-        if is_trail_complete(directory):
+        if (directory / CLUSTER_FILE).exists() and not read_operation_cluster(directory):
+            replace_file(directory / CLUSTER_FILE, run.cluster.encode())
+        record = read_local_record(directory.parent, directory.name)
+        damaged_names = set(record.damaged_names if record else ())
+        if not damaged_names and is_trail_complete(directory):
             return True
         settings = self.operations.settings.get_store(run.cluster)
         store = self.wiring.joined_stores.at(settings)
@@ -132,8 +138,11 @@ class RecordExchange:
             if name not in stored_names and time.time() - path.stat().st_mtime > SETTLED_S:
                 upload_chain(store, f"{prefix}{name}", path)
         for name in stored_names:
-            if not (directory / name).exists():
-                download_chain(store, f"{prefix}{name}", directory / name)
+            if name in damaged_names:
+                with suppress(FileExistsError):
+                    link_file(directory / name, directory / f"{name}.damaged")
+            if name in damaged_names or not (directory / name).exists():
+                download_file(store, f"{prefix}{name}", directory / name)
         self.wiring.removed_members.note_operation(directory, self.operations.settings.inventory)
         return is_trail_complete(directory)
 
@@ -151,6 +160,6 @@ def upload_chain(store: ObjectStore, key: str, path: Path) -> None:
     log.info("an audit chain was added to the store", key=key)
 
 
-def download_chain(store: ObjectStore, key: str, path: Path) -> None:
+def download_file(store: ObjectStore, key: str, path: Path) -> None:
     make_private_directory(path.parent)
     replace_file(path, limit_chunks(store.get(key), OPERATION_BYTES_MAX, key, Corrupt))

@@ -62,9 +62,11 @@ class LeftOutRecords:
         if name not in self.plan_leaves_out:
             try:
                 text = (self.root / name / "plan.json").read_text(errors="replace")
-                self.plan_leaves_out[name] = bool(LEFT_OUT_TEXT.search(text))
             except OSError:
                 return False  # the plan does not exist yet, or cannot be read now
+            if not text.rstrip().endswith("}"):
+                return False  # the daemon may still replace it with the copy of the store
+            self.plan_leaves_out[name] = bool(LEFT_OUT_TEXT.search(text))
         return self.plan_leaves_out[name]
 
     def _read_record(self, name: str) -> MembershipRecord:

@@ -39,6 +39,11 @@ class OperationRecord:
         return self.parse_json_file(max(names, key=parse_turn)) if names else None
 
     @property
+    def damaged_names(self) -> list[str]:
+        """The files that are empty or cut, as a power cut leaves them if their writer has not synced them."""
+        return [name for name in self.files if name.endswith(".json") and self.parse_json_file(name) is None]
+
+    @property
     def chains(self) -> dict[str, list[str]]:
         """The audit chains: lines by file name."""
         return {

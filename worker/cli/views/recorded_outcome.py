@@ -17,7 +17,7 @@ from worker.cli.views.format import ViewStyle, format_table
 from worker.cli.views.plan import render_plan
 from worker.cli.views.results import format_facts, render_result, render_result_details
 from worker.cli.views.terminal import format_error_lines, join_lines, mark_further_lines
-from worker.service.records.record_lookup import compute_plan_digest
+from worker.service.records.record_lookup import compute_plan_digest, describe_damage
 from worker.service.records.results import advise_after_failure, is_done_by_command, read_recorded_result
 from worker.service.text.results import list_outcome_fields
 from worker.state.operation_record import OperationRecord, read_plan
@@ -34,9 +34,11 @@ def render_record(record: OperationRecord, style: ViewStyle, *, is_open: bool = 
         lines.append(f"{choices['runbook']} of {choices['cluster']}{source}, digest {compute_plan_digest(record)}")
         lines += [f"  reason: {show_on_one_line(plan.reason)}"] if plan and plan.reason else []
         lines += [f"  lost: {show_on_one_line(each)}" for each in stored_plan.get("losses", [])]
+    if damage := describe_damage(record):
+        lines.append(damage)
     if outcome:
         lines += format_outcome(outcome, plan, style)
-    elif not is_open:
+    elif not (is_open or record.outcome_names):
         watch_command = style.format_advice(advise("watch", record.operation))
         lines.append(f"no outcome is on record: it still runs, or was lost; {watch_command}")
     count = sum(map(len, record.chains.values()))

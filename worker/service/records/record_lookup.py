@@ -43,7 +43,7 @@ def find_record(wiring: "StoreWiring", operation: str) -> OperationRecord:
     if operation == LATEST_OPERATION:
         operation = find_last_ended(wiring.settings.operations)
     if record := read_local_record(wiring.settings.operations, operation):
-        return record
+        return add_stored_files(wiring, record) if record.damaged_names else record
     stored_record, failures = find_stored_record(wiring, operation)
     if stored_record:
         return stored_record
@@ -81,10 +81,18 @@ def find_stored_record(wiring: "StoreWiring", operation: str) -> tuple[Operation
 
 
 def add_stored_files(wiring: "StoreWiring", record: OperationRecord) -> OperationRecord:
-    """Add the files that only the store has, such as the audit chains of other daemons."""
+    """Add the files that only the store has, such as the audit chains of other daemons, or that are damaged here."""
     stored_record, _ = find_stored_record(wiring, record.operation)
     record = read_local_record(wiring.settings.operations, record.operation) or record  # it may have ended meanwhile
-    return replace(record, files={**(stored_record.files if stored_record else {}), **record.files})
+    stored_files = stored_record.files if stored_record else {}
+    copies = {name: stored_files[name] for name in record.damaged_names if name in stored_files}
+    return replace(record, files=stored_files | record.files | copies)
+
+
+def describe_damage(record: OperationRecord) -> str:
+    """Describe the files for which `find_record` has found no whole copy; "" if there are none."""
+    names = ", ".join(record.damaged_names)
+    return names and f"the record of {record.operation} has damaged files, and no store gave a whole copy: {names}"
 
 
 def find_last_ended(root: Path, is_wanted: Callable[[dict[str, Any]], bool] = lambda _: True) -> str:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from activities.durable_files import replace_file
 from activities.user_files import read_user_file
-from quorate.advice import Advice
+from quorate.advice import Advice, advise
 from quorate.errors import BadInput, Corrupt, QuorateError
 from quorate.report.builder import build_report
 from quorate.report.document import Report
@@ -16,7 +16,7 @@ from quorate.report.trends import OperationTrend, build_trends
 from quorate.ssh_signatures import format_fingerprint, parse_public_key
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE
 from worker.runtime.wiring import Wiring, build_signatures
-from worker.service.records.record_lookup import LATEST_OPERATION, find_record
+from worker.service.records.record_lookup import LATEST_OPERATION, describe_damage, find_record
 from worker.service.records.report_input import collect_report_input, list_trend_rows
 from worker.state.removed_records import read_removed_counts
 
@@ -37,7 +37,10 @@ def build_sealed_report(
     """Return the report of an operation, and its sealed text. The default is the last operation that ended."""
     from worker.runtime.operations_client import get_version  # loads Temporal's client
 
-    report_input = collect_report_input(wiring, find_record(wiring, operation or LATEST_OPERATION), peers)
+    record = find_record(wiring, operation or LATEST_OPERATION)
+    if damage := describe_damage(record):
+        raise Corrupt(f"{damage}; no report was made", next=advise("audit show", record.operation))
+    report_input = collect_report_input(wiring, record, peers)
     report = build_report(report_input, round(time.time(), 3), actor, get_version())
     report = replace(report, sealed_by=format_fingerprint(wiring.signing_key.public_key))
     return report, seal_report(report, form, wiring.signing_key, back_path)
