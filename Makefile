@@ -1,6 +1,6 @@
 # Every target first makes what it needs; `make help` lists them.
 SHELL := /bin/bash
-PYTHON ?= python3.11
+PYTHON ?= python3.15
 LAB ?= demo
 MEMBERS ?= 3
 ETCD ?= 3.6
@@ -43,7 +43,7 @@ setup: .venv/.done  ## make .venv with .venv/bin/quorate
 
 # The lock is complete. Without --no-deps, an old pip looks for the newest version of a library that is needed with an extra.
 .venv/.done: requirements.lock pyproject.toml
-	@command -v $(PYTHON) >/dev/null || { echo "Quorate needs Python 3.11: '$(PYTHON)' was not found; set PYTHON=/path/to/python3.11" >&2; exit 2; }
+	@command -v $(PYTHON) >/dev/null || { echo "Quorate needs Python 3.15: '$(PYTHON)' was not found; set PYTHON=/path/to/python3.15" >&2; exit 2; }
 	@echo "setup: a virtual environment from requirements.lock (about 40 s the first time)"
 	@$(PYTHON) -m venv .venv
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --require-hashes -r requirements.lock

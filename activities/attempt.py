@@ -9,10 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, field
-from typing import ParamSpec, TypeVar
 
-P = ParamSpec("P")
-T = TypeVar("T")
 BULK_BYTES = 256 << 10  # less than this, read again and again, is a poll and no transfer
 
 
@@ -97,6 +94,6 @@ def show_transfer(verb: str, chunks: Iterable[bytes], total_bytes: int, start_by
 class AttemptThreads(ThreadPoolExecutor):
     """Threads whose work belongs to the attempt that submits it."""
 
-    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         context = copy_context()
         return super().submit(lambda: context.run(fn, *args, **kwargs))

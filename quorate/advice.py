@@ -28,7 +28,7 @@ class Advice:
     command: str = ""
     arguments: tuple[str, ...] = ()
     comment: str = ""
-    then: "Advice | None" = None
+    then: Advice | None = None
 
     def __bool__(self) -> bool:
         return bool(self.command)
@@ -40,10 +40,10 @@ class Advice:
     def runs_quorate(self) -> bool:
         return self.command.startswith(f"{PROGRAM} ") or (self.command == PROGRAM and bool(self.arguments))
 
-    def with_comment(self, comment: str, then: "Advice | None" = None) -> "Advice":
+    def with_comment(self, comment: str, then: Advice | None = None) -> Advice:
         return replace(self, comment=comment, then=then)
 
-    def with_arguments(self, *arguments: str) -> "Advice":
+    def with_arguments(self, *arguments: str) -> Advice:
         """Return the advice with these arguments after those that it has."""
         return replace(self, arguments=(*self.arguments, *arguments))
 

@@ -100,7 +100,7 @@ def _verify_chain(name: str, lines: list[str]) -> tuple[list[dict[str, Any]], li
             record = json.loads(line)
             body = {key: value for key, value in record.items() if key not in {"prev", "hash"}}
             expected = chain_record(body, previous)
-        except (ValueError, AttributeError):
+        except ValueError, AttributeError:
             last = "; it is the last line and may be incomplete" if number == len(lines) else ""
             return good, [f"{name} line {number} is not a record{last}"]
         if record.get("hash") != expected["hash"] or record.get("seq") != number - 1:

@@ -2,14 +2,9 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Generic, Protocol, TypeAlias, TypeVar
+from typing import Protocol
 
 from quorate.errors import CommandFailed, DidNotConverge
-
-S = TypeVar("S")
-S_co = TypeVar("S_co", covariant=True)
-A = TypeVar("A")
-A_contra = TypeVar("A_contra", contravariant=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,25 +36,25 @@ class Receipt:
     facts: dict[str, str] = field(default_factory=dict)
 
 
-RemainingActs: TypeAlias = tuple[A, ...] | Wait  # () means done
-Decide: TypeAlias = Callable[[S, float], RemainingActs[A]]  # the float: seconds since the last act
-Heartbeat: TypeAlias = Callable[[str], None]  # reports progress, and raises if the work has to stop
+type RemainingActs[A] = tuple[A, ...] | Wait  # () means done
+type Decide[S, A] = Callable[[S, float], RemainingActs[A]]  # the float: seconds since the last act
+type Heartbeat = Callable[[str], None]  # reports progress, and raises if the work has to stop
 
 
 @dataclass(frozen=True, slots=True)
-class ActsDone(Generic[S_co]):
+class ActsDone[S]:
     """The acts that ran, and the state observed after them in the same call; None if it was not observed."""
 
     ran: tuple[ActRun, ...]
-    seen: S_co | None = None
+    seen: S | None = None
 
 
-class ConvergeTarget(Protocol[S_co, A_contra]):
+class ConvergeTarget[S, A](Protocol):
     """A node or an etcd member that can be observed and changed."""
 
-    def look(self) -> S_co: ...
+    def look(self) -> S: ...
 
-    def do(self, acts: tuple[A_contra, ...], tick: Heartbeat) -> ActsDone[S_co]:
+    def do(self, acts: tuple[A, ...], tick: Heartbeat) -> ActsDone[S]:
         """Run the acts in order until one fails or its precondition no longer holds, then look, all in one call."""
 
 
@@ -74,14 +69,14 @@ class Clock(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class ConvergeResult(Generic[S]):
+class ConvergeResult[S]:
     """The receipt, and the state observed when nothing was left to do."""
 
     receipt: Receipt
     seen: S
 
 
-def converge(
+def converge[S, A](
     at: ConvergeTarget[S, A],
     decide: Decide[S, A],
     deadline_s: float,
@@ -114,7 +109,7 @@ def converge(
     return ConvergeResult(Receipt(tuple(ran), started, clock.monotonic() - began), seen)
 
 
-def require_success(done: ActsDone[S]) -> ActsDone[S]:
+def require_success[S](done: ActsDone[S]) -> ActsDone[S]:
     """Return `done`; raise CommandFailed with the output of the first act that exited with another code than 0."""
     for ran in done.ran:
         if ran.exit:
@@ -122,7 +117,7 @@ def require_success(done: ActsDone[S]) -> ActsDone[S]:
     return done
 
 
-def describe_remaining(left: RemainingActs[A], ran: list[ActRun]) -> str:
+def describe_remaining[A](left: RemainingActs[A], ran: list[ActRun]) -> str:
     """Describe the remaining acts, with the last output of the target."""
     if isinstance(left, Wait):
         return left.reason

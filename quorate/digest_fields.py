@@ -10,7 +10,7 @@ from typing import Annotated, Any, TypeVar, get_type_hints
 
 from pydantic import BaseModel
 
-T = TypeVar("T")
+T = TypeVar("T")  # a `type` statement would hide the annotation from get_type_hints
 
 
 class Coverage(Enum):

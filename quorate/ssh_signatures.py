@@ -115,7 +115,7 @@ def parse_public_key(text: str) -> str:
     fields = {"ssh-ed25519": 2, PASSKEY_TYPE: 4}.get(words[0], 3)
     try:
         inside = unpack_strings(decode_public_key(text))
-    except (NotApproved, ValueError):
+    except NotApproved, ValueError:
         inside = []
     if len(inside) != fields or inside[0] != words[0].encode():
         raise ValueError(f"this {words[0]} key is incomplete")

@@ -83,7 +83,7 @@ def run_command_line(words: list[str]) -> int:
         return report_defect(error, cli, json=wants_json(words))
 
 
-def run_app(words: list[str], cli: "CliContext") -> int:
+def run_app(words: list[str], cli: CliContext) -> int:
     import typer
 
     from worker.cli.app import build_app
@@ -112,7 +112,7 @@ def wants_json(words: list[str]) -> bool:
     return any(form in f"{text} " for form in ("-o json ", "-ojson ", "--output json ", "--output=json "))
 
 
-def report_error(error: QuorateError, cli: "CliContext", *, json: bool) -> None:
+def report_error(error: QuorateError, cli: CliContext, *, json: bool) -> None:
     """Print the error: one JSON object for scripts; the message and the next command for people."""
     from worker.cli.common.output import print_json, print_warning
     from worker.cli.views.terminal import format_error_lines
@@ -133,7 +133,7 @@ def convert_temporal_refusal(error: Exception) -> Unreachable | None:
     return Unreachable(f"Temporal server: {error.message or error.status.name}", next=advise("doctor"))
 
 
-def report_defect(error: Exception, cli: "CliContext", *, json: bool) -> int:
+def report_defect(error: Exception, cli: CliContext, *, json: bool) -> int:
     if os.environ.get("QUORATE_DEBUG") == "1":
         traceback.print_exception(error)
     message = f"internal error: {type(error).__name__}: {error}".splitlines()[0]

@@ -49,7 +49,7 @@ class Settings:
     """An inventory, and the files that it was read from."""
 
     path: Path
-    inventory: "Inventory"
+    inventory: Inventory
     list_warnings: Callable[[], tuple[str, ...]] = field(default=tuple, compare=False)
     source: Path | None = None  # the path as it was given: a symbolic link may later lead to another file
     include: tuple[str, ...] = ()
@@ -73,7 +73,7 @@ class Settings:
         """The address with which links to the console begin; "" without a console."""
         return self.inventory.console.link_base if self.inventory.console else ""
 
-    def get_cluster(self, name: str) -> "Cluster":
+    def get_cluster(self, name: str) -> Cluster:
         """Return a cluster. BadInput lists the existing ones, the most similar first."""
         if name not in self.inventory.clusters:
             existing = sorted(self.inventory.clusters)
@@ -85,7 +85,7 @@ class Settings:
         """Return the file in which a cluster is written."""
         return Path(self.cluster_files.get(name, self.path))
 
-    def get_store(self, cluster: str, name: str = "") -> "Store":
+    def get_store(self, cluster: str, name: str = "") -> Store:
         """Return the primary store, or the copy of this name. BadInput lists the stores of the cluster."""
         stores = self.get_cluster(cluster).backup.stores
         if name and name not in stores:
@@ -127,7 +127,7 @@ def load_settings(config_option: Path | None) -> Settings:
     )
 
 
-def parse_edited_inventory(main: Path, edits: Mapping[Path, bytes]) -> "Inventory":
+def parse_edited_inventory(main: Path, edits: Mapping[Path, bytes]) -> Inventory:
     """Parse the inventory as it would be if some of its files had these contents."""
     from quorate.inventory.parser import parse_inventory
 

@@ -19,14 +19,14 @@ class WatchedFiles:
     main: Path
     include: tuple[str, ...]
 
-    def follow_include(self) -> "WatchedFiles":
+    def follow_include(self) -> WatchedFiles:
         """Take the patterns that the main file has now. The old ones stay while it cannot be read."""
         from quorate.inventory.assembly import read_main_file  # loads YAML and all models
 
         try:
             text = decode_file_text(read_user_file(self.main), "") if self.main.is_file() else ""
             return replace(self, include=read_main_file(text, "")[1] if "include" in text else ())
-        except (OSError, BadInput):
+        except OSError, BadInput:
             return self
 
     def read_versions(self) -> FileVersions:
@@ -53,7 +53,7 @@ class WatchedFiles:
             paths = self._list_paths()
             are_files = all(path.is_file() for path in paths)
             return [decode_file_text(read_user_file(path), "") for path in paths] if are_files else []
-        except (OSError, BadInput):
+        except OSError, BadInput:
             return []
 
     def _list_paths(self) -> list[Path]:

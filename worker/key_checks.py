@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 SAMPLE = b"a few bytes"
 
 
-def check_encryption(cipher: "Cipher", policy: "Backup") -> str:
+def check_encryption(cipher: Cipher, policy: Backup) -> str:
     """Encrypt a sample for the recipients and decrypt it. An error names the key that is missing or unusable."""
     if not policy.identities:
         raise Denied(
@@ -33,7 +33,7 @@ def check_encryption(cipher: "Cipher", policy: "Backup") -> str:
     return f"backups are encrypted for {count} key{'s' if count > 1 else ''}, and this machine can decrypt them"
 
 
-def can_decrypt_sample(cipher: "Cipher", ciphertext: bytes, identity: str) -> bool:
+def can_decrypt_sample(cipher: Cipher, ciphertext: bytes, identity: str) -> bool:
     """Tell whether the identity decrypts `ciphertext` to `SAMPLE`."""
     try:
         return b"".join(cipher.decrypted((ciphertext,), (identity,), "a test text")) == SAMPLE
@@ -41,7 +41,7 @@ def can_decrypt_sample(cipher: "Cipher", ciphertext: bytes, identity: str) -> bo
         return False
 
 
-def check_signing_key(signer: "KeySigner", trust: tuple[str, ...]) -> str:
+def check_signing_key(signer: KeySigner, trust: tuple[str, ...]) -> str:
     """Refusal if readers with this inventory would not trust a manifest of this machine."""
     key = signer.public_key
     if trust and key not in trust:
@@ -51,7 +51,7 @@ def check_signing_key(signer: "KeySigner", trust: tuple[str, ...]) -> str:
     )
 
 
-def list_trust_warnings(settings: "Settings") -> tuple[str, ...]:
+def list_trust_warnings(settings: Settings) -> tuple[str, ...]:
     """Warn of each cluster whose `trust` lacks this machine's key. The key is created if there is none."""
     trusts = {name: cluster.trust for name, cluster in settings.inventory.clusters.items() if cluster.trust}
     if not trusts:

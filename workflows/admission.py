@@ -35,7 +35,7 @@ class HoldsRequest(Protocol):
 class AdmissionInterceptor(Interceptor):
     """The interceptor of every worker of a daemon, and of every replay of its histories."""
 
-    def workflow_interceptor_class(self, input: WorkflowInterceptorClassInput) -> type["AdmittedWorkflow"]:  # noqa: A002, ARG002
+    def workflow_interceptor_class(self, input: WorkflowInterceptorClassInput) -> type[AdmittedWorkflow]:  # noqa: A002, ARG002
         return AdmittedWorkflow
 
 
@@ -58,7 +58,8 @@ def get_wire_name(request_type: type) -> str:
 
 async def ask_for_admission(request: object) -> object:
     """Ask the daemon, on the queue of this workflow. `pyproject.toml` says why this is no local activity."""
-    options = timeouts.build_step_options(ADMISSION_S) | {"task_queue": workflow.info().task_queue}
+    options = timeouts.build_step_options(ADMISSION_S)
+    options["task_queue"] = workflow.info().task_queue
     try:
         return await workflow.execute_activity(
             ADMIT_ACTIVITY, args=[get_wire_name(type(request)), request], result_type=type(request), **options

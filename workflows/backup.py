@@ -115,7 +115,7 @@ class Backup(LinearOperation):
         bundle_upload = asyncio.create_task(self.add_bundle())
         try:
             await self.read_back(started_at)
-        except (Exception, asyncio.CancelledError):
+        except Exception, asyncio.CancelledError:
             bundle_upload.cancel()
             await asyncio.gather(bundle_upload, return_exceptions=True)
             raise

@@ -1,7 +1,7 @@
 """Start an operation from another one, with the id and the memo that the command line would use."""
 
 from dataclasses import dataclass
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from temporalio import workflow
 from temporalio.common import SearchAttributeKey, SearchAttributePair, TypedSearchAttributes
@@ -12,8 +12,6 @@ from temporalio.workflow import ChildWorkflowCancellationType, ChildWorkflowHand
 with workflow.unsafe.imports_passed_through():
     from quorate.operation_ids import format_operation_id
     from workflows import timeouts
-
-T = TypeVar("T")
 
 
 class ChildRequest(Protocol):
@@ -39,7 +37,7 @@ INDEPENDENT_CHILD = ChildPolicy(ChildWorkflowCancellationType.ABANDON, ParentClo
 BOUND_CHILD = ChildPolicy(ChildWorkflowCancellationType.WAIT_CANCELLATION_COMPLETED, ParentClosePolicy.REQUEST_CANCEL)
 
 
-async def start_child_operation(
+async def start_child_operation[T](
     kind: str,
     request: ChildRequest,
     result_type: type[T],

@@ -2,7 +2,6 @@
 
 import asyncio
 from dataclasses import asdict, replace
-from typing import TypeVar
 
 from temporalio import workflow
 from temporalio.exceptions import (
@@ -66,7 +65,6 @@ with workflow.unsafe.imports_passed_through():
     from workflows.drill_stages import CHILD_ATTEMPTS, DrillStages
     from workflows.uncancellable import finish_despite_cancel, is_abandoned
 
-T = TypeVar("T")
 SPOIL_S = 1800.0
 SPOIL_TITLES = {"spoil": "make a damaged copy of it", "unspoil": "remove the damaged copy"}
 LIFT_S = 3600.0  # meanwhile a node that does not answer lifts the fault by itself
@@ -275,14 +273,14 @@ class Drill(DrillStages):
             resource = replace(resource, removal=str(advise("snapshots prune", self.request.cluster)))
         self.observations = replace(self.observations, resources=(*self.observations.resources, resource))
 
-    async def run_damage_step(
+    async def run_damage_step[T](
         self, number: int, stage: Stage, verb: str, result_type: type[T], damaged_backup: DamagedBackup | None = None
     ) -> T:
         task = DamageInput(self.request, verb, self.take_turn(), damaged_backup)
         title = f"{stage.title}: {SPOIL_TITLES[verb]}"
         return await self.run_step(f"{verb}-{number}", title, f"drill.{verb}", task, result_type, SPOIL_S, bulk=True)
 
-    async def run_key_step(self, number: int, stage: Stage, verb: str, result_type: type[T]) -> T:
+    async def run_key_step[T](self, number: int, stage: Stage, verb: str, result_type: type[T]) -> T:
         assert stage.mistake
         task = MistakeInput(self.request, verb, self.take_turn(), stage.mistake)
         title = f"{stage.title}: {MISTAKE_TITLES[verb]}"
@@ -352,14 +350,14 @@ class Drill(DrillStages):
         title = f"{DRILL_STEP_BY_KEY['steady'].title}: {when}"
         return await self.run_step(f"steady {when}", title, "drill.steady", task, tuple[Check, ...], patience_s + 30)
 
-    def start_probe(self) -> "workflow.ActivityHandle[ProbeResult]":
+    def start_probe(self) -> workflow.ActivityHandle[ProbeResult]:
         task = DrillStepInput(self.request, "probe", self.take_turn())
         options = timeouts.build_step_options(self.request.scenario.limits.duration + LIFT_S)
         return workflow.start_activity(
             "drill.probe", task, result_type=ProbeResult, summary="Write and read", **options
         )
 
-    async def finish_probe(self, probe: "workflow.ActivityHandle[ProbeResult]") -> None:
+    async def finish_probe(self, probe: workflow.ActivityHandle[ProbeResult]) -> None:
         """Stop the probe and return its result, or its last heartbeat if it is gone; then remove its keys."""
         try:
             self.observations = replace(self.observations, probed=await probe)

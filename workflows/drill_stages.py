@@ -2,7 +2,7 @@
 
 import asyncio
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from temporalio import workflow
 from temporalio.common import RetryPolicy
@@ -51,7 +51,6 @@ with workflow.unsafe.imports_passed_through():
     )
     from workflows.uncancellable import finish_despite_cancel
 
-T = TypeVar("T")
 CHILD_ATTEMPTS = 3
 CONFIRMATION_REASON = "the request of a restore contains the approval of the drill"
 
@@ -99,9 +98,9 @@ class DrillStages(CancellableWork):
             )
         self.show_step(key, "cluster", stage.title, "done")
 
-    async def start_child(
+    async def start_child[T](
         self, kind: str, request: ChildRequest, result_type: type[T], situation: ScheduleSituation, slot: str = ""
-    ) -> "workflow.ChildWorkflowHandle[Any, T]":
+    ) -> workflow.ChildWorkflowHandle[Any, T]:
         return await start_child_operation(
             kind, request, result_type, situation.attributes, self.request.version, BOUND_CHILD, slot
         )
@@ -208,7 +207,7 @@ class DrillStages(CancellableWork):
         self.observations = replace(self.observations, operations=(*self.observations.operations, operation))
         return operation
 
-    async def run_step(
+    async def run_step[T](
         self,
         key: str,
         title: str,

@@ -34,9 +34,9 @@ API_STEPS = frozenset({"start-api", "ready"})  # the first write of Kubernetes w
 class FirstMemberOperation(PlannedOperation):
     """An operation that may start one member first. Any other plan runs as in `PlannedOperation`."""
 
-    protection: "asyncio.Task[None] | None" = None
-    address_look: "asyncio.Task[None] | None" = None
-    backup: "workflow.ChildWorkflowHandle[object, BackupResult] | None" = None
+    protection: asyncio.Task[None] | None = None
+    address_look: asyncio.Task[None] | None = None
+    backup: workflow.ChildWorkflowHandle[object, BackupResult] | None = None
     remarks: tuple[str, ...] = ()  # findings about skipped steps
 
     async def run_steps(self, plan: Plan, steps: tuple[Step, ...]) -> str:
@@ -222,7 +222,7 @@ class FirstMemberOperation(PlannedOperation):
             self.backup = await start_child_operation(
                 BACKUP_WORKFLOW, request, BackupResult, situation.attributes, version, INDEPENDENT_CHILD
             )
-        except (ActivityError, WorkflowAlreadyStartedError):
+        except ActivityError, WorkflowAlreadyStartedError:
             return  # the result then advises a backup
         self.backup.add_done_callback(lambda backup: backup.cancelled() or backup.exception())
 

@@ -1,7 +1,7 @@
 """A runbook that changes no node: its steps run in order, and every outcome is recorded."""
 
 from dataclasses import asdict, replace
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError
@@ -14,7 +14,6 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation_records import RecordFile
     from workflows import timeouts
 
-T = TypeVar("T")
 
 TIMEOUT_PATCH = "a time-out is recorded"
 STEP_ATTEMPTS = 5  # a failure leaves nothing to undo, and the next run is due soon
@@ -76,7 +75,7 @@ class LinearOperation:
         """Skip the next step, which has nothing to do."""
         self.task = replace(self.task, turn=self.task.turn + 1)
 
-    async def run_next_step(self, result_type: type[T], attempts: int = STEP_ATTEMPTS) -> T:
+    async def run_next_step[T](self, result_type: type[T], attempts: int = STEP_ATTEMPTS) -> T:
         """Run the next step."""
         step = self.steps[self.task.turn]
         self.task = replace(self.task, step=step.key, turn=self.task.turn + 1)

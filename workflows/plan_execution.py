@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Coroutine
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError, FailureError, is_cancelled_exception
@@ -45,7 +45,6 @@ with workflow.unsafe.imports_passed_through():
 
 ADOPT_KEY, ADOPT_TITLE = "adopt", encode_step_title("Take over the claims on the nodes")
 UNDO_CHOICES = (HoldChoice.RETRY, HoldChoice.ABORT)
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -425,7 +424,7 @@ class PlanExecution:
         self.cancellation = self.cancellation or self.decisions[-1]
         self.cancelled_by = self.cancelled_by or actor
 
-    async def run_despite_cancel(self, work: Coroutine[Any, Any, T]) -> T:
+    async def run_despite_cancel[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run `work` despite a cancel by Temporal.
 
         That cancel arrives once, in the main task. It is handled like the Update `cancel`, and interrupts no step.

@@ -1,7 +1,5 @@
 """Carry a command's query for a plan or for a rehearsal to the daemon."""
 
-from typing import TypeVar
-
 from temporalio import workflow
 from temporalio.common import RetryPolicy
 
@@ -18,8 +16,6 @@ with workflow.unsafe.imports_passed_through():
     )
     from workflows import timeouts
 
-T = TypeVar("T")
-
 
 @workflow.defn(name=QUERY_WORKFLOW)
 class PlanQueryWorkflow:
@@ -35,7 +31,7 @@ class RehearsalQueryWorkflow:
         return await ask_daemon(REHEARSAL_ACTIVITY, query, str)
 
 
-async def ask_daemon(activity: str, query: object, result_type: type[T]) -> T:
+async def ask_daemon[T](activity: str, query: object, result_type: type[T]) -> T:
     """Ask once. After a failure, the command does the work itself."""
     answer: T = await workflow.execute_activity(
         activity,

@@ -3,7 +3,7 @@
 import asyncio
 from dataclasses import replace
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError
@@ -36,7 +36,6 @@ with workflow.unsafe.imports_passed_through():
     from workflows.linear import STEP_ATTEMPTS, LinearOperation
     from workflows.uncancellable import finish_despite_cancel
 
-T = TypeVar("T")
 NO_LIMIT = 0  # no limit except for the step's own time
 STEPS_BY_KEY = {step.key: step for step in PROVE_STEPS}
 
@@ -196,7 +195,7 @@ class Prove(LinearOperation, CancellableWork):
             return describe_sandbox_leftover(self.task.request, format_error(error)) if self.has_claim else ""
         return ""
 
-    async def run_cancellable_step(self, key: str, result_type: type[T], verb: str = "") -> T:
+    async def run_cancellable_step[T](self, key: str, result_type: type[T], verb: str = "") -> T:
         """Run a step, and stop after it if the operation was cancelled meanwhile."""
         answer = await self.run_step(key, result_type, verb)
         self.raise_if_cancelled()
@@ -206,7 +205,7 @@ class Prove(LinearOperation, CancellableWork):
         if self.cancelled_by or workflow.cancellation_reason() is not None:
             raise asyncio.CancelledError
 
-    async def run_step(self, key: str, result_type: type[T], verb: str = "", attempts: int = STEP_ATTEMPTS) -> T:
+    async def run_step[T](self, key: str, result_type: type[T], verb: str = "", attempts: int = STEP_ATTEMPTS) -> T:
         """Run one step, with a higher turn each time, because a step may be repeated."""
         step = STEPS_BY_KEY[key]
         self.task = replace(self.task, step=key, turn=self.task.turn + 1)

@@ -8,7 +8,7 @@ use that id itself, because Temporal appends a time to it.
 
 import asyncio
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, ChildWorkflowError, WorkflowAlreadyStartedError
@@ -36,7 +36,6 @@ with workflow.unsafe.imports_passed_through():
     from workflows.child_operations import INDEPENDENT_CHILD, format_error, make_operation_id, start_child_operation
 
 Request = BackupRequest | VerifyRequest | ProveRequest | PruneRequest
-T = TypeVar("T")
 
 LOOK_S = 10.0
 PLACES_PATCH = "few scheduled backups at once"
@@ -146,7 +145,7 @@ class ScheduledBackup:
         )
         return situation
 
-    async def start_child(
+    async def start_child[T](
         self, kind: str, due: DueBackup, situation: ScheduleSituation, request: Request, result_type: type[T]
     ) -> ChildWorkflowHandle[Any, T]:
         return await start_child_operation(

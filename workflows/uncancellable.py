@@ -3,12 +3,10 @@
 import asyncio
 import sys
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-async def finish_despite_cancel(work: Coroutine[Any, Any, T]) -> T:
+async def finish_despite_cancel[T](work: Coroutine[Any, Any, T]) -> T:
     """Return the result of `work`, however often the caller is cancelled meanwhile."""
     task = asyncio.create_task(work)
     while not task.done():

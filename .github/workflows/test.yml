@@ -38,10 +38,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       # The tests of Compose, Helm and this file take their programs from conda-forge, and are skipped without it.
       - uses: mamba-org/setup-micromamba@v2

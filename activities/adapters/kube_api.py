@@ -119,7 +119,7 @@ class KubeApis:
             fence = get_fence_operation(reader.read_object(BINDING_PATH))
         return ApiHealth(leases, self._connect(kubeconfig, url, dial, TRIAL_TIMEOUT).find_blocking_webhook(), fence)
 
-    def _connect(self, kubeconfig: str, url: str, dial: str, waits_s: tuple[float, float]) -> "KubeApi":
+    def _connect(self, kubeconfig: str, url: str, dial: str, waits_s: tuple[float, float]) -> KubeApi:
         connect_s, read_s = map(self.links.find_farthest((urlsplit(url).hostname or "",)).extend_wait, waits_s)
         timeout = urllib3.Timeout(connect=connect_s, read=read_s)
         found = read_kubeconfig(self.secrets, kubeconfig)
@@ -341,7 +341,7 @@ class KubeApi:
             raise Unreachable(f"{self.url} answers {method} {path} with {status}: {reason}")
         try:
             found: dict[str, Any] = json.loads(said) if said.startswith("{") else {}
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise Unreachable(f"{self.url} answers {method} {path} with invalid or too deeply nested JSON") from None
         return found
 

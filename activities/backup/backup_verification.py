@@ -157,5 +157,5 @@ def find_failed_proof(store: ObjectStore, manifest: Manifest, at: datetime) -> s
         content = json.loads(text.partition(b"\n")[0])
         is_of_proof = content["operation"].rpartition("-")[0] == PROVE_WORKFLOW
         return show_on_one_line(content["reason"]) if is_of_proof else ""
-    except (Corrupt, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+    except Corrupt, ValueError, LookupError, TypeError, AttributeError, RecursionError:
         return ""  # Quorate has not written this mark

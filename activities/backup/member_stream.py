@@ -49,10 +49,10 @@ def open_member_stream(
         ExitStack() as streams,
     ):
         started, guards = int(clock.time()), StreamGuards(threads, clock)
-        (floor, status), _ = run_both(
+        floor, status = run_both(
             lambda: run_both(lambda: read_lowest_revision(etcd, source), etcd.look),
             lambda: throttle.begin(ticket.attempt),
-        )
+        )[0]
         start_cache_warm_up(services, request, source, status.db_bytes)
         if is_required := request.is_required or source.alone or has_nospace(status):
             throttle.lift(pace)

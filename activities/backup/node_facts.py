@@ -27,7 +27,7 @@ NodeAnswer = tuple[NodeState, float]  # with the time of the answer
 class NodeFactsReader:
     services: Services
 
-    def begun(self, request: BackupRequest) -> "PendingNodeFacts":
+    def begun(self, request: BackupRequest) -> PendingNodeFacts:
         """Start the queries in daemon threads, so that the backup can go on without a node that hangs."""
 
         def heard(node: Node) -> NodeAnswer:

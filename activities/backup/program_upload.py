@@ -109,7 +109,7 @@ class ProgramUpload:
         drain_stream(source.of(self._read_program()))
         try:
             stored = self._read_back(key)
-        except (Corrupt, Missing):
+        except Corrupt, Missing:
             return None
         return stored if stored.program.size_and_sha256 == source.size_and_sha256 else None
 

@@ -270,7 +270,7 @@ class SnapshotActivities:
             self._publish(task, ticket, tick)
         return build_manifest(task)
 
-    def _for_attempt(self, ticket: Ticket) -> "SnapshotActivities":
+    def _for_attempt(self, ticket: Ticket) -> SnapshotActivities:
         """Wait longer for members in a repeated attempt: the first one may have failed because they are slow."""
         if self.patient_etcds is None or ticket.attempt == 1:
             return self
@@ -288,10 +288,11 @@ class SnapshotActivities:
         sick = task.request.when_sick == "degraded"
         while True:
             try:
-                (revision, seen), disks = run_both(
+                answers, disks = run_both(
                     lambda: (self._linearizable_revision(task, ticket), self._look(task, ticket)),
                     lambda: read_disks(self.disks, task.request.targets),
                 )
+                revision, seen = answers
                 require_timely_answer(task.request.cluster, seen, task.request.member)
                 name = choose_backup_member(seen, revision, task.request.member, find_defragmenting(disks))
                 return replace(build_choice(task, name, seen, revision), notes=note_unwatched_disk(disks, name))

@@ -56,7 +56,7 @@ class AddressDiscovery:
         try:
             with (
                 self.etcds.at(self._build_target(url)) as etcd,
-                closing(cast("Generator[bytes, None, None]", etcd.snapshot())) as chunks,
+                closing(cast("Generator[bytes]", etcd.snapshot())) as chunks,
             ):
                 next(chunks)
         except LoginRefused as error:

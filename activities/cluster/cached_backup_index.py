@@ -5,7 +5,6 @@ from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from hashlib import sha256
-from typing import TypeVar
 
 from pydantic import ValidationError
 
@@ -25,7 +24,6 @@ from quorate.backup.mark_signatures import CheckedListing, MarkCheck
 from quorate.errors import Archived, Corrupt, Missing, QuorateError
 from quorate.ports import CachedStore, ObjectStore, RememberedManifest, StoreCache, StoredObject
 
-T = TypeVar("T")
 MANIFEST_READERS = 16  # the S3 adapter has a connection for each
 PAGE = 1000  # keys in one answer of S3, which is requested every time
 FRESH_S = 150.0  # twice the daemon's interval, plus the time of one comparison
@@ -147,7 +145,7 @@ class CachedBackupIndex:
         self.cache_error = self.cache_error or found.said
         return found
 
-    def _try_cache(self, ask: Callable[[], T], otherwise: T) -> T:
+    def _try_cache[T](self, ask: Callable[[], T], otherwise: T) -> T:
         """Use the cache, or the fallback after an error, so that a broken cache never blocks access to the store."""
         try:
             return ask()

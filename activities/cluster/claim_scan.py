@@ -78,7 +78,7 @@ class ClaimScan:
                     errors="replace"
                 )
             )
-        except (CommandFailed, Unreachable):
+        except CommandFailed, Unreachable:
             return ""
         return last.operation if last else ""
 

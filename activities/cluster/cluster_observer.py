@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from activities.cluster.queries import ask_all
 from activities.cluster.tunnels import ForwardedApis
@@ -35,7 +34,6 @@ from quorate.node.facts.running_services import build_service_listing, parse_ser
 from quorate.ports import ApiServerClient, Certificates, RemoteNodes
 from quorate.remote.command import Command, Node, build_node
 
-T = TypeVar("T")
 INTERNAL_ERROR = " with 500: "
 OBJECTS_S = 10.0  # for an API server that has just answered
 Earlier = tuple[Observation, ...] | None  # the observations to look for again; None for a first look
@@ -156,7 +154,7 @@ class ClusterObserver:
             for each, missed in zip(answers.values(), kinds, strict=True)
         )
 
-    def _ask_api(
+    def _ask_api[T](
         self, settings: Cluster, nodes: tuple[Node, ...], url: str, ask: Callable[[ApiServerClient], T]
     ) -> T:
         assert settings.kubernetes

@@ -3,7 +3,7 @@
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from activities.cluster.queries import try_asking
 from activities.cluster.tunnels import ForwardedApis, Tunnels, read_metrics, tunnel_to_api_server
@@ -16,7 +16,6 @@ from quorate.kubernetes.api_health import ApiHealth
 from quorate.ports import ApiHealthReader, ApiServerClients, EtcdClients, LatencyReader
 from quorate.remote.command import build_node
 
-T = TypeVar("T")
 PARALLEL = 32
 
 
@@ -46,7 +45,7 @@ class PendingDetails:
         )
 
 
-def get_result(asked: Future[T]) -> T | None:
+def get_result[T](asked: Future[T]) -> T | None:
     """Return the result; None if it is late, or was refused."""
     if not asked.done():
         return None
@@ -56,7 +55,7 @@ def get_result(asked: Future[T]) -> T | None:
         return None
 
 
-def is_silent(asked: Future[T]) -> bool:
+def is_silent[T](asked: Future[T]) -> bool:
     """Whether there is no answer; a refusal is an answer."""
     return not asked.done() or isinstance(asked.exception(), Unreachable)
 

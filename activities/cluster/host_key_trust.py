@@ -64,7 +64,7 @@ class HostKeyTrust:
         """Return the certificate's rows. A machine whose own key is pinned needs none."""
         try:
             found = self.keys.authority(node)
-        except (HostKeyChanged, HostKeyUnknown):
+        except HostKeyChanged, HostKeyUnknown:
             return (compare_host_authorities(pinned, None),)
         return (compare_host_authorities(pinned, found),)
 

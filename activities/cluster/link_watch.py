@@ -4,7 +4,6 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from activities.links import MeasuredLinks
 from quorate.cluster.late_answers import LONGER_LOOK_S
@@ -12,7 +11,6 @@ from quorate.errors import QuorateError
 from quorate.link import SURVEY_ROUND_TRIPS, Link
 from quorate.remote.command import Node
 
-T = TypeVar("T")
 TRIES_MAX = 3
 LOGIN_ROUND_TRIPS = 7
 
@@ -89,7 +87,7 @@ class LinkWatch:
             self.changed.notify_all()
 
 
-def repeat_after_drop(
+def repeat_after_drop[T](
     work: Callable[[], T],
     build_watch: Callable[[], LinkWatch],
     report_progress: Callable[[str], None],

@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from typing import TypeVar
 
 from activities.cluster.queries import PARALLEL
 from quorate.inventory.machines import Member
@@ -18,7 +17,6 @@ from quorate.remote.command import Command
 from quorate.rolling.api_servers import LOOPBACK_HOSTS, list_api_processes
 from quorate.rolling.membership_context import MembershipContext, get_address
 
-T = TypeVar("T")
 ReadOutput = Callable[[str, Command], str]  # of a command on the node with that name
 
 
@@ -71,7 +69,7 @@ def read_etcd_version(case: MembershipContext, member: Member, read: ReadOutput)
     return parse_program_version(read(member.name, build_flag_trial(program, ()))) if program else ""
 
 
-def ask_each(members: Iterable[Member], ask: Callable[[Member], T]) -> dict[str, T]:
+def ask_each[T](members: Iterable[Member], ask: Callable[[Member], T]) -> dict[str, T]:
     with ThreadPoolExecutor(PARALLEL) as pool:
         asked = {each.name: pool.submit(ask, each) for each in members}
     return {name: answer.result() for name, answer in asked.items()}

@@ -75,7 +75,7 @@ class PlanActivities:
     clock: Clock
     secrets: SecretResolver
     rolling: Mapping[str, AnyPlanner] = field(default_factory=dict)  # planners, by runbook
-    with_timeout: "Callable[[float], PlanActivities] | None" = None  # the same, waiting so long for each answer
+    with_timeout: Callable[[float], PlanActivities] | None = None  # the same, waiting so long for each answer
     list_tried: Callable[[], Collection[str]] = tuple  # the distributions on which a drill has passed
 
     def make_activity(self, runbook: Runbook, fresh_plans: FreshPlans) -> Callable[[OperationRequest], Plan]:

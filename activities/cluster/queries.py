@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import Future, wait
 from contextlib import AbstractContextManager
 from dataclasses import replace
-from typing import TypeVar
 
 from activities.attempt import AttemptThreads
 from activities.engine.audited import AuditedHosts
@@ -22,12 +21,13 @@ from quorate.ports import (
 from quorate.remote.command import Command, Node
 
 WRITE_ATTEMPTS = 5
-T = TypeVar("T")
 
 PARALLEL = 32
 
 
-def ask_all(names: Iterable[str], ask: Callable[[str], T], within_s: float | None = None) -> dict[str, T | NoAnswer]:
+def ask_all[T](
+    names: Iterable[str], ask: Callable[[str], T], within_s: float | None = None
+) -> dict[str, T | NoAnswer]:
     """Ask all at the same time, and return every answer."""
     pool = AttemptThreads(PARALLEL)
     asked = {name: pool.submit(try_asking, ask, name) for name in names}
@@ -35,8 +35,8 @@ def ask_all(names: Iterable[str], ask: Callable[[str], T], within_s: float | Non
     return collect_answers(asked, time.monotonic(), within_s)
 
 
-def collect_answers(
-    asked: Mapping[str, "Future[T | NoAnswer]"], began: float, within_s: float | None, instead: str = ""
+def collect_answers[T](
+    asked: Mapping[str, Future[T | NoAnswer]], began: float, within_s: float | None, instead: str = ""
 ) -> dict[str, T | NoAnswer]:
     """Return the answers that arrive in time. The others count as silent, and are not waited for."""
     wait(asked.values(), None if within_s is None else max(0.0, began + within_s - time.monotonic()))
@@ -47,14 +47,14 @@ def collect_answers(
     }
 
 
-def try_asking(ask: Callable[..., T], *about: object) -> T | NoAnswer:
+def try_asking[T](ask: Callable[..., T], *about: object) -> T | NoAnswer:
     try:
         return ask(*about)
     except QuorateError as error:
         return NoAnswer(str(error), error.kind, late=isinstance(error, Unreachable) and error.late)
 
 
-def ask_any_member(
+def ask_any_member[T](
     at: Callable[[EtcdTarget], AbstractContextManager[EtcdClient]],
     targets: Iterable[EtcdTarget],
     ask: Callable[[EtcdClient], T],

@@ -116,7 +116,7 @@ class RestoreSurveyor(ClusterSurveyor):
     read_removed: Callable[[str], tuple[RemovedMember, ...]] = lambda _cluster: ()  # as the daemon has noted them
     read_failed_restores: Callable[[str, float], Iterable[FailedRestore]] = lambda _cluster, _now: ()
     fold_directory: Path = DEFAULT_FOLD_DIRECTORY  # for the encrypted copy of data whose keys a plan reads
-    plan_other_cluster: "Callable[[RestoreSurveyor, OperationRequest[RestoreOptions]], Plan] | None" = None
+    plan_other_cluster: Callable[[RestoreSurveyor, OperationRequest[RestoreOptions]], Plan] | None = None
     link_surveyor: LinkSurveyor | None = None
     forget_silent_stores: Callable[[], None] = lambda: None  # lets a store that has timed out be asked again
     files: SnapshotFiles | None = None  # only a command reads snapshot files, with the rights of its user

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from activities.cluster.api_rights import read_kubeadm_config, require_kubeadm_rights
 from activities.cluster.certificate_survey import CertificateSurveyor, ask_other_etcds
@@ -47,7 +47,6 @@ from quorate.runbooks.lay import list_pod_manifests
 from quorate.runbooks.maintain import DISARM_STEP
 from quorate.runbooks.rolling_plan import RECORD_STEP
 
-T = TypeVar("T")
 CONNECTIONS = 5  # between two nodes; each leaves a line in a member's log
 SILENCE_S = 30.0
 
@@ -231,11 +230,11 @@ class RollingSurveyor:
                     raise
         return plan
 
-    def _ask_api(self, case: RollingContext, ask: Callable[[ApiServerClient], T]) -> T | None:
+    def _ask_api[T](self, case: RollingContext, ask: Callable[[ApiServerClient], T]) -> T | None:
         """Return the first answer of an API server; Unreachable if none answers although etcd serves."""
         return self._ask_any_api(case.request, ask) if case.seen.has_quorum and not case.nospace else None
 
-    def _ask_any_api(self, request: OperationRequest, ask: Callable[[ApiServerClient], T]) -> T | None:
+    def _ask_any_api[T](self, request: OperationRequest, ask: Callable[[ApiServerClient], T]) -> T | None:
         kubernetes, errors = request.settings.kubernetes, []
         if kubernetes is None:
             return None

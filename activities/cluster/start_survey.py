@@ -178,5 +178,5 @@ def decrypt_bootstrap(values: Mapping[bytes, bytes], password: str) -> bytes | N
     try:
         sealed = base64.b64decode(encoded)
         return cipher.decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], None)
-    except (ValueError, InvalidTag):
+    except ValueError, InvalidTag:
         return None

@@ -112,14 +112,14 @@ class SurveyTimeouts:
     timeout_s: float = 0.0  # of a longer look; its connections wait as long for each answer
     log_s: float = 10.0  # the newest moment of the change log; a long log takes minutes to list
 
-    def extend(self, timeout_s: float) -> "SurveyTimeouts":
+    def extend(self, timeout_s: float) -> SurveyTimeouts:
         """Return the limits of a longer look. A read without a leader keeps its limit, since it waits in vain."""
         node_s, store_s, outage_s = (
             each and max(each, timeout_s) for each in (self.node_s, self.store_s, self.outage_s)
         )
         return replace(self, node_s=node_s, store_s=store_s, outage_s=outage_s, timeout_s=timeout_s)
 
-    def add_round_trips(self, link: Link) -> "SurveyTimeouts":
+    def add_round_trips(self, link: Link) -> SurveyTimeouts:
         node_s, store_s, outage_s = (
             each and link.extend_wait(each, SURVEY_ROUND_TRIPS) for each in (self.node_s, self.store_s, self.outage_s)
         )
@@ -212,13 +212,13 @@ class ClusterSurveyor:
         """Return a surveyor that waits this long for each answer, as the clients do."""
         return replace(self, hosts=clients.hosts, etcds=clients.etcds, timeouts=self.timeouts.extend(timeout_s))
 
-    def _omit_awaited_nodes(self, seen: ClusterState, asked: Mapping[str, "Future[Any]"]) -> ClusterState:
+    def _omit_awaited_nodes(self, seen: ClusterState, asked: Mapping[str, Future[Any]]) -> ClusterState:
         """Omit the nodes whose inspection has had the time of a longer look. A second one would slow them further."""
         if (self.timeouts.node_s or 0.0) < LONGER_LOOK_S:
             return seen
         return replace(seen, nodes={name: each for name, each in seen.nodes.items() if asked[name].done()})
 
-    def _survey(self, name: str, cluster: Cluster, store: Store, asked: dict[str, "Future[Any]"]) -> ClusterState:
+    def _survey(self, name: str, cluster: Cluster, store: Store, asked: dict[str, Future[Any]]) -> ClusterState:
         """Run the queries, and add each pending one to `asked`."""
         began, asked_at = time.monotonic(), time.time()
         follower = self.read_follower(name) if cluster.backup.continuous else None  # before the members are asked
@@ -292,7 +292,7 @@ class ClusterSurveyor:
         cluster: Cluster,
         nodes: Mapping[str, NodeState | NoAnswer],
         statuses: Mapping[str, EtcdStatus | NoAnswer],
-        reads: Mapping[str, "Future[int | NoAnswer]"],
+        reads: Mapping[str, Future[int | NoAnswer]],
         began: float,
     ) -> dict[str, int | NoAnswer]:
         """Wait for the reads as long as one may succeed."""
@@ -618,7 +618,7 @@ def get_running_version(seen: ClusterState) -> str:
 
 
 @contextmanager
-def report_late_answers(asked: Mapping[str, "Future[Any]"], report_progress: Callable[[str], None]) -> Iterator[None]:
+def report_late_answers(asked: Mapping[str, Future[Any]], report_progress: Callable[[str], None]) -> Iterator[None]:
     """Report once which answers are late."""
     if report_progress is ignore_message:
         yield

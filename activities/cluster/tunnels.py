@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, replace
-from typing import Protocol, TypeVar
+from typing import Protocol
 from urllib.parse import urlsplit
 
 from quorate.errors import NotForwarded, QuorateError
@@ -11,8 +11,6 @@ from quorate.etcd.disk_latency import DiskStats
 from quorate.etcd.members import EtcdTarget
 from quorate.ports import ApiServerClient, ApiServerClients, DiskStatsReader, EtcdClient, EtcdClients
 from quorate.remote.command import Node
-
-T = TypeVar("T")
 
 
 class Tunnels(Protocol):
@@ -38,7 +36,7 @@ def reach_metrics(tunnels: Tunnels, target: EtcdTarget) -> Iterator[EtcdTarget]:
         yield reached
 
 
-def read_metrics(tunnels: Tunnels, target: EtcdTarget, read: Callable[[EtcdTarget], T]) -> T:
+def read_metrics[T](tunnels: Tunnels, target: EtcdTarget, read: Callable[[EtcdTarget], T]) -> T:
     with reach_metrics(tunnels, target) as reached:
         return read(reached)
 

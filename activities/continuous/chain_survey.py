@@ -2,7 +2,6 @@
 
 from contextlib import suppress
 from dataclasses import dataclass, field
-from os.path import commonprefix
 
 from activities.continuous.change_log import ChangeLog, select_path
 from quorate.backup.catalogue import Manifest
@@ -10,6 +9,7 @@ from quorate.continuous.backup_triggers import ChainBase, find_chain_base, find_
 from quorate.continuous.lost_segments import LostSegments, find_lost_segments
 from quorate.continuous.segment import format_log_prefix, parse_segment_key
 from quorate.errors import QuorateError
+from quorate.etcd.key_ranges import find_common_prefix
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ def find_newest_first(log: ChangeLog, chain_id: str, *, first: int, last: int) -
     """
     if last < first:
         return first
-    digits = commonprefix([f"{first:012d}", f"{last:012d}"])  # noqa: RUF071 - these are no paths
+    digits = find_common_prefix((f"{first:012d}", f"{last:012d}"), "")
     listing = log.store.ls(f"{format_log_prefix(log.cluster)}{chain_id}/{digits}")
     names = [name for each in listing if (name := parse_segment_key(each.key))]
     path = select_path(sorted(names, key=lambda each: (each.first, each.last)), first - 1, last)

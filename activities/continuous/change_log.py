@@ -267,7 +267,7 @@ class ChangeLog:
                 found = finder.choose_moment(choice)
             except Missing:  # it may have been merged since it was listed
                 index = self.read_index()
-            except (Corrupt, Archived):
+            except Corrupt, Archived:
                 continue
             else:
                 notes = (

@@ -354,6 +354,6 @@ async def begins_at(member: WatchedMember, revision: int) -> bool:
     return await member.has_revision(revision) and not await member.has_revision(revision - 1)
 
 
-async def wait_for_task(task: "asyncio.Task[None]") -> None:
+async def wait_for_task(task: asyncio.Task[None]) -> None:
     """Wait for a task, which goes on if the wait is cancelled."""
     await asyncio.shield(task)

@@ -54,7 +54,7 @@ class LogMirror:
                     each.error,
                 )
 
-    def start_write(self, start: LogPlace, write: Callable[[ChangeLog], None]) -> "Future[None]":
+    def start_write(self, start: LogPlace, write: Callable[[ChangeLog], None]) -> Future[None]:
         with self.lock:
             self.pending.append(start)
             if self.saved is None or start < (self.saved.chain, self.saved.revision):
@@ -65,7 +65,7 @@ class LogMirror:
         refused.set_exception(Unreachable(f"{self.store} is slower than the change log"))
         return refused
 
-    def end_write(self, start: LogPlace, end: LogPlace | None, write: "Future[None]") -> None:
+    def end_write(self, start: LogPlace, end: LogPlace | None, write: Future[None]) -> None:
         """Note how a write has ended. `end` is None if no store has taken it, so that it will be repeated."""
         with self.lock:
             self.pending.remove(start)
@@ -77,7 +77,7 @@ class LogMirror:
                 self.owed = min(self.owed or start, start)
                 self._note_error(self.error or str(error))
 
-    def catch_up(self, sources: Iterable["LogMirror"]) -> tuple[str, ...]:
+    def catch_up(self, sources: Iterable[LogMirror]) -> tuple[str, ...]:
         """Copy from the other stores what this one may lack. Return why some segments can never be copied."""
         with self.lock:
             owed, failure_count = self.owed, self.failure_count

@@ -8,7 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from itertools import islice
-from typing import TypeVar
 
 from activities.continuous.change_log import UNUSABLE, ChangeLog
 from activities.continuous.segment_codec import check_segment
@@ -25,7 +24,6 @@ from quorate.continuous.segment import LOG_FOLDER, SegmentName, format_log_prefi
 from quorate.engine.operation_records import find_used_snapshots
 from quorate.errors import AlreadyThere, Corrupt, Denied, QuorateError
 
-T = TypeVar("T")
 LogPlace = tuple[str, int]  # a chain and a revision; the ids of chains sort by their number
 TIDY_EVERY_S = 3600.0
 EAGER_TIDY_EVERY_S = 900.0  # after a finding, and with copies, which get quarantines only then
@@ -82,7 +80,7 @@ class LogUpkeep:
         result.findings = self.tidy_findings
         return result
 
-    def _tidy_first_store(self, tidy: "LogTidying", log: ChangeLog, *, has_copies: bool) -> None:
+    def _tidy_first_store(self, tidy: LogTidying, log: ChangeLog, *, has_copies: bool) -> None:
         index = log.read_index()
         segment_count = sum(len(chain.segments) for chain in index.chains)
         tidy.findings += islice(index.problems.values(), 3)
@@ -168,7 +166,7 @@ class LogTidying:
             try:
                 merge_group(log, index, group)
                 self.result.merged += len(group)
-            except (Corrupt, Denied):
+            except Corrupt, Denied:
                 unmergeable[group[0]] = find_damage(log, index, group)
         self.has_more_work |= len(groups) > MERGES_MAX
         return True
@@ -343,7 +341,7 @@ def may_delete(log: ChangeLog) -> bool:
     return True
 
 
-def run_side_by_side(work: Callable[[T], None], items: Iterable[T]) -> int:
+def run_side_by_side[T](work: Callable[[T], None], items: Iterable[T]) -> int:
     """Do the work for each item, and return their number. The first error cancels what has not begun."""
     with ThreadPoolExecutor(WORKERS, "log-upkeep") as pool:
         return sum(1 for _ in pool.map(work, items))

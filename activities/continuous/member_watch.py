@@ -114,7 +114,7 @@ class MemberWatch:
             self._receive(), self._read_heads(), self._ask_leases(), self._read_setups()
         )
 
-    def _open_watch(self, revision: int) -> AsyncGenerator[WatchAnswer, None]:
+    def _open_watch(self, revision: int) -> AsyncGenerator[WatchAnswer]:
         """After a silent watch, ask for whole answers: etcd is slow to divide a large deletion into fragments."""
         return self.member.watch(revision, fragments=not self.recorder.silent_watches)
 

@@ -39,7 +39,7 @@ class KeptSegments:
 
 def open_segments_ahead(
     names: Iterable[SegmentName], fetch: Callable[[str], bytes], open_fetched: SegmentOpener
-) -> Generator[Opening, None, None]:
+) -> Generator[Opening]:
     """Yield the segments in their order. `fetch` takes a key, and runs in other threads."""
     pool = AttemptThreads(READERS, "segments")
     fetches: Fetches = deque()

@@ -2,12 +2,10 @@
 
 import asyncio
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-async def run_until_first_ends(*coroutines: Coroutine[Any, Any, T]) -> T:
+async def run_until_first_ends[T](*coroutines: Coroutine[Any, Any, T]) -> T:
     """Return the result of the first that ends, or raise its error. The others are cancelled and awaited."""
     tasks = [asyncio.create_task(each) for each in coroutines]
     try:
@@ -17,7 +15,7 @@ async def run_until_first_ends(*coroutines: Coroutine[Any, Any, T]) -> T:
         await cancel_tasks(tasks)
 
 
-async def cancel_tasks(tasks: "list[asyncio.Task[T]]") -> None:
+async def cancel_tasks[T](tasks: list[asyncio.Task[T]]) -> None:
     """Cancel and forget the tasks.
 
     A task's error refers to its caller's list. That cycle would keep a grpc call, and with it the connection, open.

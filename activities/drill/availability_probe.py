@@ -5,7 +5,6 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Generic, TypeVar
 
 from temporalio import activity
 
@@ -21,7 +20,6 @@ from quorate.errors import QuorateError
 from quorate.ports import ApiServerClient, EtcdClient, EtcdClients
 from quorate.runbooks.drill import DrillRequest, DrillStepInput
 
-T = TypeVar("T")
 EVERY_S = 0.1  # interval after a successful round
 RETRY_S = 0.05  # interval after a failed one
 API_EVERY_S = 0.25
@@ -31,7 +29,7 @@ BEAT_S = 1.0
 
 
 @dataclass(slots=True)
-class ClientPool(Generic[T]):
+class ClientPool[T]:
     """One connection to each server, replaced after an error. The server that answered last is asked first."""
 
     opened: Callable[[str], AbstractContextManager[T]]

@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TypeVar
 
 from temporalio import activity
 
@@ -49,7 +48,6 @@ from quorate.runbooks.drill import (
 from quorate.scenario.fault import DRILL_OPERATION, HiddenFiles, NetworkCut
 from quorate.scenario.fields import Mistake
 
-T = TypeVar("T")
 POLL_S = 0.5
 RELEASE_S = 30.0
 LAY_S = 90.0
@@ -185,7 +183,7 @@ class DrillActivities:
         said = ask_all(targets, lambda name: self._ask(targets[name], lambda etcd: etcd.linearizable_revision()))
         return {name: each.reason if isinstance(each, NoAnswer) else "" for name, each in said.items()}
 
-    def _ask(self, target: EtcdTarget, ask: Callable[[EtcdClient], T]) -> T:
+    def _ask[T](self, target: EtcdTarget, ask: Callable[[EtcdClient], T]) -> T:
         with self.prompt_etcds.at(target) as etcd:
             return ask(etcd)
 

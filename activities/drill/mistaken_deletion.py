@@ -4,7 +4,6 @@ import hashlib
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
 
 from temporalio import activity
 
@@ -17,8 +16,6 @@ from quorate.etcd.transactions import GuardedWrite, StoredRecord, split_into_bat
 from quorate.ports import EtcdClient
 from quorate.runbooks.drill import KeyFingerprint, MistakeInput
 from quorate.scenario.fields import Mistake
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -44,7 +41,7 @@ class MistakenDeletionActivities:
 
         return self._through_any(task, delete)
 
-    def _through_any(self, task: MistakeInput, ask: Callable[[EtcdClient, Heartbeat], T]) -> T:
+    def _through_any[T](self, task: MistakeInput, ask: Callable[[EtcdClient, Heartbeat], T]) -> T:
         at = partial(self.services.etcds.at, ticket=build_ticket(task))
         return ask_any_member(at, task.request.targets, lambda etcd: ask(etcd, self.services.tick))
 

@@ -149,7 +149,7 @@ def parse_answer(answer: ApiAnswer) -> KubeObject:
     if answer.status == OK:
         try:
             found: KubeObject = json.loads(answer.body)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise CommandFailed("its answer is no JSON, or is nested too deeply") from None
         return found
     if not answer.status and answer.body.startswith(b"HTTP/"):

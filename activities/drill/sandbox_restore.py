@@ -4,7 +4,6 @@ import hashlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import TypeVar
 
 from temporalio import activity
 
@@ -60,8 +59,6 @@ from quorate.sandbox.etcd_server import (
 from quorate.sandbox.member_choice import describe_placement
 from quorate.sandbox.member_files import get_image_tool, get_process_program
 from quorate.sandbox.wording import name_sandbox
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -126,7 +123,7 @@ class SandboxActivities:
     def mark(self, task: ProveStepInput) -> ProveResult:
         return self._run_step(task, self._mark)
 
-    def _run_step(self, task: ProveStepInput, work: Callable[[ProveStepInput, Ticket, Heartbeat], T]) -> T:
+    def _run_step[T](self, task: ProveStepInput, work: Callable[[ProveStepInput, Ticket, Heartbeat], T]) -> T:
         ticket = self.ticket(task)
         return work(task, ticket, self.services.tick)
 
@@ -406,7 +403,7 @@ class SandboxActivities:
         return datetime.fromtimestamp(self.services.clock.time(), UTC)
 
 
-def run_guarded_step(
+def run_guarded_step[T](
     services: Services, task: ProveStepInput, ticket: Ticket, work: Callable[[ProveStepInput, Ticket, Heartbeat], T]
 ) -> T:
     """Run a step. On a member's node, the member is watched meanwhile."""

@@ -5,7 +5,6 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from typing import TypeVar
 
 from activities.drill.sandbox_api_server import ApiServerActivities, build_api_server
 from activities.drill.sandbox_member import MemberGuard, SandboxMembers
@@ -36,8 +35,6 @@ SESSION_TITLES = {
     "remove": "Empty the sandbox and check that it is empty",
 }
 
-T = TypeVar("T")
-
 
 def build_session_ticket(task: ProveStepInput) -> Ticket:
     """Return the ticket of a step that this process runs itself, at its only attempt."""
@@ -48,7 +45,7 @@ def ignore_progress(_: str) -> None:
     """Drop the progress of a step: no workflow waits for heartbeats."""
 
 
-def retry_unreachable(clock: Clock, work: Callable[[], T], patience_s: float = PATIENCE_S) -> T:
+def retry_unreachable[T](clock: Clock, work: Callable[[], T], patience_s: float = PATIENCE_S) -> T:
     """Run `work`, and run it again while a host or a store does not answer, as a workflow does."""
     failed: float | None = None
     while True:
@@ -167,7 +164,7 @@ class SandboxSession:
         self.turn += 1
         return replace(task, step=step, turn=self.turn)
 
-    def _run_step(
+    def _run_step[T](
         self, step: str, work: Callable[[ProveStepInput], T], task: ProveStepInput, patience_s: float = PATIENCE_S
     ) -> T:
         return retry_unreachable(self.services.clock, lambda: work(self._next(step, task)), patience_s)

@@ -5,14 +5,12 @@ An attempt hangs if it has moved no bytes for its time. Temporal's own limit wou
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from temporalio import activity
 from temporalio.exceptions import CancelledError
 
 from activities.attempt import CURRENT_ATTEMPT, Attempt
 
-T = TypeVar("T")
 CHECK_S = 0.5
 
 
@@ -20,7 +18,7 @@ class AttemptTimeoutError(Exception):
     """The attempt has used its time. Its thread is not waited for."""
 
 
-async def run_attempt(attempt: Attempt, limit_s: float, work: Callable[[], Awaitable[T]]) -> T:
+async def run_attempt[T](attempt: Attempt, limit_s: float, work: Callable[[], Awaitable[T]]) -> T:
     """Run the work until it has spent `limit_s` without moving bytes."""
     began, timeout = attempt.read_clock(), asyncio.timeout(None)
 

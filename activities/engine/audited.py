@@ -5,7 +5,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import zip_longest
-from typing import TypeVar
 
 from activities.engine.store_wrappers import StoreWrapper
 from activities.streams.damage_check import DamageRecorder
@@ -31,7 +30,6 @@ from quorate.ports import (
 )
 from quorate.remote.command import OUTPUT_BYTES_MAX, Command, Node, Ticket
 
-T = TypeVar("T")
 OpenJournal = Callable[[str], AuditJournal]  # opens the journal of an operation
 
 
@@ -49,7 +47,7 @@ class AuditWriter:
         result: ActsDone[None] = self.record_commands((argv,), lambda: ActsDone((act(),)))
         return result.ran[0]
 
-    def record_commands(self, argvs: tuple[tuple[str, ...], ...], act: Callable[[], ActsDone[T]]) -> ActsDone[T]:
+    def record_commands[T](self, argvs: tuple[tuple[str, ...], ...], act: Callable[[], ActsDone[T]]) -> ActsDone[T]:
         """Record the intent, then act: without a record there is no action.
 
         An action that was not reached has no exit code.
@@ -68,7 +66,7 @@ class AuditWriter:
         ticket = self.ticket
         return AuditedAct(ticket.operation, ticket.step, self.place, argv, ticket.actor, ticket.turn, ticket.attempt)
 
-    def record_call(self, argv: tuple[str, ...], call: Callable[[], T]) -> T:
+    def record_call[T](self, argv: tuple[str, ...], call: Callable[[], T]) -> T:
         """Record a call of an API, which has an answer instead of an exit code."""
         answers: list[T] = []
 
@@ -127,7 +125,7 @@ class AuditedHosts:
         writer = AuditWriter(self.journals(ticket.operation), ticket, node.name, self.clock)
         return writer.record_call(("try-program", *words), lambda: self.hosts.tried(node, words, program))
 
-    def process_output(
+    def process_output[T](
         self, node: Node, command: Command, ticket: Ticket, process: Callable[[Iterator[bytes]], T]
     ) -> T:
         """Process the output of a read-only command. If the result is a number or a word, it is recorded too."""

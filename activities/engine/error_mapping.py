@@ -56,7 +56,7 @@ class ErrorMapper(ActivityInboundInterceptor):
             raise build_timeout(f"it did not end in {info.attempt - 1} attempts and {spent_s:.0f} s", is_final=True)
         try:
             result = await run_attempt(attempt, limit_s, partial(super().execute_activity, input))
-        except (FailureError, asyncio.CancelledError):  # Temporal's own errors, such as a cancel
+        except FailureError, asyncio.CancelledError:  # Temporal's own errors, such as a cancel
             end_attempt()
             raise
         except AttemptTimeoutError as error:

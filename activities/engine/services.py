@@ -70,7 +70,7 @@ class Services:
         """Say by id why a backup is not trusted. `trust` is that of a request."""
         return find_untrusted_backups(manifests, replace(self.find_signers(cluster), trust=trust))
 
-    def store_or_defer(self, work: Callable[["Services"], dict[str, str]]) -> dict[str, str]:
+    def store_or_defer(self, work: Callable[[Services], dict[str, str]]) -> dict[str, str]:
         """Run work that stores something, and return the facts of its receipt.
 
         After a refusal it runs again, and its objects wait in the state directory. A `Delivery` has the error.
@@ -82,7 +82,7 @@ class Services:
                 raise
             return work(self._defer_writes(self.deferring_stores)) | Delivery(unsent=str(error)).encode()
 
-    def store_nearby(self, work: Callable[["Services"], dict[str, str]], hosts: Iterable[str]) -> dict[str, str]:
+    def store_nearby(self, work: Callable[[Services], dict[str, str]], hosts: Iterable[str]) -> dict[str, str]:
         """Run work that stores a snapshot for these nodes.
 
         If they are distant, they need the whole link. The snapshot then goes to the state directory if that has room.
@@ -92,7 +92,7 @@ class Services:
                 return work(self._defer_writes(self.deferring_stores)) | Delivery(local_copy=True).encode()
         return self.store_or_defer(work)
 
-    def _defer_writes(self, stores: ObjectStores) -> "Services":
+    def _defer_writes(self, stores: ObjectStores) -> Services:
         return replace(self, stores=replace(self.stores, stores=stores, remark=" (writes deferred)"))
 
 

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 from itertools import chain, groupby, islice
-from typing import TypeVar
 
 from activities.attempt import AttemptThreads
 from activities.engine.store_watch import start_call
@@ -20,13 +19,11 @@ from quorate.inventory.fields import LockMode
 from quorate.ports import ObjectStore, StoredObject
 from quorate.size_limits import join_chunks
 
-S = TypeVar("S")
-T = TypeVar("T")
 OpenStore = Callable[[], ObjectStore]  # it may raise, for example if a key cannot be read
 HEAD_START_S = 5.0  # for the first chunk of a backup
 
 
-def ask_stores(stores: Mapping[str, S], ask: Callable[[S], T]) -> tuple[dict[str, T], dict[str, QuorateError]]:
+def ask_stores[S, T](stores: Mapping[str, S], ask: Callable[[S], T]) -> tuple[dict[str, T], dict[str, QuorateError]]:
     """Ask all at the same time, and return the answers and the errors by name. Raise if none answers.
 
     `WatchedStore` ends the wait for a silent one.
@@ -108,7 +105,7 @@ class StoreGroup:
     def check(self) -> None:
         self._ask("", lambda store: store.check())
 
-    def _ask(self, key: str, ask: Callable[[ObjectStore], T]) -> list[T]:
+    def _ask[T](self, key: str, ask: Callable[[ObjectStore], T]) -> list[T]:
         return list(ask_stores(self.find_stores(key), lambda open_store: ask(open_store()))[0].values())
 
     def _rank_sources(self, key: str) -> list[list[OpenStore]]:

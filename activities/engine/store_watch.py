@@ -14,7 +14,6 @@ from contextvars import copy_context
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
-from typing import TypeVar
 
 from activities.engine.store_wrappers import StoreWrapper
 from quorate.converge import Heartbeat
@@ -23,7 +22,6 @@ from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.ports import StoredObject
 
-T = TypeVar("T")
 IDLE_S = 0.5  # without progress, before a call is accompanied by a probe
 SILENT_S = 2.0  # for the answer to a probe
 TRANSFER_SILENT_S = 10.0  # the same while a transfer may fill the link
@@ -34,7 +32,7 @@ POLL_S = 0.05
 REPEAT_S = 900.0  # a silent store is probed without a pause until nobody has asked for it for so long
 
 
-def start_call(work: Callable[[], T]) -> "Future[T]":
+def start_call[T](work: Callable[[], T]) -> Future[T]:
     """Run the work in a thread that does not delay the end of the process."""
     future = Future[T]()
 
@@ -210,7 +208,7 @@ class WatchedStore(StoreWrapper):
     def check(self) -> None:
         self._call("", self.store.check)
 
-    def _call(self, key: str, work: Callable[[], T]) -> T:
+    def _call[T](self, key: str, work: Callable[[], T]) -> T:
         self._refuse_known_silence(key)
         return self._await(key, work)
 
@@ -222,7 +220,7 @@ class WatchedStore(StoreWrapper):
                 return
             time.sleep(POLL_S)
 
-    def _await(self, key: str, work: Callable[[], T], upload: Upload | None = None) -> T:
+    def _await[T](self, key: str, work: Callable[[], T], upload: Upload | None = None) -> T:
         if not (others := self.find_others(key)):
             return work()
         call, began_at = start_call(work), time.monotonic()

@@ -8,7 +8,6 @@ from datetime import datetime
 from itertools import chain
 from queue import Empty, SimpleQueue
 from threading import Thread
-from typing import TypeVar
 
 from activities.attempt import track_transfer
 from quorate.backup.catalogue import find_snapshot_directory, is_restore_outcome
@@ -19,7 +18,6 @@ from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.ports import ObjectStore, StoreCache, StoredObject
 
-T = TypeVar("T")
 ANSWER_S = 10.0  # for one answer, or the first bytes of an object; later bytes have no limit
 LOG_LISTING_ANSWERS = 60  # a change log whose segments cannot be removed has many pages of names
 RETRY_AFTER_S = 30.0  # pause after which a store that hung is asked again
@@ -142,7 +140,7 @@ class TimeLimitedStore(StoreWrapper):
     def check(self) -> None:
         self._call_with_timeout(self.store.check)
 
-    def _call_with_timeout(self, read: Callable[[], T], timeout_s: float = 0.0) -> T:
+    def _call_with_timeout[T](self, read: Callable[[], T], timeout_s: float = 0.0) -> T:
         """Run `read` in a daemon thread, which does not delay the end of the process.
 
         A dead file server never answers.
@@ -160,7 +158,7 @@ class TimeLimitedStore(StoreWrapper):
             raise timeout_error from None
 
 
-def capture_outcome(read: Callable[[], T]) -> Callable[[], T]:
+def capture_outcome[T](read: Callable[[], T]) -> Callable[[], T]:
     """Return a function that returns the answer or raises the error."""
     try:
         answer = read()

@@ -7,7 +7,6 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 from hashlib import sha256
 from pathlib import Path
-from typing import TypeVar
 
 from pydantic import TypeAdapter, ValidationError
 
@@ -16,7 +15,6 @@ from quorate.backup.undelivered import StoreGap, UndeliveredBackup, UndeliveredL
 from quorate.errors import Failed
 
 UNDELIVERED_FOLDER = "undelivered"  # in the state directory, with a folder for each cluster
-Record = TypeVar("Record", UndeliveredBackup, UndeliveredLog)
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +47,9 @@ class UndeliveredFiles:
         logs = self.list_logs(cluster) if has_log else ()
         return list_store_gaps(stores, self.list_backups(cluster), logs, time.time())
 
-    def _read_records(self, cluster: str, kind: str, record_type: type[Record]) -> Iterator[Record]:
+    def _read_records[Record: (UndeliveredBackup, UndeliveredLog)](
+        self, cluster: str, kind: str, record_type: type[Record]
+    ) -> Iterator[Record]:
         """Read the records. One that is not understood is left out, and stops no other."""
         paths: list[Path] = []
         with suppress(OSError):

@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TypeVar
 
 from temporalio import activity
 
@@ -39,7 +38,6 @@ from quorate.restore.canary_writes import find_overtaken_mark
 
 POLL_S = 0.1
 SILENT_S = 120.0  # the time of the step `verify`, if the revision need not be advanced
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -101,7 +99,7 @@ class ClusterActivities:
             dialled = run_for_each(tunnels, lambda name: stack.enter_context(tunnels[name]))
             yield {name: stack.enter_context(self.services.etcds.at(each, ticket)) for name, each in dialled.items()}
 
-    def until(self, deadline: float, ask: Callable[[], T]) -> T:
+    def until[T](self, deadline: float, ask: Callable[[], T]) -> T:
         """Repeat the request until it succeeds: a cluster may have no leader yet."""
         while True:
             try:
@@ -247,7 +245,7 @@ class ClusterVerification:
         return {name: replace(each.result(), revision=revision) for name, each in asked.items()}
 
 
-def run_for_each(names: Iterable[str], ask: Callable[[str], T]) -> dict[str, T]:
+def run_for_each[T](names: Iterable[str], ask: Callable[[str], T]) -> dict[str, T]:
     """Ask all at the same time, because every round trip is part of the outage. The first error is raised."""
     with AttemptThreads(PARALLEL, "verify") as pool:
         answers = {name: pool.submit(ask, name) for name in names}

@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 from temporalio import activity
@@ -33,7 +32,6 @@ from quorate.restore import virtual_address
 from quorate.restore.former_members import list_url_hosts
 from quorate.restore.outage import describe_unreadable_secrets
 
-T = TypeVar("T")
 POLL_S = 0.25
 BLAME_S = 20.0  # a server that lacks nothing is ready long before
 
@@ -182,7 +180,7 @@ class ControlPlaneActivities:
                 ("lease", "free", name if "/" in name else f"kube-system/{name}"), lambda: api.free(name, lease)
             )
 
-    def _until(self, deadline: float, what: str, ask: Callable[[], T]) -> T:
+    def _until[T](self, deadline: float, what: str, ask: Callable[[], T]) -> T:
         while True:
             try:
                 return ask()

@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import TypeVar
 
 from activities.attempt import AttemptThreads
 from activities.cluster.tunnels import Tunnels, read_metrics
@@ -24,7 +23,6 @@ from quorate.node.facts.probe import NodeState, Probe
 from quorate.ports import DiskStatsReader, EtcdClient, RemoteNode
 from quorate.remote.command import Command, Ticket
 
-T = TypeVar("T")
 POLL_S = 1.0
 BACK_S = 180.0  # for a member to serve again and to catch up
 
@@ -37,7 +35,7 @@ class RollingServices:
     disks: DiskStatsReader
     tunnels: Tunnels
 
-    def run(self, task: ClusterStepInput, work: "Callable[[RollingCluster], dict[str, str] | None]") -> Receipt:
+    def run(self, task: ClusterStepInput, work: Callable[[RollingCluster], dict[str, str] | None]) -> Receipt:
         clock, ticket = self.services.clock, build_node_ticket(task)
         started, began = clock.time(), clock.monotonic()
         cluster = RollingCluster(self, task, ticket, self.services.tick)
@@ -66,15 +64,15 @@ class RollingCluster:
             node_plan.member: node_plan for node_plan in self.task.shares if node_plan.member in self.task.members
         }
 
-    def without(self, name: str) -> "RollingCluster":
+    def without(self, name: str) -> RollingCluster:
         """Return the other members."""
         others = tuple(each for each in self.task.members if each != name)
         return replace(self, task=replace(self.task, members=others), before={})
 
-    def including(self, name: str) -> "RollingCluster":
+    def including(self, name: str) -> RollingCluster:
         return replace(self, task=replace(self.task, members=(*self.without(name).task.members, name)), before={})
 
-    def before_move(self) -> "RollingCluster":
+    def before_move(self) -> RollingCluster:
         """Return the members at the addresses that they have before the step."""
         return replace(self, task=self.task.with_former_address(), before={})
 
@@ -132,7 +130,7 @@ class RollingCluster:
         with self.member(find_leader(seen)) as etcd:
             yield etcd
 
-    def insist(self, ask: Callable[[], T]) -> T:
+    def insist[T](self, ask: Callable[[], T]) -> T:
         """Repeat a request within the step's time: etcd refuses most changes for some seconds after another one."""
         clock = self.services.clock
         until = clock.monotonic() + self.task.patience_s

@@ -7,13 +7,10 @@ from concurrent.futures import Executor, Future
 from contextlib import contextmanager, suppress
 from contextvars import copy_context
 from dataclasses import dataclass
-from typing import TypeVar
 
 from activities.attempt import AttemptThreads
 from quorate.converge import Clock, Heartbeat
 
-T = TypeVar("T")
-U = TypeVar("U")
 StreamFilter = Callable[[Iterator[bytes]], Iterator[bytes]]
 
 POLL_S = 1.0
@@ -21,7 +18,7 @@ JOIN_S = 2.0
 HALVED_BYTES_S_MIN = 1 << 20  # a stream that has stalled measures almost nothing, and would then take hours
 
 
-def run_both(work: Callable[[], T], other: Callable[[], U]) -> tuple[T, U]:
+def run_both[T, U](work: Callable[[], T], other: Callable[[], U]) -> tuple[T, U]:
     """Run both at the same time, and wait for the other even if the first fails."""
     with AttemptThreads(1, "beside") as pool:
         said = pool.submit(other)
@@ -42,7 +39,7 @@ class StreamGuards:
     threads: Executor
     clock: Clock
 
-    def guard_stream(
+    def guard_stream[T](
         self, chunks: Iterator[bytes], every_s: float, look: Callable[[], T], judge: Callable[[T], None]
     ) -> Iterator[bytes]:
         """Yield the chunks. `judge` runs between two of them, and may raise."""
@@ -121,7 +118,7 @@ def prefetch_chunks(items: Iterator[bytes], depth: int, tick: Heartbeat) -> Iter
         reader.join(JOIN_S)  # a thread that waits for bytes ends when its connection is closed
 
 
-def _take_items(items_queue: "queue.Queue[bytes | _EndOfItems | BaseException]", tick: Heartbeat) -> Iterator[bytes]:
+def _take_items(items_queue: queue.Queue[bytes | _EndOfItems | BaseException], tick: Heartbeat) -> Iterator[bytes]:
     taken_bytes = 0
     while True:
         tick(f"{taken_bytes >> 20} MiB read")

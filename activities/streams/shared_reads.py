@@ -28,7 +28,7 @@ class SharedReads:
     patience_s: float = PATIENCE_S
     join_s: float = JOIN_S
     lock: threading.Lock = field(default_factory=threading.Lock)
-    going_on: dict[str, "SharedRead"] = field(default_factory=dict)
+    going_on: dict[str, SharedRead] = field(default_factory=dict)
 
     def of(self, what: str, begin: OpenStream, *, consumers: int = 1, late_s: float = 0.0) -> Iterator[bytes]:
         """Yield all chunks. `begin` is called only if no download of the object has just begun.
@@ -44,7 +44,7 @@ class SharedReads:
 
     def _start_download(
         self, what: str, begin: OpenStream, consumers: int, join_s: float
-    ) -> tuple["SharedRead", object]:
+    ) -> tuple[SharedRead, object]:
         reading, taker = SharedRead(self.clock, self.patience_s), object()
         reading.joined(taker)
         self.going_on[what] = reading

@@ -96,7 +96,7 @@ class ControllerRestart:
         """Spare the next leader its wait for the one that has ended. It would lead after 15 s without this."""
         try:
             free_leader_lease(client, open_audit(self.services, self.ticket, self.request.cluster), holder)
-        except (Refusal, Unreachable):
+        except Refusal, Unreachable:
             return
 
     def _end_pause(self, node: Node, seen: NodeState) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
 from secrets import randbits
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from activities.drill.sandbox_session import SandboxSession
 from activities.undelete.handover import ObjectHandover
@@ -25,11 +25,8 @@ from quorate.undelete.selection import merge_recreations
 KEPT_S = 900.0  # after a longer wait for an approval, the objects are read again
 
 
-T = TypeVar("T")
-
-
 @dataclass(frozen=True)
-class KeptReadings(Generic[T]):
+class KeptReadings[T]:
     """Keeps in memory what each open operation has read."""
 
     values: dict[tuple[str, UndeleteChoice], T] = field(default_factory=dict, repr=False)

@@ -60,7 +60,7 @@ class DeletedRecords:
     def objects(self) -> dict[ObjectName, RecreatedObject]:
         return index_objects(self.recreation)
 
-    def select_for_creation(self, choice: UndeleteChoice) -> "DeletedRecords":
+    def select_for_creation(self, choice: UndeleteChoice) -> DeletedRecords:
         """Select the objects as on the way through the API, which leaves out what controllers create again."""
         return open_deleted_records(self.states, self.keys, replace(choice, is_exact=False))
 

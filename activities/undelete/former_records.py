@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cache, cached_property, partial
-from typing import TypeVar, cast
+from typing import cast
 
 from activities.continuous.change_log import ChangeLog
 from activities.engine.services import Services
@@ -28,7 +28,6 @@ from quorate.ports import EtcdClient, EtcdClients
 from quorate.remote.command import Ticket
 from quorate.undelete.exact_gates import SOURCE_RULE, RecordSource, list_ancestor_ids
 
-T = TypeVar("T")
 Records = dict[bytes, StoredRecord]
 SYSTEM_NAMESPACE_SUFFIX = b"/namespaces/kube-system"  # every API server has this key below its prefix
 
@@ -85,7 +84,7 @@ class FormerRecords:
             source = RecordSource(manifest, manifest in self.backups, lambda: self.cluster_id, self._list_own_ids)
             yield from SOURCE_RULE.judge_case(source)
 
-    def read_state(self, snapshot: str, moment: Moment | None, read: Callable[[RecordState], T]) -> T:
+    def read_state[T](self, snapshot: str, moment: Moment | None, read: Callable[[RecordState], T]) -> T:
         """Call `read` with a backup or a moment. etcd has a moment itself until it compacts it."""
         newest, etcd = self.index.chains[-1] if moment and self.index.chains else None, self.etcd
         if moment and newest and not newest.end and (newest.id, newest.cluster_id) == (moment.chain, self.cluster_id):

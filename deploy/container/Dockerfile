@@ -2,20 +2,18 @@
 #
 #   docker build -f deploy/container/Dockerfile -t quorate .
 #
-# BASE_IMAGE is Debian 12, or an image made from it, for example with your company's CA and package mirrors.
-ARG BASE_IMAGE=debian:bookworm-slim
+# BASE_IMAGE is Debian with Python 3.15. Your own may add your company's CA and package mirrors.
+ARG BASE_IMAGE=python:3.15-slim
 
 FROM ${BASE_IMAGE} AS system
 # openssh-client is for `ssh -G` and for proxy commands that call `ssh`. tini passes signals on and reaps children.
 RUN apt-get update \
  && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
-      ca-certificates openssh-client openssl python3 tini \
+      ca-certificates openssh-client openssl tini \
  && rm -rf /var/lib/apt/lists/*
 
 FROM system AS libraries
-RUN apt-get update \
- && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends python3-venv \
- && python3 -m venv /opt/quorate
+RUN python3.15 -m venv /opt/quorate
 ENV PATH=/opt/quorate/bin:$PATH PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1
 WORKDIR /source
 # The lock also has the tools for development. All its files are checked by their hashes here, and the later steps

@@ -1,7 +1,5 @@
 """`python -m deploy.demo`; KEEP=1 leaves the lab and the daemon running, and CONSOLE=1 also opens the console."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """How the story is told: chapters, facts, checks."""
 
-from __future__ import annotations
-
 import sys
 import textwrap
 import time

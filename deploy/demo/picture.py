@@ -1,7 +1,5 @@
 """`python -m deploy.demo.picture`: take the picture of a real console while a restore waits for approval."""
 
-from __future__ import annotations
-
 import base64
 import shutil
 import signal

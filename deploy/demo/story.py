@@ -1,7 +1,5 @@
 """The chapters of the demo, in order. Each does one thing, shows it and checks it."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """An operator's machine: an empty directory, an SSH key for the lab's nodes, and the keys of the lab's bucket."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """What the demo does to the cluster and sees of it, past Quorate: as any client of etcd and Kubernetes."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import time

@@ -1,7 +1,5 @@
 """`python -m deploy.lab`: up, down, load, evict, digest, wreck, ls."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

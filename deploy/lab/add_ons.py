@@ -1,7 +1,5 @@
 """Other people's programs that run on this machine against a lab's Kubernetes: two operators, and a KMS plugin."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from contextlib import contextmanager

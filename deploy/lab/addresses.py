@@ -1,7 +1,5 @@
 """A subnet of its own for every lab, the same one each time unless it is taken."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterable
 from ipaddress import IPv4Network

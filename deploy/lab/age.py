@@ -1,7 +1,5 @@
 """The keys of age that open a lab's backups: one lies where the daemon runs, one would lie in a safe."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyrage import x25519

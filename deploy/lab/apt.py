@@ -1,7 +1,5 @@
 """Debian's packages: installed on this machine where a program is missing, or unpacked beside it."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

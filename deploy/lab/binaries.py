@@ -1,7 +1,5 @@
 """The real programs, kept in the cache by version: from a package where there is one, else built from source."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -232,7 +230,7 @@ def go_mod(recipe: Recipe, staged: tuple[str, ...]) -> str:
     zero = "v0" + recipe.staged.removeprefix("1")
     replaces = [f"{module} => {module} {zero}" for module in staged]
     lines = [f"replace {each}" for each in (*replaces, *recipe.replaces)]
-    return "\n".join([f"module lab.quorate/{recipe.part}", "", "go 1.25", "", *requires, *lines, ""])
+    return "\n".join([f"module lab.quorate/{recipe.part}", "", "go 1.27", "", *requires, *lines, ""])
 
 
 def list_staging_modules(recipe: Recipe, say: Say) -> tuple[str, ...]:

@@ -1,7 +1,5 @@
 """Where the lab keeps what takes minutes to make, keyed by version."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 The authority's key is on no node. It stays on the machine that deploys, which is the lab's folder.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import TYPE_CHECKING
 

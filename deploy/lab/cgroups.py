@@ -1,7 +1,5 @@
 """Let the systemd of a lab's nodes enforce limits, as that of a machine does. A container's cgroups are read-only."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from deploy.lab.errors import LabError

@@ -1,7 +1,5 @@
 """Single checks of sshd, etcd and the control plane. `ready.py` selects those that a lab must pass."""
 
-from __future__ import annotations
-
 import socket
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Chromium, from Debian's packages: unpacked into the cache, not installed; tests look at pages with it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

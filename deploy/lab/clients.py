@@ -1,7 +1,5 @@
 """The lab's own clients of etcd and of the API servers."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from deploy.lab.https import TIMEOUT_S, Caller, Identity

@@ -1,8 +1,7 @@
 """Programs from conda-forge, where `micromamba` is installed. Each set of packages gets a folder in the cache."""
 
-from __future__ import annotations
-
 import shutil
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from deploy.lab.cache import get_cache, lock_cache
@@ -11,9 +10,10 @@ from deploy.lab.process import run_program
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
-    from pathlib import Path
 
     from deploy.lab.process import Say
+
+PYTHON = "python=3.15"
 
 
 def has_micromamba() -> bool:
@@ -39,3 +39,8 @@ def install_conda_packages(name: str, specs: Sequence[str], say: Say) -> Path:
         )
         record.write_text(wanted)
     return prefix
+
+
+def pack_python(folder: Path, say: Say) -> Path:
+    """Write `python.tar` into the folder. It has the Python that Quorate needs, and Debian 12 lacks."""
+    return Path(shutil.make_archive(f"{folder}/python", "tar", install_conda_packages("python", (PYTHON,), say)))

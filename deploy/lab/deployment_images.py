@@ -1,15 +1,14 @@
-"""The images for the tests of deploy/: Quorate's own, and stand-ins for those that the compose file pulls.
+"""The images for the tests of deploy/: Quorate's own, and stand-ins for those that it and the compose file pull.
 
 The stand-ins differ from the published images:
 
+- `python` is Debian 12 with the Python of conda-forge.
 - `postgres` has the same version, variables, account and data directory, but Debian's build and a shorter script.
 - `temporalio/server` has the server and its template from Temporal's source. It runs on Debian and not on Alpine,
   and fills in the template itself, for which the published image uses `dockerize`.
 - `temporalio/admin-tools` has the same `temporal-sql-tool`, and BusyBox as its shell. It runs on Debian, and has the
   command `temporal` in version 1.5.1.
 """
-
-from __future__ import annotations
 
 import ast
 import re
@@ -24,6 +23,7 @@ from typing import TYPE_CHECKING
 from deploy.lab import image
 from deploy.lab.binaries import TEMPORAL, TEMPORAL_SERVER, download_module, make_recipe
 from deploy.lab.cache import get_cache, lock_cache
+from deploy.lab.conda import pack_python
 from deploy.lab.engine import connect_engine
 from deploy.lab.process import run_program
 from deploy.lab.toolchain import find_go
@@ -41,7 +41,7 @@ QUORATE_IMAGE = "quorate-lab-quorate:latest"
 def make_quorate_image(say: Say) -> str:
     """Build deploy/container/Dockerfile from this tree, and return the name of the image."""
     with tempfile.TemporaryDirectory() as folder:
-        base = make_stand_in("base", write_pip_settings(Path(folder)), say)
+        base = make_stand_in("base", (pack_python(Path(folder), say), *write_pip_settings(Path(folder))), say)
     with lock_cache("quorate-image"):
         say("lab: building Quorate's image")
         build_with_docker(QUORATE_IMAGE, ROOT / "deploy/container/Dockerfile", ROOT, base, say)

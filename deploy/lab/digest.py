@@ -1,7 +1,5 @@
 """What etcd holds, as one number to compare before and after."""
 
-from __future__ import annotations
-
 import hashlib
 from base64 import b64decode
 from dataclasses import dataclass

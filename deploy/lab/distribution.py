@@ -1,7 +1,5 @@
 """A distribution in the lab: one unit runs etcd and the control plane."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 

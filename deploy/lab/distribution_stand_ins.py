@@ -1,7 +1,5 @@
 """The stand-ins for k0s and RKE2, whose real programs no package registry has. They run the lab's own programs."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

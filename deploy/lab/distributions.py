@@ -1,7 +1,5 @@
 """The distributions that a lab can have, by its shape."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The Docker engine: the one that answers, else one that is started here."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path
@@ -85,7 +83,7 @@ def is_starting() -> bool:
 def is_alive(pid_file: Path, program: str) -> bool:
     try:
         return is_running(int(pid_file.read_text()), program)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

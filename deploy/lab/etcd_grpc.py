@@ -1,7 +1,5 @@
 """The requests of etcd's JSON gateway, sent by gRPC: the client port of K3s speaks nothing else."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit

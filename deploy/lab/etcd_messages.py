@@ -1,7 +1,5 @@
 """The messages of etcd's gRPC API that the lab uses. They are its own: checkers share no code with Quorate."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory

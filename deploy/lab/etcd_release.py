@@ -1,7 +1,5 @@
 """The etcd of a lab: its release, and where the cache and a node have its programs."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from deploy.lab.binaries import ETCD, Recipe, build_etcd_recipe

@@ -1,7 +1,5 @@
 """A node as security baselines want it: what they forbid, and what it prints around every answer."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from deploy.lab.machine import NodeFile

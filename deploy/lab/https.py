@@ -1,7 +1,5 @@
 """JSON over mutual TLS: etcd's gateway and the API server both speak it."""
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

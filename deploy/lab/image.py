@@ -1,7 +1,5 @@
 """The node's image: built once, on Debian 12 from wherever it can be had."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

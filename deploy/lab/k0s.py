@@ -5,8 +5,6 @@ only on loopback. Without data it joins with a token, and founds a cluster witho
 `EtcdMember`, runs Debian's keepalived, and redirects its virtual IP to port 6444.
 """
 
-from __future__ import annotations
-
 import hashlib
 from base64 import b64encode
 from typing import TYPE_CHECKING

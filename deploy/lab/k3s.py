@@ -1,7 +1,5 @@
 """A lab of real K3s: servers that join one after another, an agent, and a pod on every machine."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING

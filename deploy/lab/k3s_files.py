@@ -4,8 +4,6 @@ Unlike that of an installation, the unit does not wait for `network-online.targe
 settings that kubelet and containerd need in a container, are in `/var/lib/rancher/k3s/agent`, also on spares.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ into `/var/lib/rancher/k3s/data`, and a script makes `k3s kubectl` work. runc an
 Debian's. flannel's CNI plugin is a short script, because neither Debian nor the Go module proxy delivers it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil
@@ -98,7 +96,7 @@ def build_programs(recipes: list[Recipe], go: str, source: Path, say: Say) -> No
 def format_go_mod(upstream: str) -> str:
     """Format a module that requires K3s and repeats its replacements, without which it does not resolve."""
     replacements = re.findall(r"^replace \(.*?^\)", upstream, re.MULTILINE | re.DOTALL)
-    return "\n".join(["module lab.quorate/k3s", "go 1.25", f"require {MODULE} v{PROGRAM.version}", *replacements, ""])
+    return "\n".join(["module lab.quorate/k3s", "go 1.27", f"require {MODULE} v{PROGRAM.version}", *replacements, ""])
 
 
 def format_linker_flags(go_version: str) -> str:

@@ -1,7 +1,5 @@
 """What kubeadm is told, and what it finds on a node: it writes the manifests and signs the rest itself."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from hashlib import sha256
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Kubeconfigs, with everything inside."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ The field numbers are those of the files `generated.proto` in k8s.io/api and k8s
 lab's own, because the data that tests Quorate's readers must share no code with them.
 """
 
-from __future__ import annotations
-
 import json
 from functools import cache
 from random import Random

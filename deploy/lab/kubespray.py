@@ -1,7 +1,5 @@
 """etcd as Kubespray installs it on a host, with a second etcd for events on the same files and program."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Labs, as a program uses them: bring one up, fill it, look at it, wreck it, take it down."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor

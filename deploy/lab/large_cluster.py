@@ -5,8 +5,6 @@ have left free pages, etcd has compacted twice, and there are changes and deleti
 Only renewals of Leases and the last changes have a revision each. Other records are written 128 at a time.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor
 from itertools import chain, cycle, islice

@@ -1,7 +1,5 @@
 """A node's own certificates of etcd, signed again with another end."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 No address changes, so a link can be added to a lab that runs. The lab's own clients stay near the nodes.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -5,8 +5,6 @@ The kernel keeps the packets, and this process only reads their sizes. So TCP be
 A packet that would wait for more than a round trip, and at least 0.1 s, is dropped.
 """
 
-from __future__ import annotations
-
 import json
 import select
 import signal

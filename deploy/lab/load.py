@@ -1,7 +1,5 @@
 """Fill a lab with a large Kubernetes cluster, or with a few large values. The same seed gives the same bytes."""
 
-from __future__ import annotations
-
 import hashlib
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor

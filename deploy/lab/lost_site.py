@@ -1,7 +1,5 @@
 """The command `quorate init --from` that makes the spares of a lab the new site of its cluster."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from deploy.lab.s3 import REGION

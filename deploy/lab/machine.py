@@ -1,7 +1,5 @@
 """One node as a container: what makes it itself goes in before its first boot."""
 
-from __future__ import annotations
-
 import io
 import os
 import tarfile

@@ -1,7 +1,5 @@
 """Newer programs in place of Debian's: uutils and sudo-rs, as Ubuntu 26.04 has them, and containerd 2."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Commands and files on a node, through Docker: they need neither SSH nor the node's network."""
 
-from __future__ import annotations
-
 import tarfile
 from io import BytesIO
 from typing import TYPE_CHECKING

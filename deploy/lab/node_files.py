@@ -1,7 +1,5 @@
 """Everything that makes one node itself."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 from uuid import uuid4
 

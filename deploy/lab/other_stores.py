@@ -1,7 +1,5 @@
 """The S3 servers of other makers, each on loopback and with one empty bucket."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets
@@ -109,7 +107,7 @@ def takes_objects(store: S3) -> bool:
             client.create_bucket(Bucket=store.bucket)
         client.put_object(Bucket=store.bucket, Key="ready", Body=bytes(4096))
         client.delete_object(Bucket=store.bucket, Key="ready")
-    except (BotoCoreError, ClientError):
+    except BotoCoreError, ClientError:
         return False
     return True
 

@@ -1,7 +1,5 @@
 """The unit of etcd as distributions package it, and the file of variables that people fill in beside it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 

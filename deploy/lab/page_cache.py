@@ -4,8 +4,6 @@ The kernel ignores the advice to drop a file's pages while a process has them ma
 the pages are first reclaimed from that mapping. No other file is affected.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import subprocess

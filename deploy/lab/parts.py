@@ -1,7 +1,5 @@
 """Which programs a lab needs, and where they are once made."""
 
-from __future__ import annotations
-
 import io
 import shutil
 import tarfile
@@ -86,7 +84,6 @@ def make_debian_etcd(client: DockerClient, image: str, say: Say) -> None:
         for stale in (beside, folder):
             shutil.rmtree(stale, ignore_errors=True)
         with tarfile.open(fileobj=io.BytesIO(fetch_packaged_programs(client, image))) as unpacked:
-            unpacked.extraction_filter = getattr(tarfile, "data_filter", None)  # Debian 12's Python has no filters
             unpacked.extractall(beside)
         folder.parent.mkdir(parents=True, exist_ok=True)
         (beside / "bin").rename(folder)

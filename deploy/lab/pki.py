@@ -1,7 +1,5 @@
 """Certificate authorities and what they sign; nothing here outlives the lab."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """The images of static pods: the lab's own programs under the names that kubeadm asks for."""
 
-from __future__ import annotations
-
 import os
 import platform
 import shutil

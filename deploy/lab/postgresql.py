@@ -1,7 +1,5 @@
 """PostgreSQL on loopback, from Debian's package: the installed one, else unpacked into the cache."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import secrets

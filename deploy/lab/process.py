@@ -1,7 +1,5 @@
 """Programs the lab runs on the host: to their end with progress, or detached and ended by pid."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess
@@ -66,7 +64,7 @@ def is_running(pid: int, program: str) -> bool:
     try:
         name = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[0].decode()
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return False
     return Path(name).name == program and state != "Z"
 

@@ -1,7 +1,5 @@
 """Prometheus and promtool, from Debian's package: unpacked into the cache, not installed."""
 
-from __future__ import annotations
-
 import shutil
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The lab's `quorate.yaml`, in the form the product reads."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any

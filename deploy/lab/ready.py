@@ -1,7 +1,5 @@
 """Whether a lab answers: etcd, SSH, the control plane, the store."""
 
-from __future__ import annotations
-
 import time
 from functools import partial
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ joins its `server` through port 9345, and founds a cluster without one. The stan
 `force-restart`, the bootstrap data, encrypted Secrets, the setting `data-dir`, and the profile `etcd`.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The S3 server outside the nodes: it has to survive their death."""
 
-from __future__ import annotations
-
 import secrets
 from typing import TYPE_CHECKING, Any
 
@@ -54,7 +52,7 @@ def is_answering(folder: Path, store: S3) -> bool:
         return False
     try:
         connect_store(store).head_bucket(Bucket=store.bucket)
-    except (BotoCoreError, ClientError):
+    except BotoCoreError, ClientError:
         return False
     return True
 
@@ -63,7 +61,7 @@ def makes_bucket(store: S3) -> bool:
     """Whether the server was up enough to make it."""
     try:
         connect_store(store).create_bucket(Bucket=store.bucket, ObjectLockEnabledForBucket=True)
-    except (BotoCoreError, ClientError):
+    except BotoCoreError, ClientError:
         return False
     return True
 

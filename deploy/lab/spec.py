@@ -1,7 +1,5 @@
 """What a lab is: what was asked for, and what is there."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import asdict, dataclass, field

@@ -1,7 +1,5 @@
 """Keys for SSH: the lab makes both sides, so nobody trusts on first use."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Who keeps etcd running on a node: systemd a unit, or a kubelet a static pod."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """A Temporal server as companies run it: Temporal's own program on PostgreSQL, with mutual TLS everywhere."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The authorities and keys that the machines of one lab share."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 

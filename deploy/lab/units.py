@@ -1,7 +1,5 @@
 """The units of a node, as an operator would have written them."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 from deploy.lab import cfssl, kubespray

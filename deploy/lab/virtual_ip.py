@@ -1,7 +1,5 @@
 """A virtual IP in front of the API servers: keepalived holds it, and HAProxy serves it, both as static pods."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import yaml

@@ -1,7 +1,5 @@
 """Pods that show whether a Node works, and a volume on the disk of one Node."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from deploy.lab.clients import api_identity

@@ -1,7 +1,5 @@
 """Ways to break a lab on purpose; each says what it did to whom."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 

@@ -7,7 +7,6 @@ something else than the daemon does. References may differ, since another machin
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import TypeVar
 
 from quorate.advice import advise
 from quorate.backup.request import BackupRequest, build_backup_request
@@ -30,11 +29,9 @@ from quorate.runbooks.prune import PruneRequest, build_prune_request
 from quorate.runbooks.verify import VerifyRequest, build_verify_request
 
 AnyRequest = OperationRequest | BackupRequest | VerifyRequest | ProveRequest | PruneRequest | DrillRequest
-T = TypeVar("T")
-R = TypeVar("R", bound=AnyRequest)
 
 
-def admit_request(request: R, inventory: Inventory) -> R:
+def admit_request[R: AnyRequest](request: R, inventory: Inventory) -> R:
     """Return the request with the settings of `inventory`. OtherInventory names the fields that differ."""
     check_request_names(request, inventory)
     own = rebuild_request(request, inventory)
@@ -188,7 +185,7 @@ def find_node_ssh(settings: Cluster, name: str) -> Ssh:
     return next((node.ssh for node in list_machines("", settings) if node.name == name), settings.ssh or NO_LOGIN)
 
 
-def replace_if_equal(value: T, old: T, new: T) -> T:
+def replace_if_equal[T](value: T, old: T, new: T) -> T:
     return new if value == old else value
 
 

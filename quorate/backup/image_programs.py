@@ -123,7 +123,7 @@ def read_program_records(store: ObjectStore, cluster: str, signers: TrustedSigne
             if signers.find_document_problem(key, document, PROGRAM_NAMESPACE):
                 continue
             record = ProgramRecord.model_validate_json(document.partition(b"\n")[0])
-        except (Archived, Corrupt, Missing, ValidationError):
+        except Archived, Corrupt, Missing, ValidationError:
             continue
         if sizes.get(record.key) == record.stored_bytes:  # the listing has no object of another cluster
             yield record

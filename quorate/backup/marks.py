@@ -101,7 +101,7 @@ class MarkState:
     archived: bool = False
     bundle_damaged: bool = False  # by a mark, or because the listing lacks the bundle or shows another size
 
-    def after(self, kind: MarkKind, at: datetime) -> "MarkState":
+    def after(self, kind: MarkKind, at: datetime) -> MarkState:
         match kind:
             case MarkKind.VERIFIED:
                 return replace(self, verified=at, quarantined=None)

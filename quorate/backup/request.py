@@ -55,7 +55,7 @@ class BundleRequest:
     api_machines: tuple[ApiMachine, ...] = ()
     has_unlisted_api_servers: bool = False
 
-    def narrow_to_api_server(self, process: str) -> "BundleRequest":
+    def narrow_to_api_server(self, process: str) -> BundleRequest:
         """Return the request for a machine that has an API server and no etcd."""
         is_unit = process.endswith(".service")
         return replace(
@@ -102,7 +102,7 @@ class BackupRequest:
     store_name: str = ""  # of `store` in the inventory
     is_encryption_undecided: bool = False  # no recipients, and no sentence of the inventory permits that
 
-    def list_alternatives(self) -> tuple["BackupRequest", ...]:
+    def list_alternatives(self) -> tuple[BackupRequest, ...]:
         """List this request, and for each copy one that writes to it first and copies to all other stores."""
         stores = {self.store_name or FIRST_STORE: self.store, **self.copies}
         return tuple(

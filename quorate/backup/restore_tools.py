@@ -80,7 +80,7 @@ class ToolManifest(StoredModel):
     def stored(self) -> StoredTool:
         return StoredTool(self.key, self.program, self.version, self.size_bytes, self.sha256, self.stored_sha256)
 
-    def avoid_keys(self, taken: Collection[str]) -> "ToolManifest":
+    def avoid_keys(self, taken: Collection[str]) -> ToolManifest:
         """Return the manifest of the same program under the first name that is not taken."""
         stem, tool, number = self.key.removesuffix(".zst"), self, 1
         while tool.key in taken:
@@ -159,7 +159,7 @@ def read_signed_tools(
             if signers.find_document_problem(match.string, document, TOOL_NAMESPACE):
                 continue
             tool = parse_tool_manifest(document.partition(b"\n")[0] + b"\n", f"{match['name']}.json")
-        except (Archived, Corrupt, Missing):
+        except Archived, Corrupt, Missing:
             continue
         if sizes.get(tool.key) == tool.stored_bytes:
             yield tool

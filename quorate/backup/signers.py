@@ -25,7 +25,7 @@ class TrustedSigners:
         """The keys of `trust` and that of this machine, which always believes its own log and its own marks."""
         return (*self.trust, self.own)
 
-    def add_signer(self, signature: str) -> "TrustedSigners":
+    def add_signer(self, signature: str) -> TrustedSigners:
         """Add the signer of a backup that a person has named, which also covers its change log and its tool."""
         key = read_signer(signature)
         return replace(self, trust=(*self.backup_keys, key)) if key and key not in self.backup_keys else self

@@ -36,7 +36,7 @@ class JobCounts:
     log_listings: int = 0  # those that have the whole change log
     record_passes: int = 0  # how often it reads every record of the log; `reads` has none of these
 
-    def add(self, other: "JobCounts", times: int = 1) -> "JobCounts":
+    def add(self, other: JobCounts, times: int = 1) -> JobCounts:
         return JobCounts(*(own + times * more for own, more in zip(astuple(self), astuple(other), strict=True)))
 
 

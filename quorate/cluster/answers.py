@@ -1,12 +1,9 @@
 """The three results of a question in a survey: an answer, `NoAnswer` with the reason, or `NOT_ASKED`."""
 
 from enum import Enum
-from typing import Final, Literal, TypeAlias, TypeVar
+from typing import Final, Literal
 
 from quorate.errors import NoAnswer
-
-T = TypeVar("T")
-D = TypeVar("D")
 
 
 class NotAsked(Enum):
@@ -26,10 +23,10 @@ class Passed(Enum):
 
 NOT_ASKED: Final = NotAsked.NOT_ASKED
 PASSED: Final = Passed.PASSED
-Answer: TypeAlias = T | NoAnswer | NotAsked
+type Answer[T] = T | NoAnswer | NotAsked
 
 
-def get_answer(answer: Answer[T], default: D) -> T | D:
+def get_answer[T, D](answer: Answer[T], default: D) -> T | D:
     """Return the answer, or the default if the question failed or was not asked."""
     return default if isinstance(answer, NoAnswer | NotAsked) else answer
 

@@ -63,10 +63,10 @@ class RecordTrace:
     has_owner: bool
     is_passing: bool  # it belongs to Pods or Jobs, or Kubernetes keeps it for itself
 
-    def has_same_content(self, other: "RecordTrace") -> bool:
+    def has_same_content(self, other: RecordTrace) -> bool:
         return (self.content_hash, self.replicas_hash) == (other.content_hash, other.replicas_hash)
 
-    def list_changed_fields(self, other: "RecordTrace") -> tuple[str, ...]:
+    def list_changed_fields(self, other: RecordTrace) -> tuple[str, ...]:
         """Name the two fields that people change most often. Others may differ too."""
         is_changed = {
             "image": self.images_hash != other.images_hash,

@@ -2,12 +2,12 @@
 
 from collections.abc import Iterable, Iterator
 from itertools import islice
-from os.path import commonprefix
 
 from quorate.continuous.actions import Action
 from quorate.continuous.bursts import Burst, BurstAction
 from quorate.continuous.object_keys import NAMESPACES, decode_key, format_object_key, name_key
 from quorate.continuous.versions import Version
+from quorate.etcd.key_ranges import find_common_prefix
 from quorate.text.quantities import format_seconds
 
 GROUPS_SHOWN = 6
@@ -36,7 +36,7 @@ def describe_burst(burst: Burst) -> str:
 
 def describe_bulk_place(burst: Burst) -> str:
     """Name the directory that has all keys of one large transaction, or else the beginning that they share."""
-    shared = decode_key(commonprefix(list(burst.keys)) or b"")  # noqa: RUF071 - keys are no paths
+    shared = decode_key(find_common_prefix(burst.keys, b""))
     prefix = shared[: shared.rfind("/", 1) + 1] or shared
     return f"under {prefix}" if prefix.strip("/") else "without a common prefix"
 

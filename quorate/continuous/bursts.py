@@ -6,7 +6,6 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from enum import StrEnum
 from itertools import islice
-from os.path import commonprefix
 
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.continuous.authors import AuthorKind
@@ -14,6 +13,7 @@ from quorate.continuous.changes import Transaction
 from quorate.continuous.object_keys import decode_key, name_key, parse_object_key
 from quorate.continuous.versions import Version, VersionAction
 from quorate.database.content_digest import OTHER_PREFIXES, get_key_prefix
+from quorate.etcd.key_ranges import find_common_prefix
 from quorate.etcd.own_keys import OWN_PREFIX
 from quorate.kubernetes.storage_names import REGISTRY_PREFIX, rank_kind
 
@@ -96,7 +96,7 @@ class Burst:
     @property
     def usable_prefix(self) -> str:
         """The prefix of all targets; "" if they are objects, or if it overlaps that of another program."""
-        prefix = "" if self.place.prefix is None else find_common_prefix(self.targets)
+        prefix = "" if self.place.prefix is None else find_plain_prefix(self.targets)
         return "" if find_reserved_prefix(prefix) else prefix
 
     @property
@@ -142,9 +142,9 @@ class Burst:
         return ("--cluster-scoped",)
 
 
-def find_common_prefix(keys: Collection[bytes]) -> str:
+def find_plain_prefix(keys: Collection[bytes]) -> str:
     """Return the longest prefix of all keys that is safe in a command."""
-    match = PLAIN_NAME.match(decode_key(commonprefix(list(keys)) or b""))  # noqa: RUF071 - keys are no paths
+    match = PLAIN_NAME.match(decode_key(find_common_prefix(keys, b"")))
     return match[0] if match else ""
 
 

@@ -51,7 +51,7 @@ class KeyTotals:
     deleted: int = 0
     created_bytes: int = 0
 
-    def add_changes(self, changes: Iterable[Change]) -> "KeyTotals":
+    def add_changes(self, changes: Iterable[Change]) -> KeyTotals:
         created, deleted, created_bytes = self.created, self.deleted, self.created_bytes
         for change in changes:
             if change.version > 1 or is_heartbeat_key(change.key):
@@ -64,7 +64,7 @@ class KeyTotals:
         is_same = created == self.created and deleted == self.deleted
         return self if is_same else KeyTotals(created, deleted, created_bytes)
 
-    def subtract(self, earlier: "KeyTotals") -> "KeyTotals":
+    def subtract(self, earlier: KeyTotals) -> KeyTotals:
         return KeyTotals(
             self.created - earlier.created, self.deleted - earlier.deleted, self.created_bytes - earlier.created_bytes
         )

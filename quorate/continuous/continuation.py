@@ -73,7 +73,7 @@ class KeyComparison:
     written: dict[int, int] = field(default_factory=dict)  # by the key's hash, its last put; 0 if it is deleted
     recorded: dict[int, int] = field(default_factory=dict)  # the same by the cluster, of keys written since
     # For each record the hash of its key, whose last bit marks a deletion. A set of the keys would fill the memory.
-    key_hashes: list["array[int]"] = field(default_factory=lambda: [array("q") for _ in range(HASH_GROUPS)])
+    key_hashes: list[array[int]] = field(default_factory=lambda: [array("q") for _ in range(HASH_GROUPS)])
 
     def add_changes(self, revision: int, changes: tuple[Change, ...]) -> None:
         for change in changes:

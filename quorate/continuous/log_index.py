@@ -168,7 +168,7 @@ class LogIndex:
                 yield chain_id
                 chain_id = chain.base.source_chain if chain.base and backup.revision < chain.base_revision else ""
 
-    def drop_segments(self, problems: Mapping[str, str]) -> "LogIndex":
+    def drop_segments(self, problems: Mapping[str, str]) -> LogIndex:
         """Return the index without the segments that have turned out to be unusable."""
         chains = tuple(
             replace(chain, segments=tuple(each for each in chain.segments if each.key not in problems))

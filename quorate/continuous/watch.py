@@ -70,7 +70,7 @@ class WatchedMember(Protocol):
     async def read_granted_s(self, lease: int) -> int:
         """Return the time that the lease was granted for; 0 if it has ended."""
 
-    def watch(self, start_revision: int, *, fragments: bool = True) -> AsyncGenerator[WatchAnswer, None]:
+    def watch(self, start_revision: int, *, fragments: bool = True) -> AsyncGenerator[WatchAnswer]:
         """Watch all keys. Unreachable if the member ends the watch, as it does when it has no leader.
 
         With `fragments`, answers are small, but etcd's time for each grows with the square of its events.

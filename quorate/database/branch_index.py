@@ -41,7 +41,7 @@ class BranchIndex:
         yield from _read_branches(self._open)
 
 
-def _read_branches(numbers: "array[int]") -> Iterator[BranchPage]:
+def _read_branches(numbers: array[int]) -> Iterator[BranchPage]:
     at = 0
     while at < len(numbers):
         number, count, last = numbers[at : at + 3]
@@ -49,13 +49,13 @@ def _read_branches(numbers: "array[int]") -> Iterator[BranchPage]:
         yield BranchPage(number, last, accumulate(numbers[at - count : at]))
 
 
-def pack_numbers(numbers: "array[int]") -> bytes:
+def pack_numbers(numbers: array[int]) -> bytes:
     """Pack all lowest bytes first, then all second ones, and so on: the high bytes are nearly always 0."""
     raw = numbers.tobytes()
     return zlib.compress(b"".join(raw[at::NUMBER_BYTES] for at in range(NUMBER_BYTES)), 1)
 
 
-def unpack_numbers(block: bytes) -> "array[int]":
+def unpack_numbers(block: bytes) -> array[int]:
     planes = zlib.decompress(block)
     raw, length = bytearray(len(planes)), len(planes) // NUMBER_BYTES
     for at in range(NUMBER_BYTES):

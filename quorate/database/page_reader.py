@@ -232,7 +232,7 @@ class PageReader:
                     wanted += self._note(branch.children, use) - 1
         raise Corrupt(f"the database has more than {LEVELS_MAX} levels of pages below page {root}")
 
-    def _note(self, numbers: "Iterator[int] | tuple[int, ...]", use: int) -> int:
+    def _note(self, numbers: Iterator[int] | tuple[int, ...], use: int) -> int:
         """Mark the use of pages; return how many of them are branch pages to follow."""
         uses, wanted = self._uses, 0
         for number in numbers:

@@ -99,7 +99,7 @@ class SnapshotWriter:
         """Give numbers to the leaves of a bucket, and build its branches from the bottom up."""
         first_page = number = self._trees[-1].end_page if self._trees else META_PAGES
         get_key = content.keys.__getitem__
-        sizes = map(add, map(len, map(get_key, range(len(content.keys)))), content.value_sizes)
+        sizes = map(add, map(len, map(get_key, range(len(content.keys)))), content.value_sizes, strict=True)
         leaf_bounds, leaf_pages = _divide_into_pages(sizes, self._page_bytes, elements_min=1)
         children = array("Q")
         for pages in leaf_pages:
@@ -174,7 +174,7 @@ class SnapshotWriter:
         return b"".join((header, *parts, bytes(-used_bytes % self._page_bytes)))
 
 
-def _divide_into_pages(sizes: Iterable[int], page_bytes: int, elements_min: int) -> tuple["array[int]", "array[int]"]:
+def _divide_into_pages(sizes: Iterable[int], page_bytes: int, elements_min: int) -> tuple[array[int], array[int]]:
     """Divide elements among pages. Return the bounds of the pages, and the length of each with its overflow.
 
     There is always one page, even without elements.

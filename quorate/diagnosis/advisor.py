@@ -1,7 +1,5 @@
 """The advisor: choose the one next command from all findings, and tell which findings only follow from others."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -2,14 +2,11 @@
 
 from collections.abc import Collection, Iterator
 from dataclasses import replace
-from typing import TypeVar
 
 from quorate.advice import advise
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.node.facts.probe import NodeState, UnitState
-
-T = TypeVar("T")
 
 
 def exclude_left_out_nodes(case: DiagnosisContext) -> DiagnosisContext:
@@ -22,7 +19,7 @@ def exclude_nodes(case: DiagnosisContext, out: Collection[str]) -> DiagnosisCont
     if not out:
         return case
 
-    def kept(each: dict[str, T]) -> dict[str, T]:
+    def kept[T](each: dict[str, T]) -> dict[str, T]:
         return {name: value for name, value in each.items() if name not in out}
 
     disks, dials = seen.outage.disks, seen.outage.dials

@@ -73,5 +73,5 @@ def parse_bootstrap_files(decrypted: bytes) -> dict[str, bytes] | None:
         return {
             path: base64.b64decode(contents[name] or "") for name, path in BOOTSTRAP_FILES.items() if name in contents
         }
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         return None

@@ -43,7 +43,7 @@ class DrillCoverage:
     why_due: str = ""
 
 
-def list_drill_coverage(inventory: "Inventory", held: Iterable[DrillRun], now: datetime) -> tuple[DrillCoverage, ...]:
+def list_drill_coverage(inventory: Inventory, held: Iterable[DrillRun], now: datetime) -> tuple[DrillCoverage, ...]:
     """List every scenario that was held on a cluster of the inventory or that its policy names."""
     last: dict[tuple[str, str], DrillRun] = {}
     good: dict[tuple[str, str], DrillRun] = {}
@@ -95,7 +95,7 @@ def find_due_reason(last: DrillRun | None, good: DrillRun | None, within_s: floa
     )
 
 
-def select_drill_runs(runs: "Iterable[RunOutcome]") -> Iterator[DrillRun]:
+def select_drill_runs(runs: Iterable[RunOutcome]) -> Iterator[DrillRun]:
     """Select the drills with a verdict from the records."""
     for run in runs:
         if run.scenario:

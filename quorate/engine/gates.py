@@ -3,12 +3,8 @@
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Generic, TypeVar
 
 from quorate.engine.plan import Gate
-
-Case_contra = TypeVar("Case_contra", contravariant=True)
-Case = TypeVar("Case")
 
 
 class Override(Enum):
@@ -19,18 +15,18 @@ class Override(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class GateRule(Generic[Case_contra]):
+class GateRule[Case]:
     """The definition of a gate."""
 
     id: str
-    check: Callable[[Case_contra], str]  # returns the evidence against the operation; "" if there is none
+    check: Callable[[Case], str]  # returns the evidence against the operation; "" if there is none
     override: Override
 
     @property
     def is_overridable(self) -> bool:
         return self.override is Override.ALLOWED
 
-    def judge_case(self, case: Case_contra) -> Iterator[Gate]:
+    def judge_case(self, case: Case) -> Iterator[Gate]:
         """Yield the closed gate if the check finds evidence."""
         if evidence := self.check(case):
             yield self.close_gate(evidence)
@@ -39,17 +35,17 @@ class GateRule(Generic[Case_contra]):
         return Gate(self.id, evidence, overridable=self.is_overridable)
 
 
-GateTable = tuple[GateRule[Case], ...]
+type GateTable[Case] = tuple[GateRule[Case], ...]
 
 
-def list_gates(table: GateTable[Case], case: Case) -> Iterator[Gate]:
+def list_gates[Case](table: GateTable[Case], case: Case) -> Iterator[Gate]:
     """List every gate that refuses, in the order of the table."""
     return (gate for rule in table for gate in rule.judge_case(case))
 
 
-def list_gate_ids(table: GateTable[Case]) -> tuple[str, ...]:
+def list_gate_ids[Case](table: GateTable[Case]) -> tuple[str, ...]:
     return tuple(rule.id for rule in table)
 
 
-def omit_gates(table: GateTable[Case], *gate_ids: str) -> GateTable[Case]:
+def omit_gates[Case](table: GateTable[Case], *gate_ids: str) -> GateTable[Case]:
     return tuple(rule for rule in table if rule.id not in gate_ids)

@@ -2,11 +2,10 @@
 
 import re
 from dataclasses import dataclass, field, fields, replace
-from typing import Any, ClassVar, Generic
+from typing import Any, ClassVar
 
 from pydantic import GetCoreSchemaHandler
 from pydantic_core import CoreSchema, SchemaSerializer, core_schema
-from typing_extensions import TypeVar  # that of Python 3.11 has no default
 
 from quorate.backup.request import BackupRequest, build_backup_request
 from quorate.comparison.descriptions import Regression
@@ -17,7 +16,6 @@ from quorate.engine.options import (
     OPTIONS_BY_RUNBOOK,
     CertificateOptions,
     Options,
-    OptionsT,
     UpgradeTarget,
     build_options,
 )
@@ -35,7 +33,6 @@ from quorate.text.released_strings import reword_step_title
 
 SIGNATURE_MAX = 8192
 DIGEST_LENGTH = 64
-OptionsT_co = TypeVar("OptionsT_co", bound=Options, default=Options, covariant=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +53,7 @@ class AdoptedOperation:
 
 
 @dataclass(frozen=True, slots=True)
-class OperationRequest(Generic[OptionsT_co]):
+class OperationRequest[OptionsT: Options = Options]:
     """The request of a runbook that changes nodes. It travels as a `RequestPayload`.
 
     It carries all inventory settings that the operation reads: references, no secrets. The daemon replaces them by
@@ -68,7 +65,7 @@ class OperationRequest(Generic[OptionsT_co]):
     settings: Cluster  # its entry in the inventory
     store: Store  # where backups are read and the record is written
     actor: str  # the person, schedule or remedy that asks
-    options: OptionsT_co  # those of the runbook that `operation` names
+    options: OptionsT  # those of the runbook that `operation` names
     overrides: tuple[str, ...] = ()  # ids of the gates that shall not refuse; they need a `reason`
     reason: str = ""  # for `overrides` and for `incident`; approvers read it
     approved: str = ""  # the digest that the actor has confirmed; with "" the operation waits for every approval
@@ -156,7 +153,7 @@ OperationRequest.__pydantic_serializer__ = SchemaSerializer(
 )
 
 
-def build_operation_request(
+def build_operation_request[OptionsT: Options](
     inventory: Inventory, cluster: str, options: OptionsT, *, operation: str, actor: str, takes_backup: bool = False
 ) -> OperationRequest[OptionsT]:
     """Build a request from the inventory, for commands, remedies, schedules and drills alike."""
@@ -166,7 +163,7 @@ def build_operation_request(
     return apply_authority(OperationRequest(operation, cluster, settings, store, actor, options, backup=backup))
 
 
-def apply_authority(request: OperationRequest[OptionsT]) -> OperationRequest[OptionsT]:
+def apply_authority[OptionsT: Options](request: OperationRequest[OptionsT]) -> OperationRequest[OptionsT]:
     """Put the authority that a person has named, if any, into the settings. Every step reads it there."""
     if not isinstance(request.options, CertificateOptions) or request.options.authority is None:
         return request
@@ -174,7 +171,7 @@ def apply_authority(request: OperationRequest[OptionsT]) -> OperationRequest[Opt
     return replace(request, settings=request.settings.model_copy(update={"etcd": etcd}))
 
 
-def consent_to_sudo_log(request: OperationRequest[OptionsT]) -> OperationRequest[OptionsT]:
+def consent_to_sudo_log[OptionsT: Options](request: OperationRequest[OptionsT]) -> OperationRequest[OptionsT]:
     """Put a person's consent into the request and its settings. The plan and every step read it there."""
     return replace(request, allows_sudo_log=True, settings=allow_sudo_log(request.settings))
 

@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
@@ -23,11 +23,10 @@ from quorate.size_limits import join_chunks
 
 PLANNING_S = 86400.0  # a restore chooses its snapshot after it has got its id, and clocks differ
 RECORD_BYTES_MAX = 64 << 20  # a plan or an outcome travels in a payload of Temporal, which has 2 MiB
-T = TypeVar("T")
 
 
 @cache
-def get_type_adapter(kind: type[T]) -> TypeAdapter[T]:
+def get_type_adapter[T](kind: type[T]) -> TypeAdapter[T]:
     """Build the adapter on first use; most surveys need none."""
     return TypeAdapter(kind)
 
@@ -80,7 +79,7 @@ def read_record(store: ObjectStore, key: str) -> dict[str, Any] | None:
         record = json.loads(join_chunks(store.get(key), RECORD_BYTES_MAX, key, ValueError))
     except Archived:
         return {}
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return record if record and isinstance(record, dict) else None
 

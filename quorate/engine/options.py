@@ -4,7 +4,7 @@ Each option travels in the field of `RequestPayload` that has its name.
 """
 
 from dataclasses import dataclass, fields, replace
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from quorate.backup.catalogue import LATEST
 from quorate.backup.snapshot_file import FileLocation, parse_file_location
@@ -21,7 +21,6 @@ class Options:
 
 
 NO_OPTIONS = Options()
-OptionsT = TypeVar("OptionsT", bound=Options)
 
 
 @dataclass(frozen=True, slots=True)

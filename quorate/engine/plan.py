@@ -123,7 +123,7 @@ class Plan:
         account = self.loss if self.loss and not self.chosen.source else LossAccount(0.0)  # a member names no time
         return account.build_write_loss(extent, self.surveyed_at) if extent else None
 
-    def age_losses(self, now: float) -> "Plan":
+    def age_losses(self, now: float) -> Plan:
         """Return the plan as an approver has to read it later: a cluster that takes writes loses more by then."""
         aged = replace(self, surveyed_at=now)
         loss = aged.write_loss
@@ -139,7 +139,7 @@ class Plan:
         revision = ("--revision", str(self.chosen.snapshot.revision)) if self.chosen.moment else ()
         return ("--snapshot", self.chosen.snapshot.id, *revision)
 
-    def with_announcements(self, announcements: Iterable[Announcement]) -> "Plan":
+    def with_announcements(self, announcements: Iterable[Announcement]) -> Plan:
         """Return the plan with these changes among its losses. The comparison at its end accepts them."""
         added = tuple(announcements)
         losses = (*self.losses, *(each.loss for each in added if each.loss))

@@ -11,7 +11,7 @@ if TYPE_CHECKING:  # commands that read a record start without it
 OPERATION_BYTES_MAX = 1 << 30  # all files of one operation, with its audit trail
 
 
-def list_record_files(store: "ObjectStore", prefix: str) -> list[str]:
+def list_record_files(store: ObjectStore, prefix: str) -> list[str]:
     """List the files by their names below `prefix`. Corrupt if together they are too large."""
     listed = list(store.ls(prefix))
     if sum(each.size_bytes for each in listed) > OPERATION_BYTES_MAX:

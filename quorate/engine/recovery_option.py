@@ -31,7 +31,7 @@ class RecoveryOption:
     def list_losses(self) -> Iterable[str]:
         return self.source.list_losses() if self.source else (self.loses,)
 
-    def with_write_loss(self, write_loss: WriteLoss) -> "RecoveryOption":
+    def with_write_loss(self, write_loss: WriteLoss) -> RecoveryOption:
         assert self.source, "only a restore loses writes"
         source = replace(self.source, write_loss=write_loss)
         return build_restore_option(self.id, self.what, source, self.advice, self.member)

@@ -82,8 +82,8 @@ class Runbook:
     endings: tuple[Ending, ...]  # the success first
     fields: tuple[str, ...]  # of the JSON output, beside `operation` and `outcome`; always present
     result: type[Any]
-    steps: "tuple[Step, ...]" = ()
-    plan: "Callable[[OperationRequest[Any], ClusterState], Plan] | None" = None
+    steps: tuple[Step, ...] = ()
+    plan: Callable[[OperationRequest[Any], ClusterState], Plan] | None = None
     question: str = ""  # asked before the cluster's name; default: the runbook's name
     scope: str = CLUSTER_SCOPE  # in reports
     serves: bool = False  # the cluster serves all along, so scheduled backups go on while it is held

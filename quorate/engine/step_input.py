@@ -203,7 +203,7 @@ class ClusterStepInput:
         """Return the plan of a node; by default of the one that the step is about."""
         return next(node_plan for node_plan in self.shares if node_plan.member == (name or self.member))
 
-    def with_former_address(self) -> "ClusterStepInput":
+    def with_former_address(self) -> ClusterStepInput:
         """Return the input with the client URL that a member has before it gets another address."""
         moved = self.detail.moved
         if moved is None or not moved.client_url:

@@ -64,5 +64,5 @@ def describe_snapshot_status(status: str) -> str:
     try:
         said = json.loads(status)
         return f"hash {said['hash']} at revision {said['revision']} with {said['totalKey']} keys"
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return ""

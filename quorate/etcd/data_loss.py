@@ -87,7 +87,7 @@ class LossAccount:
         estimate = self.estimate(now) if is_dated else None
         return WriteLoss(extent, estimate, is_growing=not self.ended_before, revisions=self.revisions)
 
-    def narrow(self, closer: "LossAccount") -> "LossAccount":
+    def narrow(self, closer: LossAccount) -> LossAccount:
         """Add a closer look. It overrules a first write that was a heartbeat, and an end that writes followed."""
         began_after, ended_after = (
             max(self.began_after, closer.began_after),
@@ -101,11 +101,11 @@ class LossAccount:
             max(self.revisions, closer.revisions),
         )
 
-    def end_at(self, stopped_at: float) -> "LossAccount":
+    def end_at(self, stopped_at: float) -> LossAccount:
         """Set the end, unless a later write is known."""
         return replace(self, ended_before=stopped_at if stopped_at > self.ended_after else 0.0)
 
-    def without_heartbeats(self) -> "LossAccount":
+    def without_heartbeats(self) -> LossAccount:
         """Drop the first write that the revision clock has seen, because it may be a heartbeat."""
         return replace(self, began_before=0.0)
 

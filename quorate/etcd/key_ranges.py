@@ -4,10 +4,9 @@ etcd counts all keys of a range, whatever the limit is, and writes wait for that
 each page were asked for up to the end of all keys, the work would grow with the square of their number.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile
-from os.path import commonprefix
 
 RANGE_END_ALL = b"\0"  # as the end of a range: every key from its start on
 UNDIVIDED_PAGES = 4  # a rest of so many pages is not worth further round trips
@@ -37,7 +36,7 @@ class KeyRanges:
     def note_page(self, keys: Sequence[bytes], *, rest: int) -> None:
         """Go on after a page. `rest` is the number of further keys in its range."""
         if keys:
-            shared = len(commonprefix([self.last_key or keys[0], keys[-1]]))  # noqa: RUF071 - these are no paths
+            shared = len(find_common_prefix((self.last_key or keys[0], keys[-1]), b""))
             self.last_key = keys[-1]
             self.branch_lengths = {shared, *(each for each in self.branch_lengths if each < shared)}
         self.start = self.last_key + b"\0" if rest else self.ends.pop()
@@ -51,3 +50,8 @@ def select_neighbours(keys: Sequence[bytes]) -> list[bytes]:
     """Select the first of the sorted keys as far as they are in one directory, so that their range spans no other."""
     directory = keys[0].rpartition(b"/")[0]
     return list(takewhile(lambda key: key.rpartition(b"/")[0] == directory, keys))
+
+
+def find_common_prefix[Key: (str, bytes)](keys: Collection[Key], without_keys: Key) -> Key:
+    first, last = min(keys, default=without_keys), max(keys, default=without_keys)
+    return first[: next((at for at in range(len(first)) if first[at] != last[at]), len(first))]

@@ -31,7 +31,7 @@ class RevisionSample:
     led: bool = False
 
 
-def build_revision_samples(seen: Iterable["EtcdStatus"], asked: float, heard: float) -> tuple[RevisionSample, ...]:
+def build_revision_samples(seen: Iterable[EtcdStatus], asked: float, heard: float) -> tuple[RevisionSample, ...]:
     """Return the highest revision of each cluster id among the members that answered, learners included."""
     by_id: dict[str, list[EtcdStatus]] = {}
     for each in seen:

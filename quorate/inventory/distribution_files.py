@@ -21,7 +21,7 @@ class DistributionFiles:
     etcd_tls: tuple[tuple[str, str], ...] = ()  # (flag, file) of etcd's client port, if no file has etcd's flags
     metrics_url: str = ""  # as the server itself reaches it, if the client port serves no metrics
 
-    def move_root(self, root: str) -> "DistributionFiles":
+    def move_root(self, root: str) -> DistributionFiles:
         """Return the files of a server with another `data-dir`."""
 
         def move(path: str) -> str:

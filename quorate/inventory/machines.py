@@ -146,7 +146,7 @@ class Ssh(StrictModel):
             }
         )
 
-    def apply_own(self, own: "OwnSsh | None") -> "Ssh":
+    def apply_own(self, own: OwnSsh | None) -> Ssh:
         """Return the settings of a machine that has some of its own."""
         if own is None:
             return self

@@ -187,7 +187,7 @@ class Cluster(StrictModel):
     def remedy_policy(self) -> Remedies:
         return self.remedies or Remedies()
 
-    def with_member_sandbox(self) -> "Cluster":
+    def with_member_sandbox(self) -> Cluster:
         """Return the settings for `--on-member`. Limits that the inventory has for it stay."""
         return (
             self if self.sandbox and self.sandbox.on_member else self.model_copy(update={"sandbox": MEMBER_SANDBOX})

@@ -205,12 +205,12 @@ class Store(StrictModel):
         if self.s3 and (problem := find_prefix_problem(self.s3.prefix)):
             yield ("s3", "prefix"), f"{problem}: many S3 servers refuse such names or do not list them"
 
-    def redirect_requests(self, address: str) -> "Store":
+    def redirect_requests(self, address: str) -> Store:
         """Return the store with its server at another `host:port`."""
         scheme = "https" if self.azure else "http"  # the token of a managed identity is sent only with TLS
         return self.change_service({"endpoint": f"{scheme}://{address}"})
 
-    def change_service(self, fields: Mapping[str, str]) -> "Store":
+    def change_service(self, fields: Mapping[str, str]) -> Store:
         """Return the store with other values in these fields of its service."""
         assert self._service, "a directory has no fields"
         return self.model_copy(update={"s3" if self.s3 else "azure": self._service.model_copy(update=fields)})

@@ -24,8 +24,8 @@ class InventoryEntry:
     value: Scalar = ""
     source: str = ""
     decide: str = ""
-    fields: tuple["InventoryEntry", ...] = ()
-    items: tuple[tuple["InventoryEntry", ...], ...] = ()
+    fields: tuple[InventoryEntry, ...] = ()
+    items: tuple[tuple[InventoryEntry, ...], ...] = ()
     commented_out: bool = False  # an example, which a person turns on by removing `# `
 
 

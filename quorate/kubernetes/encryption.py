@@ -78,6 +78,6 @@ def parse_encryption_config(text: bytes) -> EncryptionConfig | None:
                     listed.append(StorageKey(provider, settings.get("name", "")))
             for resource in entry["resources"]:
                 keys.setdefault(resource, []).extend(listed)
-    except (yaml.YAMLError, StopIteration, ValueError, LookupError, TypeError, AttributeError):
+    except yaml.YAMLError, StopIteration, ValueError, LookupError, TypeError, AttributeError:
         return None
     return EncryptionConfig(keys)

@@ -3,11 +3,11 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
-from typing import Any, TypeAlias
+from typing import Any
 
 from quorate.errors import BadInput
 
-KubeObject: TypeAlias = dict[str, Any]  # a Kubernetes object in its JSON form
+type KubeObject = dict[str, Any]  # a Kubernetes object in its JSON form
 
 REQUIRED_VERBS = frozenset({"list", "create"})  # kinds without them are not read, since they cannot be created again
 

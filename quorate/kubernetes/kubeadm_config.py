@@ -12,7 +12,7 @@ def parse_config(text: str) -> dict[str, Any]:
     """Parse the configuration; empty if there is none, or if it is not understood."""
     try:
         found = load_typed_yaml(text)
-    except (ValueError, yaml.YAMLError):
+    except ValueError, yaml.YAMLError:
         return {}
     return found if is_kubeadm_config(found) else {}
 

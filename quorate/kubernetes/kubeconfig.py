@@ -202,5 +202,5 @@ def read_token_expiry(token: bytes) -> float | None:
         body = token.split(b".")[1]
         ends = json.loads(base64.urlsafe_b64decode(body + b"=" * (-len(body) % 4)))["exp"]
         return float(ends)
-    except (IndexError, KeyError, TypeError, ValueError, RecursionError):
+    except IndexError, KeyError, TypeError, ValueError, RecursionError:
         return None

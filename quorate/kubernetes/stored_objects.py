@@ -204,11 +204,11 @@ def decode_stored_object(value: bytes) -> KubeObject | None:
         if value.startswith(PROTOBUF_PREFIX):
             envelope: dict[int, Any] = dict(read_protobuf_fields(value.removeprefix(PROTOBUF_PREFIX), is_strict=True))
             found = decode_message(envelope[1], OBJECT_TYPE) | {PROTOBUF_MARK: True}
-            found |= decode_message(envelope[2], get_schema(found["kind"]))
+            found |= decode_message(envelope[2], get_schema(str(found["kind"])))
         elif PROTOBUF_MARK in (found := convert_to_served_version(parse_json(value))):
             return None
         return found if has_known_shape(found) else None
-    except (ValueError, LookupError, TypeError, AttributeError, OverflowError, OSError):
+    except ValueError, LookupError, TypeError, AttributeError, OverflowError, OSError:
         return None
 
 

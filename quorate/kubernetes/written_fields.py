@@ -52,6 +52,6 @@ def read_applied_spec(each: KubeObject) -> dict[str, Any]:
     """Return the `spec` of the last client-side apply. The annotation is free text, so it may hold anything."""
     try:
         spec = json.loads(get_annotations(each)[LAST_APPLIED])["spec"]
-    except (KeyError, TypeError, ValueError, RecursionError):
+    except KeyError, TypeError, ValueError, RecursionError:
         return {}
     return spec if isinstance(spec, dict) else {}

@@ -189,7 +189,7 @@ def parse_known_hosts_line(raw: str) -> KnownHostsLine | None:
     names, kind, encoded = words[:3]
     try:
         base64.b64decode(encoded, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return None
     if kind.isdigit():
         return None

@@ -2,16 +2,13 @@
 
 from collections.abc import Callable
 from functools import wraps
-from typing import ParamSpec, TypeVar
 
 from quorate.errors import CommandFailed
 
-P = ParamSpec("P")
-T = TypeVar("T")
 PARSING_ERRORS = (ValueError, LookupError, TypeError, AttributeError, ArithmeticError, RecursionError, StopIteration)
 
 
-def contain_bad_output(parse: Callable[P, T]) -> Callable[P, T]:
+def contain_bad_output[**P, T](parse: Callable[P, T]) -> Callable[P, T]:
     """Let a parser of a node's output raise CommandFailed for any text that it does not understand."""
 
     @wraps(parse)

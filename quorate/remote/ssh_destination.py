@@ -36,7 +36,7 @@ class SshDestination:
     identities: tuple[SshIdentity, ...]  # those that exist, in the order in which they are to be tried
     known_hosts_files: tuple[str, ...]  # at least one; a file that knows the machine comes first
     host_key_alias: str | None = None
-    hops: tuple["SshDestination", ...] = ()  # all jump hosts, the nearest first; they have no route of their own
+    hops: tuple[SshDestination, ...] = ()  # all jump hosts, the nearest first; they have no route of their own
     proxy_command: str | None = None  # with its tokens; it leads to the first jump host, or else to the machine
     connect_timeout_s: float | None = None
     warnings: tuple[str, ...] = ()  # sentences about settings that Quorate does not follow, also those of the hops
@@ -138,7 +138,7 @@ def find_accepted_identity(
         ssh = build_ssh_settings(replace(machine, identities=(identity,)), known_hosts)
         try:
             log_in(Node(name, machine.host, ssh, "/var/lib/quorate", ""))
-        except (HostKeyChanged, HostKeyUnknown):
+        except HostKeyChanged, HostKeyUnknown:
             raise
         except Denied as error:
             refusals.append(error)

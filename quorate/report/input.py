@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
@@ -21,7 +21,6 @@ from quorate.report.document import ComparedOperation
 from quorate.runbooks import find_runbook
 from quorate.runbooks.drill import DataLoss, DrillResult
 
-T = TypeVar("T")
 DRILL_RESULT_ADAPTER: TypeAdapter[DrillResult] = TypeAdapter(DrillResult)
 RESTORE_RESULT_ADAPTER: TypeAdapter[OperationResult] = TypeAdapter(OperationResult)
 
@@ -69,7 +68,7 @@ class ReportInput:
     lost: DataLoss = UNKNOWN_LOSS
     lost_how: str = ""
     before: tuple[ComparedOperation, ...] = ()
-    carried: "tuple[ReportInput, ...]" = ()  # operations that a drill has run
+    carried: tuple[ReportInput, ...] = ()  # operations that a drill has run
     has_change_log: bool = False
     has_present_objectives: bool = False  # the record has none, so they are those of today's inventory
 
@@ -133,7 +132,7 @@ class ReportInput:
         """The result, if it has steps; any runbook may have them."""
         return self.read(RESTORE_RESULT_ADAPTER) if "steps" in self.outcome and "snapshot" in self.outcome else None
 
-    def read(self, kind: TypeAdapter[T]) -> T:
+    def read[T](self, kind: TypeAdapter[T]) -> T:
         try:
             return kind.validate_python(dict(self.outcome))
         except ValidationError as error:

@@ -31,7 +31,7 @@ def check_members_stay(case: LeaveCase) -> str:
         try:
             stored = json.loads(value)
             leaves, address = stored.get("spec", {}).get("leave"), stored.get("status", {}).get("peerAddress")
-        except (ValueError, AttributeError):
+        except ValueError, AttributeError:
             address, state = None, "cannot be read, so it is unknown whether it says `leave: true`"
         else:
             state = "says `leave: true`" if leaves else ""

@@ -5,15 +5,12 @@ dead disk removes its entry from the node.
 """
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import TypeVar
 
 from quorate.cluster.state import ClusterState
 from quorate.engine.gates import GateRule, Override
 from quorate.errors import Refusal
 from quorate.node.facts.probe import NodeState
 from quorate.remote.mounts import NOT_MOUNTED, NOT_MOUNTED_PAGE
-
-Case = TypeVar("Case")
 
 
 def describe_missing_mounts(nodes: Mapping[str, NodeState], names: Iterable[str]) -> str:
@@ -25,7 +22,7 @@ def describe_missing_mounts(nodes: Mapping[str, NodeState], names: Iterable[str]
     )
 
 
-def build_mount_gate(select: Callable[[Case], tuple[ClusterState, Iterable[str]]]) -> GateRule[Case]:
+def build_mount_gate[Case](select: Callable[[Case], tuple[ClusterState, Iterable[str]]]) -> GateRule[Case]:
     """Build the gate of a runbook. `select` returns the survey, and the nodes on which it writes or starts etcd."""
 
     def check_mounts(case: Case) -> str:

@@ -150,7 +150,7 @@ class MembershipContext(RollingContext):
             patches_dir=PATCHES_DIR if mine.patches_sha256 else "",
         )
 
-    def with_reset_nodes_blank(self) -> "MembershipContext":
+    def with_reset_nodes_blank(self) -> MembershipContext:
         """Let kubeadm join a former member again whose node was reset."""
         if not self.settings.control_plane:
             return self
@@ -158,7 +158,7 @@ class MembershipContext(RollingContext):
         nodes = {name: forget_pods_after_reset(self.get_node(name)) for name in new}
         return replace(self, seen=replace(self.seen, nodes={**self.seen.nodes, **nodes}))
 
-    def with_forecasts(self, forecasts: Mapping[str, JoinForecast]) -> "MembershipContext":
+    def with_forecasts(self, forecasts: Mapping[str, JoinForecast]) -> MembershipContext:
         """Add the pods that kubeadm would create, and their manifests, to what was seen of the new nodes."""
         nodes = {name: each.add_units(self.get_node(name)) for name, each in forecasts.items()}
         files = {

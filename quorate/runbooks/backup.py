@@ -177,7 +177,7 @@ class BackupStepInput:
     duration_s: float = 0.0
     read_back: ReadBackResult | None = None
     bundled: StoredBundle | None = None
-    result: "BackupResult | None" = None
+    result: BackupResult | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -100,7 +100,7 @@ class ProveRequest:
         """Where the steps run, for people."""
         return "follower" if self.on_member and not self.placement else self.node.name
 
-    def with_placement(self, placement: MemberPlacement | None) -> "ProveRequest":
+    def with_placement(self, placement: MemberPlacement | None) -> ProveRequest:
         """Return the request with the node of the chosen member."""
         if not (placement and self.on_member):
             return self
@@ -171,7 +171,7 @@ class ProveStepInput:
     times: dict[str, float] = field(default_factory=dict)  # by step, when it was done
     moment_problem: str = ""  # why the moment could not be restored; it says nothing about the backup
 
-    def with_backup(self, chosen: ProofBackup) -> "ProveStepInput":
+    def with_backup(self, chosen: ProofBackup) -> ProveStepInput:
         """Return the input for the steps after `choose`."""
         return replace(self, chosen=chosen, request=self.request.with_placement(chosen.placement))
 

@@ -114,7 +114,7 @@ def build_prune_request(
 def build_prune_decision(
     request: PruneRequest,
     rows: Iterable[RetentionDecision],
-    strays: Iterable["StrayDirectory"],
+    strays: Iterable[StrayDirectory],
     hidden: tuple[str, ...],
 ) -> PruneDecision:
     """Select the removable backups that the person was shown."""

@@ -305,7 +305,7 @@ def describe_api_answer(answer: ApiAnswer) -> str:
         return ": ".join(filter(None, ("it does not answer", answer.body.decode(errors="replace").strip()[-300:])))
     try:
         said = str(json.loads(answer.body)["message"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         said = answer.body.decode(errors="replace")
         said = ", ".join(_UNREADY.findall(said)) or said
     return f"it answers {answer.status}: {said.strip()[-300:]}"

@@ -7,7 +7,7 @@ leaves nothing broken. The timer survives a reboot, as renamed files do, and the
 import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from quorate.converge import RemainingActs, Wait
 from quorate.errors import Refusal
@@ -351,7 +351,7 @@ class NetworkCut:
         return f"table {DRILL_TABLE} {{\n{chains}}}\n"
 
 
-AppliedFault: TypeAlias = StoppedProcess | WipedMember | HiddenFiles | NetworkCut
+type AppliedFault = StoppedProcess | WipedMember | HiddenFiles | NetworkCut
 
 
 def format_manual_removal(node: Node, laid: AppliedFault) -> str:

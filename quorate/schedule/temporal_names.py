@@ -15,7 +15,7 @@ class ServerNames:
     inventory: str = ""
 
     @classmethod
-    def of(cls, workflow_id: str) -> "ServerNames":
+    def of(cls, workflow_id: str) -> ServerNames:
         """Return the names under which a workflow was started."""
         first, _, inventory = workflow_id.partition("/")[0].partition(".")
         return cls(inventory if first == DEFAULT_ROOT else "")

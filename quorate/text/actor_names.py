@@ -29,7 +29,7 @@ class Actor:
         has_proof = self.key or self.login in PROVING_LOGINS
         return self.is_marked or (bool(self.name) and not (has_proof or is_daemon))
 
-    def mark_if_unproved(self) -> "Actor":
+    def mark_if_unproved(self) -> Actor:
         return replace(self, is_marked=self.is_unproved)
 
 

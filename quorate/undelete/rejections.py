@@ -17,7 +17,7 @@ def describe_rejection(path: str, status: int, answer: str) -> str:
         body = json.loads(answer)
         message = str(body["message"])
         fields = sorted({each.get("field") or "?" for each in (body.get("details") or {}).get("causes") or ()})
-    except (ValueError, LookupError, TypeError, AttributeError):
+    except ValueError, LookupError, TypeError, AttributeError:
         return f"the API server answers with status {status}"
     if "/services" in path and any(phrase in message for phrase in ADDRESS_PHRASES):
         return ADDRESS_TAKEN

@@ -109,7 +109,7 @@ def test_guard_refuses_next_command_while_one_runs(tmp_path: Path) -> None:
     assert error.retryable
 
 
-def sending(home: Path, target: Path, *order: int) -> "subprocess.Popen[str]":
+def sending(home: Path, target: Path, *order: int) -> subprocess.Popen[str]:
     """As an attempt that has begun to receive; its input stays open."""
     receive = Command(build_receive_command(str(target), str(home), 0, ("cat",)))
     line = guard.build_guarded_command(str(home), ticket(*order), "send", receive)

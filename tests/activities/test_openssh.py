@@ -190,7 +190,7 @@ def test_documented_sudo_rule_is_sufficient(hosts: SshHosts, tmp_path: Path, sud
 
 
 class TestJumpHost:
-    def behind(self, accounts: OpenSsh, node: "Relay") -> Node:
+    def behind(self, accounts: OpenSsh, node: Relay) -> Node:
         known = accounts.folder / "known_behind"
         pinned = (accounts.folder / "known_hosts").read_text()
         known.write_text(pinned.replace(str(accounts.port), str(node.port)))

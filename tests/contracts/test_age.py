@@ -62,7 +62,7 @@ KINDS = {"age": key, "ssh": ssh_key, "post-quantum": post_quantum}
 MIXED = {"ssh": "age"}  # age mixes no post-quantum recipient with one that is not
 
 
-def done(*argv: str, given: bytes = b"") -> "subprocess.CompletedProcess[bytes]":
+def done(*argv: str, given: bytes = b"") -> subprocess.CompletedProcess[bytes]:
     return subprocess.run(argv, input=given, capture_output=True, check=True)
 
 

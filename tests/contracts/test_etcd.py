@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 import pytest
@@ -61,8 +61,6 @@ from tests.support.etcd_processes import (
 )
 from tests.support.pages import read_page
 from tests.support.waiting import wait_until
-
-T = TypeVar("T")
 
 server = pytest.mark.server
 REAL = [*MINORS, pytest.param("3.6 tls", marks=server)]
@@ -426,7 +424,7 @@ def again(member: EtcdProcess, data: Path) -> None:
     member.start()
 
 
-def insisted(ask: Callable[[], T], despite: tuple[type[Exception], ...] = (Failed, Unreachable)) -> T:
+def insisted[T](ask: Callable[[], T], despite: tuple[type[Exception], ...] = (Failed, Unreachable)) -> T:
     """Ask again while etcd refuses: it wants to have been whole for some seconds, and a learner to catch up."""
     deadline = time.monotonic() + 30
     while True:
@@ -437,7 +435,7 @@ def insisted(ask: Callable[[], T], despite: tuple[type[Exception], ...] = (Faile
             time.sleep(0.2)
 
 
-def ask_until_answered(change: Callable[..., T], argument: object) -> T:
+def ask_until_answered[T](change: Callable[..., T], argument: object) -> T:
     """Raft drops a change of the members without an answer if it comes right after another one."""
     return insisted(lambda: change(argument), despite=(Unreachable,))
 

@@ -119,7 +119,7 @@ def test_thirty_runs_have_each_fault_in_each_operation_two_or_three_times() -> N
 
 
 def test_error_of_one_lab_is_raised_after_the_runs_of_all() -> None:
-    def run_series(*results: int) -> Generator[int, None, None]:
+    def run_series(*results: int) -> Generator[int]:
         for each in results:
             yield 6 // each
 

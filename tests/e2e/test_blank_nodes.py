@@ -62,7 +62,7 @@ class Bundle:
     tar: bytes
 
     @classmethod
-    def of(cls, made: Lab) -> "Bundle":
+    def of(cls, made: Lab) -> Bundle:
         (stored,) = find_stored_objects(made, "bundle*.age")
         opened = subprocess.run(
             [AGE.path("age"), "-d", "-i", made.folder / OURS, stored], capture_output=True, check=True

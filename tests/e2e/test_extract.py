@@ -41,7 +41,7 @@ def take_backup(quorate: QuorateCli) -> None:
     wait_until(lambda: quorate.run("backup", quorate.cluster).returncode == 0, poll_s=1)
 
 
-def extracting(quorate: QuorateCli, to: Path) -> "subprocess.Popen[str]":
+def extracting(quorate: QuorateCli, to: Path) -> subprocess.Popen[str]:
     argv = [str(QUORATE), "--config", str(quorate.config), "snapshots", "extract", f"{quorate.cluster}/latest"]
     return subprocess.Popen(
         [*argv, "-n", "shop", "--to", str(to)], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True

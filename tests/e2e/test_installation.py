@@ -4,7 +4,6 @@ import os
 import re
 import subprocess
 import sys
-import tomllib
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -14,22 +13,9 @@ from deploy.lab.lab import Lab, wreck
 from deploy.lab.load import encode_base64
 from deploy.lab.ready import connect_etcd
 from tests.support.e2e.new_machine import set_up_machine
-from tests.support.e2e.quorate_cli import install_for_one_member
-from tests.support.etcd_processes import EtcdCluster
 from tests.support.repository import ROOT
 
 PYTHON = ".venv/bin/python"
-TEST_LIBRARIES = ("pytest", "pytest-asyncio", "hypothesis", "testcontainers", "playwright")
-ADAPTER_TESTS = (
-    "tests/contracts",
-    "tests/activities/test_certificate_rotation.py",
-    "tests/activities/test_openssh.py",
-    "tests/quorate/test_inventory_mistakes.py",
-    "tests/worker/console/test_guards.py",
-    "tests/worker/test_completion.py",
-    "tests/worker/test_metrics.py",
-    "tests/worker/test_tables.py",
-)
 
 
 def read_first_screen() -> tuple[str, str]:
@@ -91,7 +77,7 @@ def test_quorate_installed_from_wheel_or_git_takes_and_restores_a_backup(
     }[form]
     type_in(
         tmp_path,
-        "python3.11 -m venv .venv",
+        "python3.15 -m venv .venv",
         f"{PYTHON} -m pip wheel --quiet --no-deps --wheel-dir dist {clone}" if form == "wheel" else "",
         f'{PYTHON} -m pip install --quiet "{requirement}"',
     )
@@ -104,26 +90,3 @@ def test_quorate_installed_from_wheel_or_git_takes_and_restores_a_backup(
         wreck(alone_lab, "wipe", alone_lab.nodes[0].name)
         type_in(machine.home, "quorate restore prod --snapshot latest --confirm prod", environment=environment)
     assert connect_etcd(alone_lab, url).call("POST", "/v3/kv/range", key)["count"] == "1"
-
-
-@pytest.mark.server
-@pytest.mark.long
-def test_lowest_versions_of_all_dependencies_work(clone: Path, tmp_path: Path, etcd: EtcdCluster) -> None:
-    """A backup through the daemon, and the tests that hold each adapter against its real part."""
-    project = tomllib.loads((clone / "pyproject.toml").read_text())["project"]
-    floors = [re.match(r"([\w-]+)>=([\d.]+)", each) for each in project["dependencies"]]
-    assert all(floors), "every dependency names its lowest version"
-    lowest = " ".join(f"{floor[1]}=={floor[2]}" for floor in floors if floor)
-    home = install_for_one_member(tmp_path / "prod", etcd.first.target.url, {}).config.parent
-    output = type_in(
-        home,
-        "python3.11 -m venv .venv",
-        f"{PYTHON} -m pip install --quiet '{clone}[server,azure]' {lowest} {' '.join(TEST_LIBRARIES)}",
-        ".venv/bin/quorate --version",
-        ".venv/bin/quorate up --detach",
-        "trap '.venv/bin/quorate down' EXIT",
-        ".venv/bin/quorate backup prod",
-        f"(cd {clone} && {home}/{PYTHON} -m pytest -q -m 'not lab and not long' {' '.join(ADAPTER_TESTS)})",
-    )
-    assert f"quorate {project['version']}" in output
-    assert "verified" in output

@@ -1,7 +1,5 @@
 """A lab of real K3s: what other tests rely on."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from deploy.lab.k3s import list_pod_processes

@@ -125,7 +125,7 @@ def test_restore_is_adopted_after_loss_of_all_state(
     assert bare.json("inspect", bare.cluster)["findings"] == []
 
 
-def lost(product: QuorateCli, waiting: "subprocess.Popen[str]") -> str:
+def lost(product: QuorateCli, waiting: subprocess.Popen[str]) -> str:
     """Lose the state directory and the waiting command. Return the public key that this machine had."""
     key = read_signing_key(product.state)
     for victim in ("daemon", "temporal"):

@@ -42,7 +42,7 @@ def maintain(quorate: QuorateCli, *more: str, exit_code: int = 0) -> dict[str, A
     return quorate.json("maintain", quorate.cluster, "--confirm", quorate.cluster, *more, exit_code=exit_code)
 
 
-def begin_maintenance(quorate: QuorateCli, *more: str) -> "subprocess.Popen[str]":
+def begin_maintenance(quorate: QuorateCli, *more: str) -> subprocess.Popen[str]:
     argv = [str(QUORATE), "--config", str(quorate.config), "maintain", quorate.cluster, *more]
     argv += ["--confirm", quorate.cluster, "-o", "json"]
     return subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)

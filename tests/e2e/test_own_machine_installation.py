@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from deploy.lab.conda import pack_python
 from deploy.lab.lab import node_exec, put_files, wreck
 from deploy.lab.machine import NodeFile
 from deploy.lab.node_access import get_container
@@ -14,8 +15,8 @@ from tests.support.e2e.labs import run_lab
 from tests.support.repository import ROOT
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
-# Debian's Python, and no account `quorate`. Afterwards only the lab can be reached.
-PREPARE = """apt-get -qq update && apt-get -qq install -y --no-install-recommends python3-venv >/dev/null
+# Python, and no account `quorate`. Afterwards only the lab can be reached.
+PREPARE = """mkdir /opt/python; tar -C /opt/python -xf python.tar; ln -s /opt/python/bin/python3{,.15} /usr/local/bin
 userdel -r quorate; ip route del default"""
 # Step 2 of the page has no commands.
 MOVE_FILES = """quorate down
@@ -31,6 +32,11 @@ def lab():
 
 
 @pytest.fixture(scope="module")
+def python(tmp_path_factory):
+    return NodeFile("/root/python.tar", pack_python(tmp_path_factory.mktemp("python"), print).read_bytes())
+
+
+@pytest.fixture(scope="module")
 def journal(lab):
     return WriteJournal(lab)
 
@@ -43,7 +49,7 @@ def type_on(lab, machine, commands, folder="/root"):
 
 
 @pytest.fixture(scope="module")
-def installed(lab, tmp_path_factory):
+def installed(lab, python, tmp_path_factory):
     """The first spare after the steps of the page. It has the packages that a registry would give."""
     machine, wheels = lab.spares[0], tmp_path_factory.mktemp("wheels")
     download = [sys.executable, "-m", "pip", "download", "--quiet", "-d", wheels, f"{ROOT}[server]", "hatchling"]
@@ -54,7 +60,7 @@ def installed(lab, tmp_path_factory):
     files += [
         NodeFile(f"/root/.ssh/{each.name}", each.read_bytes(), 0o600) for each in (lab.folder / "ssh").iterdir()
     ]
-    put_files(lab, machine, files)
+    put_files(lab, machine, [*files, python])
     section = (ROOT / "docs/operate/daemon.md").read_text().partition("\n## systemd\n")[2].partition("\n## ")[0]
     install, start = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
     type_on(lab, machine, PREPARE)
@@ -77,13 +83,14 @@ def test_daemon_of_the_page_about_systemd_backs_up_and_restores(lab, installed, 
     type_on(lab, installed, "chown quorate /etc/quorate/id_ed25519")
 
 
-def test_kit_restores_on_a_machine_without_a_network(lab, installed, journal):
+def test_kit_restores_on_a_machine_without_a_network(lab, python, installed, journal):
     journal.write_keys()
     secrets = "/etc/quorate/pki /etc/quorate/prod-age.key /etc/quorate/id_ed25519"
     type_on(lab, installed, "quorate backup prod; quorate kit export kit.zip; systemctl stop quorate")
     type_on(lab, installed, f"tar --owner root --group root -cf brought.tar /root/kit.zip /srv/backups {secrets}")
     wreck(lab, "wipe", lab.nodes[0].name)
     blank = lab.spares[1]
+    put_files(lab, blank, [python])
     archive, _ = get_container(lab, installed).get_archive("/root/brought.tar")
     get_container(lab, blank).put_archive("/root", b"".join(archive))
     type_on(lab, blank, f"{PREPARE}\ntar -C / -xf brought.tar")

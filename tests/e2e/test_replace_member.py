@@ -61,7 +61,7 @@ def bare(bare_lab: Lab) -> Iterator[QuorateCli]:
         yield quorate
 
 
-def begun(quorate: QuorateCli, *more: str) -> "subprocess.Popen[str]":
+def begun(quorate: QuorateCli, *more: str) -> subprocess.Popen[str]:
     argv = [str(QUORATE), "--config", str(quorate.config), "replace-member", quorate.cluster, *more]
     argv += ["--confirm", quorate.cluster, "-o", "json"]
     return subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)

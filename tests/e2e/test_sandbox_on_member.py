@@ -64,7 +64,7 @@ def follow_advice(quorate: QuorateCli, *words: str, exit_code: int) -> dict[str,
 
 
 @contextmanager
-def browse_until_released(quorate: QuorateCli, folder: Path) -> Iterator[tuple["subprocess.Popen[str]", Node]]:
+def browse_until_released(quorate: QuorateCli, folder: Path) -> Iterator[tuple[subprocess.Popen[str], Node]]:
     """Keep a session open until the file `release` exists, and yield the command and the node of its sandbox."""
     script = f"touch {folder}/open; until [ -e {folder}/release ]; do sleep 0.2; done; {KUBECTL} get ns shop"
     words = ("snapshots", "browse", f"{quorate.cluster}/latest", "--on-member", "--", "sh", "-c", script)

@@ -48,7 +48,7 @@ def undelete(quorate: QuorateCli, *words: str, exit_code: int = 0) -> dict[str, 
     return quorate.json("undelete", quorate.cluster, *words, "--confirm", quorate.cluster, exit_code=exit_code)
 
 
-def start_undelete(quorate: QuorateCli, *words: str) -> "subprocess.Popen[str]":
+def start_undelete(quorate: QuorateCli, *words: str) -> subprocess.Popen[str]:
     argv = [str(QUORATE), "--config", str(quorate.config), "undelete", quorate.cluster, *words]
     return subprocess.Popen([*argv, "--confirm", quorate.cluster, "-o", "json"], stdout=subprocess.PIPE, text=True)
 

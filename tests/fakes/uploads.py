@@ -30,5 +30,5 @@ class MemoryUploads:
     def forget(self, place: str, key: str) -> None:
         self.noted.discard((place, key))
 
-    def reborn(self) -> "MemoryUploads":
+    def reborn(self) -> MemoryUploads:
         return MemoryUploads(self.noted)

@@ -1,7 +1,5 @@
 """One small lab for the tests of the lab itself."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The parts of the K3s lab that need neither K3s nor an engine."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

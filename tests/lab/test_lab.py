@@ -1,7 +1,5 @@
 """A real lab does what its name promises: it stands, breaks, comes back and leaves nothing."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

@@ -1,7 +1,5 @@
 """The parts of the lab that need no engine."""
 
-from __future__ import annotations
-
 import io
 import json
 import random

@@ -1,7 +1,5 @@
 """A lab of kubeadm's shape: a real kubelet runs the control plane, and breaks and heals as kubelets do."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

@@ -91,7 +91,7 @@ def test_damaged_database_is_corrupt_for_every_reader_or_folds_into_a_valid_snap
                 found.count_keys()
             try:
                 snapshot = fold_database(damaged)
-            except (Corrupt, BadInput):  # a damaged revision may be later than the one that is asked for
+            except Corrupt, BadInput:  # a damaged revision may be later than the one that is asked for
                 refused += 1
             else:
                 assert check_snapshot(snapshot) == 21

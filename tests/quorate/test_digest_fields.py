@@ -82,7 +82,7 @@ def list_classes(hint: Any) -> Iterator[type]:
         for name, field in read_digest_fields(hint).items():
             if field.coverage is not Coverage.NEVER:
                 yield from list_classes(hints[name])
-    for argument in get_args(hint):
+    for argument in get_args(getattr(hint, "__value__", hint)):
         yield from list_classes(argument)
 
 

@@ -104,7 +104,7 @@ def test_changed_byte_of_an_archive_is_no_internal_error(tmp_path: Path, packed:
             try:
                 with open_local_file(FileLocation(str(file))) as opened:
                     b"".join(decompress_file(opened) or ())
-            except (Corrupt, BadInput):
+            except Corrupt, BadInput:
                 refused += 1
     assert refused > 0
 

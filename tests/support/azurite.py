@@ -25,7 +25,7 @@ from worker.runtime.temporal_server import find_free_port
 if TYPE_CHECKING:
     from activities.adapters.stores.azure_store import AzureStore
 
-VERSION = "3.35.0"
+VERSION = "3.38.0"
 PACKAGE = Path(__file__).with_name("azurite_package")  # pins every package of npm, with its hash
 PROGRAM = "node_modules/azurite/dist/src/blob/main.js"
 ACCOUNT, CONTAINER = "quoratetest", "backups"
@@ -42,7 +42,7 @@ class Azurite:
     def endpoint(self) -> str:
         return f"https://127.0.0.1:{self.port}/{ACCOUNT}"
 
-    def open_store(self, prefix: str, *, secret: str = "", **fields: object) -> "AzureStore":
+    def open_store(self, prefix: str, *, secret: str = "", **fields: object) -> AzureStore:
         """Open a store with the account key, unless `fields` name another credential. `secret` is `env:SECRET`."""
         credential = {} if {"sas", "managed_identity"} & fields.keys() else {"account_key": "env:SECRET"}
         place = {"account": ACCOUNT, "container": CONTAINER, "prefix": prefix, "endpoint": self.endpoint}

@@ -123,7 +123,7 @@ class MonitoredCluster:
         )
         return {id_: (want, there) for id_, want in list_wanted_schedules(self.settings).items()}
 
-    def exporter(self) -> "MetricsExporter":
+    def exporter(self) -> MetricsExporter:
         """As one daemon has it, from its start to its end; Temporal is not asked."""
         wiring = Wiring(self.settings, "cli")
         vars(wiring)["etcds"] = self.cluster

@@ -8,7 +8,6 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
-from typing import TypeVar
 
 from temporalio.client import Client
 from temporalio.service import RPCError
@@ -35,7 +34,6 @@ from workflows.scheduled_backup import ScheduledBackup
 from workflows.verify import Verify
 
 SCHEDULE_ID = "quorate/demo/backup"
-T = TypeVar("T")
 
 
 def scheduled_settings(root: Path, schedule: str = "on", cluster: str = "demo") -> Settings:
@@ -80,7 +78,7 @@ async def run_daemon_workers(client: Client, backup_run: BackupRun) -> AsyncIter
             yield
 
 
-async def wait_for_answer(what: Callable[[], Awaitable[T]], deadline_s: float = 90) -> T:
+async def wait_for_answer[T](what: Callable[[], Awaitable[T]], deadline_s: float = 90) -> T:
     """The first answer that says something; a server that is busy may not answer in time once."""
     deadline = time.monotonic() + deadline_s
     while True:

@@ -20,7 +20,7 @@ READ_AT_START = ("PYTHONPATH", "PYTHONHOME", "LD_PRELOAD", "LD_LIBRARY_PATH", "G
 SENDING = Lock()
 
 
-def run_quorate(*words: str, timeout_s: float) -> "subprocess.CompletedProcess[str]":
+def run_quorate(*words: str, timeout_s: float) -> subprocess.CompletedProcess[str]:
     """Return exit code and output of a command."""
     argv = [str(QUORATE), *words]
     requests, environment = server()

@@ -47,7 +47,7 @@ class InProcessCli:
         (self.root / "store" / kept.key).write_bytes(SNAPSHOT_BYTES)
         return kept.id
 
-    def with_sandbox(self) -> "InProcessCli":
+    def with_sandbox(self) -> InProcessCli:
         more = "    sandbox: {host: 127.0.0.9}\n    objectives: {rto: 15m, rpo: 1h, restore_proof: 2d}\n"
         self.config.write_text(self.config.read_text() + more)
         return self

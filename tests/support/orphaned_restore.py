@@ -44,7 +44,7 @@ async def orphan_restore(fakes: RestoreOnFakes, step: str) -> None:
     await handle.terminate("everything of ours is gone")
 
 
-async def list_finished_hosts(handle: "WorkflowHandle[Restore, OperationResult]", key: str) -> list[str]:
+async def list_finished_hosts(handle: WorkflowHandle[Restore, OperationResult], key: str) -> list[str]:
     steps = (await handle.query(Restore.progress)).steps
     return [each.host for each in steps if (each.id, each.state) == (key, "done")]
 
@@ -55,7 +55,7 @@ def find_orphan(fakes: RestoreOnFakes) -> AdoptedOperation:
     return find_adoption_point(ClaimScan(FakeHosts(fakes.machines)).found("demo", settings), "demo")
 
 
-async def adopt_restore(fakes: RestoreOnFakes) -> "WorkflowHandle[Restore, OperationResult]":
+async def adopt_restore(fakes: RestoreOnFakes) -> WorkflowHandle[Restore, OperationResult]:
     """By somebody who has nothing but the inventory, and held."""
     whole, found = inventory(fakes.root), find_orphan(fakes)
     request = OperationRequest(

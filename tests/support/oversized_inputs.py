@@ -145,7 +145,7 @@ def read_zipped_snapshot(path: Path) -> object:
 
 def read_zip_with_huge_index(folder: Path) -> object:
     end = struct.pack("<4s4H2LH", b"PK\5\6", 0, 0, 1, 1, HUGE_BYTES - 5, 4, 0)
-    return read_zipped_snapshot(make_sparse_file(folder / "a.zip", b"PK\3\4", end))
+    return read_zipped_snapshot(make_sparse_file(folder / "a.zip", b"PK\3\4PK\1\2", end))
 
 
 def read_zip_with_bzip2(folder: Path) -> object:

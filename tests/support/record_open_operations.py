@@ -106,7 +106,7 @@ class OpenOperationRecorder(LabRecorder):
             await asyncio.sleep(0.5)
         raise TimeoutError
 
-    async def wait_for_approval_request(self, command: "subprocess.Popen[str]") -> tuple[str, AwaitedApproval]:
+    async def wait_for_approval_request(self, command: subprocess.Popen[str]) -> tuple[str, AwaitedApproval]:
         async for run in self.describe_open_runs():
             assert command.poll() is None, command.communicate()[0]
             if run and (awaiting := await run.memo_value("awaiting", None, type_hint=AwaitedApproval)):

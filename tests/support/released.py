@@ -69,8 +69,7 @@ def sample(version: str, name: str) -> Any:
 def unpack_home(version: str, cluster: str, folder: Path, when: str = "") -> Path:
     """Everything that the released version had on its own machine, with an inventory that says where it is now."""
     with tarfile.open(RELEASED / version / f"{cluster}{when and '-'}{when}.tar.xz") as tar:
-        tar.extraction_filter = getattr(tarfile, "tar_filter", None)  # Debian 12's Python has no filters
-        tar.extractall(folder)
+        tar.extractall(folder, filter="tar")
     config = folder / "quorate.yaml"
     config.write_text(config.read_text().replace(HOMES[cluster], str(folder)))
     return folder

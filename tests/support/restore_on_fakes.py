@@ -72,7 +72,7 @@ class ReadOnlyStore:
 
     objects: dict[str, bytes]
 
-    def at(self, settings: StoreSettings) -> "ReadOnlyStore":
+    def at(self, settings: StoreSettings) -> ReadOnlyStore:
         return self
 
     def get(self, key: str) -> Iterator[bytes]:
@@ -295,7 +295,7 @@ class RestoreOnFakes:
 
         return [plan_restore, write, seal]
 
-    async def begin(self, *, approved: str | None = None, **more: Any) -> "WorkflowHandle[Restore, OperationResult]":
+    async def begin(self, *, approved: str | None = None, **more: Any) -> WorkflowHandle[Restore, OperationResult]:
         whole = inventory(self.root)
         policy = whole.clusters["demo"].approval.model_copy(update={"expires": self.expires_s})
         backup = whole.clusters["demo"].backup.model_copy(update={"copies": self.copies})
@@ -326,7 +326,7 @@ def healthy_machine(name: str) -> Machine:
     )
 
 
-async def wait_for_hold(handle: "WorkflowHandle[Restore, OperationResult]", number: int = 1) -> Hold:
+async def wait_for_hold(handle: WorkflowHandle[Restore, OperationResult], number: int = 1) -> Hold:
     """The hold with that number, once it is there."""
     async with asyncio.timeout(90):
         while True:
@@ -337,7 +337,7 @@ async def wait_for_hold(handle: "WorkflowHandle[Restore, OperationResult]", numb
             await asyncio.sleep(0.05)
 
 
-async def wait_for_phase(handle: "WorkflowHandle[Restore, OperationResult]", wanted: str) -> OperationProgress:
+async def wait_for_phase(handle: WorkflowHandle[Restore, OperationResult], wanted: str) -> OperationProgress:
     async with asyncio.timeout(90):
         while True:
             progress = await handle.query(Restore.progress)
@@ -346,7 +346,7 @@ async def wait_for_phase(handle: "WorkflowHandle[Restore, OperationResult]", wan
             await asyncio.sleep(0.05)
 
 
-async def wait_for_approval_request(handle: "WorkflowHandle[Restore, OperationResult]") -> AwaitedApproval:
+async def wait_for_approval_request(handle: WorkflowHandle[Restore, OperationResult]) -> AwaitedApproval:
     """From the memo, as people get it: a query may be answered ahead of the history, by the clock before."""
     async with asyncio.timeout(90):
         while True:
@@ -356,11 +356,11 @@ async def wait_for_approval_request(handle: "WorkflowHandle[Restore, OperationRe
             await asyncio.sleep(0.05)
 
 
-async def approve(handle: "WorkflowHandle[Restore, OperationResult]", approval: GivenApproval) -> str:
+async def approve(handle: WorkflowHandle[Restore, OperationResult], approval: GivenApproval) -> str:
     """With the expiry that is shown, unless it says another one."""
     until = approval.until or (await wait_for_approval_request(handle)).until
     return await handle.execute_update(Restore.approve, replace(approval, until=until))
 
 
-async def resolve_hold(handle: "WorkflowHandle[Restore, OperationResult]", number: int, choice: HoldChoice) -> None:
+async def resolve_hold(handle: WorkflowHandle[Restore, OperationResult], number: int, choice: HoldChoice) -> None:
     await handle.execute_update(Restore.resolve, HoldResolution(number, choice, "ann"))

@@ -19,7 +19,7 @@ def wrong_clock(off_s: int, folder: Path) -> Iterator[None]:
         "a process's clock is set wrong by a library, and there is no cc to make it: apt-get install gcc libc6-dev"
     )
     library = folder / "wrong_clock.so"
-    subprocess.run([compiler, "-shared", "-fPIC", "-O1", "-o", str(library), str(SOURCE)], check=True)
+    subprocess.run([compiler, "-std=gnu23", "-shared", "-fPIC", "-O1", "-o", str(library), str(SOURCE)], check=True)
     wrong = {"LD_PRELOAD": str(library), "QUORATE_TEST_CLOCK_OFF_S": str(off_s)}
     os.environ.update(wrong)
     try:

@@ -47,7 +47,7 @@ def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def daemon(settings: Settings, request: pytest.FixtureRequest) -> Iterator["subprocess.Popen[str]"]:
+def daemon(settings: Settings, request: pytest.FixtureRequest) -> Iterator[subprocess.Popen[str]]:
     """A process that has the daemon's lock and ignores the signals of the test's parameter."""
     argv = [sys.executable, "-c", STAND_IN, str(settings.path), *request.param]
     with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as process:
@@ -63,7 +63,7 @@ def down(settings: Settings) -> int:
 
 @pytest.mark.parametrize("daemon", [["SIGTERM"], ["SIGTERM", "SIGHUP"]], indirect=True)
 def test_down_kills_hanging_daemon_and_names_what_it_waited_for(
-    settings: Settings, daemon: "subprocess.Popen[str]", capsys: pytest.CaptureFixture[str]
+    settings: Settings, daemon: subprocess.Popen[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert down(settings) == 0
     assert not daemon_status.is_daemon_running(settings)
@@ -75,7 +75,7 @@ def test_down_kills_hanging_daemon_and_names_what_it_waited_for(
 
 @pytest.mark.parametrize("daemon", [[]], indirect=True)
 def test_down_prints_nothing_while_daemon_ends_promptly(
-    settings: Settings, daemon: "subprocess.Popen[str]", capsys: pytest.CaptureFixture[str]
+    settings: Settings, daemon: subprocess.Popen[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert down(settings) == 0
     assert daemon.wait(10) != 0
@@ -97,7 +97,7 @@ def test_down_stops_temporal_server_of_killed_daemon(settings: Settings) -> None
 
 
 @pytest.mark.parametrize("daemon", [[]], indirect=True)
-def test_down_stops_daemon_whose_inventory_is_broken(settings: Settings, daemon: "subprocess.Popen[str]") -> None:
+def test_down_stops_daemon_whose_inventory_is_broken(settings: Settings, daemon: subprocess.Popen[str]) -> None:
     settings.path.write_text(f"{settings.path.read_text()}\nclusters: [\n")
     assert down(settings) == 0
     assert daemon.wait(10) != 0
@@ -105,7 +105,7 @@ def test_down_stops_daemon_whose_inventory_is_broken(settings: Settings, daemon:
 
 @pytest.mark.parametrize("daemon", [[]], indirect=True)
 def test_down_says_how_to_stop_daemon_if_inventory_names_no_state_directory(
-    settings: Settings, daemon: "subprocess.Popen[str]", capsys: pytest.CaptureFixture[str]
+    settings: Settings, daemon: subprocess.Popen[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     settings.path.write_text("clusters: [\n")
     assert down(settings) == 2

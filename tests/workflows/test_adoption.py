@@ -169,7 +169,7 @@ async def orphaned_in_its_undo(fakes: RestoreOnFakes, part: str, *, started: boo
     await handle.terminate("everything of ours is gone")
 
 
-async def noticed(handle: "WorkflowHandle[Restore, OperationResult]") -> None:
+async def noticed(handle: WorkflowHandle[Restore, OperationResult]) -> None:
     """By the workflow: an Update that came with the cancel in one task would be heard before it."""
     asked, heard = (
         EventType.EVENT_TYPE_WORKFLOW_EXECUTION_CANCEL_REQUESTED,

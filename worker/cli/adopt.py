@@ -53,7 +53,7 @@ def adopt(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions) ->
     return print_result(result, cli, output)
 
 
-def show_adoption(cli: CliContext, output: OutputForm, adopted: "AdoptedOperation") -> int:
+def show_adoption(cli: CliContext, output: OutputForm, adopted: AdoptedOperation) -> int:
     """Show the plan that the nodes have kept, and the step at which an adoption would hold it."""
     from worker.cli.views.plan import format_stopped_step, render_plan
     from worker.service.json.plans import adoption_json

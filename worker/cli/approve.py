@@ -74,7 +74,7 @@ def approve(
     if print_message:
         return print_approval_message(cli, operation, digest, output)
 
-    async def sign_and_send(control: "OperationControl") -> str:
+    async def sign_and_send(control: OperationControl) -> str:
         pending = await read_pending_approval(control)
         proof = sign_approval(pending, digest, key, signature)
         return await send_approval(control, pending, digest=digest, actor=get_actor(actor_option), signature=proof)

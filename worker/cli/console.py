@@ -59,7 +59,7 @@ def console(
     return 0
 
 
-def render_invitation(link: "ConsoleLink") -> str:
+def render_invitation(link: ConsoleLink) -> str:
     return (
         f"{link.url}\n\n"
         f"Send this link to {link.name}. It works for one day, and opens only the page that makes a passkey.\n"
@@ -67,7 +67,7 @@ def render_invitation(link: "ConsoleLink") -> str:
     )
 
 
-def render_login_link(link: "ConsoleLink", *, has_desktop: bool) -> str:
+def render_login_link(link: ConsoleLink, *, has_desktop: bool) -> str:
     from urllib.parse import urlsplit
 
     text = f"{link.url}\n\nThis link logs you in as {link.name}. It works once, for one minute."
@@ -80,7 +80,7 @@ def render_login_link(link: "ConsoleLink", *, has_desktop: bool) -> str:
     )
 
 
-def open_browser(link: "ConsoleLink", state: Path) -> None:
+def open_browser(link: ConsoleLink, state: Path) -> None:
     """Hand the link over in a private file, because every account can read the command line of a browser."""
     import webbrowser
     from contextlib import suppress

@@ -374,7 +374,7 @@ def refuse_node_options(ctx: typer.Context) -> None:
 
 
 def run_setup(
-    cli: CliContext, set_up: Callable[["SetupDialog", str], tuple["InitOptions", "InitResult"]], output: OutputForm
+    cli: CliContext, set_up: Callable[[SetupDialog, str], tuple[InitOptions, InitResult]], output: OutputForm
 ) -> int:
     """Write the inventory, print the result, and return the exit code."""
     import asyncio
@@ -418,7 +418,7 @@ def build_ssh_flags(
     jump: str,
     identity: str,
     certificate: Path | None,
-) -> "SshFlags":
+) -> SshFlags:
     from worker.service.setup.destinations import SshFlags
 
     if not 0 < port < 65536:

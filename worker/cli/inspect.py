@@ -58,7 +58,7 @@ def inspect(
     return show_cluster(cli, wiring, cluster, output, wait=wait)
 
 
-def watch_cluster(cli: CliContext, wiring: "Wiring", cluster: str, every_s: float, output: OutputForm) -> int:
+def watch_cluster(cli: CliContext, wiring: Wiring, cluster: str, every_s: float, output: OutputForm) -> int:
     """Repeat until Ctrl-C; return the exit code of the last survey."""
     exit_code, is_first, is_interrupted = 0, True, False
 
@@ -82,7 +82,7 @@ def watch_cluster(cli: CliContext, wiring: "Wiring", cluster: str, every_s: floa
 
 def show_cluster(
     cli: CliContext,
-    wiring: "Wiring",
+    wiring: Wiring,
     cluster: str,
     output: OutputForm,
     separator: str | None = None,

@@ -157,7 +157,7 @@ def replace_member(
     return REFUSED_EXIT if plan.refusals else 0
 
 
-def print_plan(cli: CliContext, plan: "Plan", real_command: "Advice") -> None:
+def print_plan(cli: CliContext, plan: Plan, real_command: Advice) -> None:
     """Print the plan, and then the command that carries it out, or the one that follows its refusal."""
     from worker.cli.views.plan import render_plan
     from worker.service.operations.plans import NextCommand, choose_next_command

@@ -31,13 +31,13 @@ class ReportForm(StrEnum):
 class ReportGroup(HelpGroup):
     """A command group that passes an unknown word to `make`, so that `quorate report [OPERATION]` works."""
 
-    def parse_args(self, ctx: "Context", args: list[str]) -> list[str]:
+    def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
         first = next((word for word in args if word != "--verbose"), None)
         if first is not None and first not in {*self.commands, "-h", "--help"}:
             args = [MAKE, *args]
         return super().parse_args(ctx, args)
 
-    def shell_complete(self, ctx: "Context", incomplete: str) -> "list[CompletionItem]":
+    def shell_complete(self, ctx: Context, incomplete: str) -> list[CompletionItem]:
         """Offer operations first, because most reports are about one."""
         from typer._click.shell_completion import CompletionItem  # not public: pyproject.toml has a ceiling
 

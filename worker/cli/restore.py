@@ -81,7 +81,7 @@ def restore(
             with_old_token=with_old_token,
         )
 
-    def import_file(planned: "PlannedRequest") -> "PlannedRequest":
+    def import_file(planned: PlannedRequest) -> PlannedRequest:
         return (
             import_confirmed_file(get_cli_context(ctx), planned, shared.output)
             if planned.plan.chosen.file
@@ -91,7 +91,7 @@ def restore(
     return run_planned_command(ctx, "restore", cluster, shared, read_options, store=store, before_start=import_file)
 
 
-def import_confirmed_file(cli: CliContext, planned: "PlannedRequest", output: OutputForm) -> "PlannedRequest":
+def import_confirmed_file(cli: CliContext, planned: PlannedRequest, output: OutputForm) -> PlannedRequest:
     """Import the file of the plan, and show that as one step."""
     from worker.cli.common.local_progress import open_local_progress
     from worker.service.backups.file_restore import import_planned_file

@@ -175,7 +175,7 @@ def history(
     return 0
 
 
-def run_switch(cli: CliContext, name: "ScheduleName", switch: "ScheduleSwitch", output: OutputForm) -> int:
+def run_switch(cli: CliContext, name: ScheduleName, switch: ScheduleSwitch, output: OutputForm) -> int:
     from worker.service.json.schedules import SWITCH_FIELDS
     from worker.service.schedules.schedule_actions import switch_schedule
 

@@ -77,7 +77,7 @@ def browse(
         warn=print_warning,
     )
 
-    def read_backup(backup: "ServedBackup") -> int:
+    def read_backup(backup: ServedBackup) -> int:
         if not command:
             print_warning("type `kubectl get …`, and `exit` to end")
         return run_with_kubeconfig(words, backup)
@@ -93,7 +93,7 @@ def find_shell() -> list[str]:
     return [os.environ.get("SHELL") or "sh"]
 
 
-def run_with_kubeconfig(command: list[str], backup: "ServedBackup") -> int:
+def run_with_kubeconfig(command: list[str], backup: ServedBackup) -> int:
     """Run the command with a temporary kubeconfig and cache.
 
     Returns its exit code as a shell does: 128 plus the number of the signal that ended it.

@@ -77,7 +77,7 @@ def status(
     return FINDINGS if overview.has_findings else 0
 
 
-def load_overview(cli: CliContext, selection: "FleetFilter", *, fresh: bool) -> "Overview":
+def load_overview(cli: CliContext, selection: FleetFilter, *, fresh: bool) -> Overview:
     """Use what the daemon knows about a large fleet. Otherwise load the adapters, and ask the nodes."""
     from worker.service.health.fleet import FEW_CLUSTERS
     from worker.service.health.fleet_file import read_overview_without_parsing, read_published_overview

@@ -135,7 +135,7 @@ def undelete(
             check_confirmation(cli, "undelete", cluster, shared.confirm)
             check_daemon_runs(wiring.settings, has_daemon=asyncio.run(has_free_daemon(wiring.settings, cluster)))
 
-        def make_plan(asked: "OperationRequest") -> "PlannedUndelete":
+        def make_plan(asked: OperationRequest) -> PlannedUndelete:
             with open_planning_progress(cli, output, cluster, is_exact=is_exact) as progress:
                 return plan_undelete(wiring, asked, moment, progress, store=store)
 
@@ -164,7 +164,7 @@ def undelete(
 @contextmanager
 def open_planning_progress(
     cli: CliContext, output: OutputForm, cluster: str, *, is_exact: bool
-) -> Iterator["Progress"]:
+) -> Iterator[Progress]:
     from worker.cli.common.interrupts import cleanup_on_interrupt
     from worker.cli.common.local_progress import open_local_progress
     from worker.cli.views.backups import REMOVING_NOTICE
@@ -192,7 +192,7 @@ def check_way_and_state(*, exact: bool, through_api: bool, deletion: int | None,
         raise BadInput("--deletion chooses the state, so leave out --at, --revision and --snapshot")
 
 
-def print_unchanged(cli: CliContext, output: OutputForm, fields: dict[str, Any], plan: "Plan") -> int:
+def print_unchanged(cli: CliContext, output: OutputForm, fields: dict[str, Any], plan: Plan) -> int:
     from worker.service.json.undelete import unchanged_json
 
     result = unchanged_json(plan, cli.format_advice)

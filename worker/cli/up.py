@@ -61,7 +61,7 @@ def up(
     return print_running_daemon(cli, settings, output, summary)
 
 
-def print_running_daemon(cli: CliContext, settings: "Settings", output: OutputForm, summary: str) -> int:
+def print_running_daemon(cli: CliContext, settings: Settings, output: OutputForm, summary: str) -> int:
     """Print the daemon's state, its warnings and the results of first backups. Return the exit code."""
     from worker.cli.views.daemon import describe_first_backup, format_daemon_state
     from worker.key_checks import list_trust_warnings
@@ -92,7 +92,7 @@ def print_running_daemon(cli: CliContext, settings: "Settings", output: OutputFo
     return FINDINGS if missing else 0
 
 
-def print_diagnosis(cli: CliContext, settings: "Settings", first_backups: Sequence["FirstBackup"]) -> None:
+def print_diagnosis(cli: CliContext, settings: Settings, first_backups: Sequence[FirstBackup]) -> None:
     """Print the overview if a cluster is down. Otherwise print what would refuse a restore, and the next command."""
     import asyncio
 
@@ -114,8 +114,8 @@ def print_diagnosis(cli: CliContext, settings: "Settings", first_backups: Sequen
 
 
 def check_scheduled_clusters(
-    cli: CliContext, settings: "Settings", first_backups: Sequence["FirstBackup"]
-) -> list["DoctorCheck"]:
+    cli: CliContext, settings: Settings, first_backups: Sequence[FirstBackup]
+) -> list[DoctorCheck]:
     """Warn of clusters that could not be restored. One without its first backup has a message already."""
     reported = {each.cluster for each in first_backups if not each.snapshot}
     clusters = settings.inventory.clusters

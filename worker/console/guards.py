@@ -119,7 +119,7 @@ async def read_form(request: Request) -> dict[str, str]:
                 if len(body) > limits.FORM_BYTES:
                     message = f"The form is larger than {limits.FORM_BYTES} bytes."
                     raise HTTPException(413, message, {"Connection": "close"})
-    except (TimeoutError, ClientDisconnect):
+    except TimeoutError, ClientDisconnect:
         raise HTTPException(408, f"The form has not arrived within {limits.RECEIVE_S:g} s.") from None
     if body and request.headers.get("content-type", "").partition(";")[0].strip().lower() != FORM_TYPE:
         raise HTTPException(415, f"A form has to be sent as {FORM_TYPE}.")

@@ -3,24 +3,22 @@
 import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from quorate.errors import BadInput
 from worker.console.request import ConsoleRequest
 
-T = TypeVar("T")
 PAGE_ROWS = 50
 
 
 @dataclass(frozen=True)
-class ListPage(Generic[T]):
+class ListPage[T]:
     rows: Sequence[T]
     number: int
     last_number: int
     total: int  # of the rows of all pages
 
 
-def select_page(request: ConsoleRequest, rows: Sequence[T], size: int = PAGE_ROWS) -> ListPage[T]:
+def select_page[T](request: ConsoleRequest, rows: Sequence[T], size: int = PAGE_ROWS) -> ListPage[T]:
     """Select the rows of `page`. A number beyond the end gives the last page, because a live list may shrink."""
     last_number = max(1, math.ceil(len(rows) / size))
     number = min(read_number(request, "page", default=1), last_number)

@@ -3,7 +3,6 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Hashable
-from typing import TypeVar
 
 from temporalio.service import RPCError
 
@@ -22,7 +21,6 @@ from worker.service.health.fleet import FEW_CLUSTERS
 from worker.service.records.record_lookup import find_stored_record, read_local_record
 from worker.state.operation_record import OperationRecord
 
-T = TypeVar("T")
 DETAIL_AGE_S = 1.0
 STORE_S = 5.0
 TEMPORAL_S = 6.0  # a drill and its child each wait 2 s for their progress
@@ -42,7 +40,7 @@ async def read_fresh_detail(request: ConsoleRequest, operation: str) -> Operatio
         try:
             async with asyncio.timeout(TEMPORAL_S):
                 status = await find_open_status(request.operations, request.fleet, operation, record)
-        except (RPCError, RuntimeError, TimeoutError):  # the client raises RuntimeError if it cannot connect
+        except RPCError, RuntimeError, TimeoutError:  # the client raises RuntimeError if it cannot connect
             is_silent = True
         if status is None:  # it may have ended meanwhile
             record = await asyncio.to_thread(read_local_record, request.settings.operations, operation)
@@ -71,7 +69,7 @@ async def search_stores(request: ConsoleRequest, operation: str) -> OperationRec
     return None if isinstance(record, NoAnswer) else record
 
 
-def read_stores(
+def read_stores[T](
     request: ConsoleRequest, group: str, key: Hashable, read: Callable[[], T], timeout_s: float = STORE_S
 ) -> Awaitable[T | NoAnswer]:
     """Read in the threads for stores, so that a store that hangs delays no approval and no other page."""

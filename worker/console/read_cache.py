@@ -5,16 +5,15 @@ import math
 import time
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass, field
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
-T = TypeVar("T")
 ENTRIES_MAX = 256
 FAILURE_S = 2.0  # a failed read is repeated after this time at the latest
 
 
 @dataclass(slots=True)
 class SharedRead:
-    result: "asyncio.Future[Any]"
+    result: asyncio.Future[Any]
     max_age_s: float
     expires_at: float = math.inf  # by `time.monotonic()`; a read that is under way does not expire
 
@@ -27,7 +26,7 @@ class SharedRead:
 class ReadCache:
     reads: dict[Hashable, SharedRead] = field(default_factory=dict)
 
-    async def read_value(self, key: Hashable, max_age_s: float, read: Callable[[], Awaitable[T]]) -> T:
+    async def read_value[T](self, key: Hashable, max_age_s: float, read: Callable[[], Awaitable[T]]) -> T:
         """Return a recent result or error, or join the read that is under way, or start one."""
         shared, now = self.reads.get(key), time.monotonic()
         if shared is None or shared.expires_at <= now:

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable, Hashable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 from http import HTTPStatus
-from typing import TypeVar
 from urllib.parse import quote, urlencode
 
 import structlog
@@ -33,7 +32,6 @@ from worker.service.operations.sandbox_advice import complete_advice
 from worker.service.store_reads import StoreReads
 from worker.state.console_logins import ConsoleLogins, LoginGrant
 
-T = TypeVar("T")
 OWN_PATH = re.compile(r"/(?![/\\])[!-~]*")  # a browser takes `//` and `/\` for the beginning of another host
 log = structlog.get_logger("quorate.console")
 
@@ -160,6 +158,6 @@ class ConsoleRequest:
         """Format a command that the person copies from a page. It runs under their name, whatever the account is."""
         return self.format_advice(add_actor(advice, self.visitor.name) if self.visitor else advice)
 
-    async def read_cached(self, key: Hashable, max_age_s: float, read: Callable[[], Awaitable[T]]) -> T:
+    async def read_cached[T](self, key: Hashable, max_age_s: float, read: Callable[[], Awaitable[T]]) -> T:
         """Share a read with all other requests. Every action empties the cache."""
         return await self.backend.cache.read_value(key, max_age_s, read)

@@ -83,7 +83,7 @@ class FirstBackups(ExitStack):
                     last_run = (await self._read_schedule(schedule_id)).last_run
                 if last_run:
                     backup = await self._replace_skipped_run(describe_run(cluster, last_run))
-            except (QuorateError, RPCError):
+            except QuorateError, RPCError:
                 continue
             self._publish_backup(backup)
         if not backup.snapshot:

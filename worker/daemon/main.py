@@ -9,7 +9,7 @@ import time
 from collections.abc import AsyncIterator, Coroutine
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from datetime import UTC, datetime
-from typing import Any, TypeVar
+from typing import Any
 
 import structlog
 
@@ -47,7 +47,6 @@ from worker.runtime.wiring import Wiring
 M_ARENA_MAX = -8  # malloc.h
 GC_OBJECTS = 700  # Python's default. The larger number of the commands would keep garbage with its buffers for long
 log = structlog.get_logger("quorate.daemon")
-T = TypeVar("T")
 
 
 def run_daemon(settings: Settings, *, standby: bool = False) -> None:
@@ -193,7 +192,7 @@ async def wait_as_standby(
     return lease
 
 
-async def wait_unless_stopped(coroutine: Coroutine[Any, Any, T], stop: asyncio.Event) -> T | None:
+async def wait_unless_stopped[T](coroutine: Coroutine[Any, Any, T], stop: asyncio.Event) -> T | None:
     """Wait for the result; None if the daemon is stopped before."""
     result_task, stop_task = asyncio.create_task(coroutine), asyncio.create_task(stop.wait())
     await asyncio.wait({result_task, stop_task}, return_when=asyncio.FIRST_COMPLETED)

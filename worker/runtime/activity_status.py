@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 async def read_activities(
-    description: WorkflowExecutionDescription, progress: "OperationProgress | None"
+    description: WorkflowExecutionDescription, progress: OperationProgress | None
 ) -> tuple[ActivityStatus, ...]:
     """Return pending activities in the order in which they were scheduled, which is that of the running steps."""
     pending = sorted(description.raw_description.pending_activities, key=lambda each: int(each.activity_id or 0))

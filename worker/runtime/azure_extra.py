@@ -13,7 +13,7 @@ AZURE_EXTRA = "azure"
 AZURE_PACKAGES = {"azure-identity": "1.27", "azure-storage-blob": "12.31"}  # lowest versions, as in pyproject.toml
 
 
-def load_azure_stores(secrets: SecretResolver) -> "AzureStores":
+def load_azure_stores(secrets: SecretResolver) -> AzureStores:
     require_azure_extra()
     from activities.adapters.stores.azure_clients import AzureStores
 

@@ -2,14 +2,11 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TypeVar
 
-Q = TypeVar("Q")
-A = TypeVar("A")
 AT_ONCE = 16
 
 
-async def query_few_at_once(
+async def query_few_at_once[Q, A](
     query: Callable[[Q], Awaitable[A]], arguments: Iterable[Q], at_once: int = AT_ONCE
 ) -> tuple[A, ...]:
     """Query with each argument, and return the answers in the same order."""

@@ -4,7 +4,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from activities.adapters.stores.directory_store import DirectoryStore
 from activities.continuous.spool import SPOOL_FOLDER, StoreWithSpool
@@ -22,7 +21,6 @@ from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.ports import KeySigner, ObjectStore, StoreCache
 from quorate.text.control_characters import show_on_one_line
 
-T = TypeVar("T")
 UNSENT_RESERVE_BYTES = 128 << 20  # for the audit trail and Temporal, which share the state disk
 PROBE_FOLDER = "probe/"  # beside the backups of a cluster; nothing is ever written there
 
@@ -80,7 +78,7 @@ class ConfiguredStores:
             return {"": settings}
         return {name: inventory.stores[name] for name in names} | {names[0]: settings}
 
-    def ask_each(
+    def ask_each[T](
         self, cluster: str, settings: Store, ask: Callable[[ObjectStore, Store], T], warn: Callable[[str], None]
     ) -> list[T]:
         """Ask each store that `settings` stands for, and warn of those that fail. Raise if none answers."""

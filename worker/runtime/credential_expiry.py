@@ -83,6 +83,6 @@ def read_sas_end(sas: str) -> datetime | None:
     """Return the end of a SAS; None if it names none, as with a stored access policy."""
     try:
         end = datetime.fromisoformat(parse_qs(sas.strip().removeprefix("?"))["se"][0])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
     return end if end.tzinfo else end.replace(tzinfo=UTC)

@@ -123,7 +123,7 @@ def read_status_file(path: Path) -> dict[str, object]:
     """Read a JSON object; empty if the file is missing or damaged."""
     try:
         record = json.loads(path.read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     return record if isinstance(record, dict) else {}
 

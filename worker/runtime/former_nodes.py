@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 ANSWER_S = 10.0
 
 
-def find_former_node_findings(wiring: "Wiring", context: DiagnosisContext) -> tuple[Finding, ...]:
+def find_former_node_findings(wiring: Wiring, context: DiagnosisContext) -> tuple[Finding, ...]:
     """Log in to a former node only after `keep`, and never again once its data was seen to be gone."""
     if not may_report_kept_data(context):
         return ()

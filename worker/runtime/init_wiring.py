@@ -6,7 +6,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
-from typing import TypeVar
 
 from activities.adapters.etcd.client import GrpcEtcds
 from activities.adapters.etcd.metrics import EtcdMetrics
@@ -21,8 +20,6 @@ from quorate.etcd.members import EtcdTarget
 from quorate.remote.command import Node, Ticket
 from worker.runtime.store_wiring import CLI_CHAIN
 from worker.runtime.wiring import build_ssh_hosts
-
-T = TypeVar("T")
 
 
 def refuse_node(host: str) -> Node:
@@ -80,7 +77,7 @@ class InitWiring:
             own=self.client_certificate,
         )
 
-    def record_action(self, place: str, argv: tuple[str, ...], act: Callable[[], T]) -> T:
+    def record_action[T](self, place: str, argv: tuple[str, ...], act: Callable[[], T]) -> T:
         """Run and record an action on this machine."""
         return AuditWriter(
             journal=self.journals.at(self.operation), ticket=self.ticket, place=place, clock=time

@@ -20,7 +20,7 @@ ANSWER_S = 10.0
 START_S = 360.0  # a kubelet waits up to 300 s before it starts a container again
 
 
-def find_regression_findings(wiring: "Wiring", context: DiagnosisContext) -> tuple[Finding, ...]:
+def find_regression_findings(wiring: Wiring, context: DiagnosisContext) -> tuple[Finding, ...]:
     """Ask the cluster only if something is open, and not while an operation or a freeze stops its processes."""
     records = RegressionRecords(wiring.settings.operations, wiring.settings.state)
     if context.claim or context.frozen or not (regressions := select_due(records.list_open(context.name), context)):
@@ -28,7 +28,7 @@ def find_regression_findings(wiring: "Wiring", context: DiagnosisContext) -> tup
     return review_regressions(build_observer(wiring), records, context, regressions)
 
 
-def build_observer(wiring: "Wiring") -> "ClusterObserver":
+def build_observer(wiring: Wiring) -> ClusterObserver:
     from activities.cluster.cluster_observer import ClusterObserver
     from activities.cluster.tunnels import ForwardedApis
 
@@ -49,7 +49,7 @@ def select_due(regressions: tuple[OpenRegression, ...], context: DiagnosisContex
 
 
 def close_mended(
-    observer: "ClusterObserver",
+    observer: ClusterObserver,
     records: RegressionRecords,
     context: DiagnosisContext,
     regressions: tuple[OpenRegression, ...],
@@ -69,7 +69,7 @@ def close_mended(
 
 
 def review_regressions(
-    observer: "ClusterObserver",
+    observer: ClusterObserver,
     records: RegressionRecords,
     context: DiagnosisContext,
     regressions: tuple[OpenRegression, ...],

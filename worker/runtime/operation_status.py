@@ -86,10 +86,10 @@ class OperationStatus:
 
     run: OperationRun
     is_closed: bool = False
-    progress: "OperationProgress | None" = None
-    hold: "Hold | None" = None
-    awaiting: "AwaitedApproval | None" = None
+    progress: OperationProgress | None = None
+    hold: Hold | None = None
+    awaiting: AwaitedApproval | None = None
     activities: tuple[ActivityStatus, ...] = ()
     note: str = ""
     expected_s: dict[str, float] | None = None  # the usual duration of each step, from the recorded plan
-    child: "OperationStatus | None" = None  # a running operation that the drill has started on the nodes
+    child: OperationStatus | None = None  # a running operation that the drill has started on the nodes

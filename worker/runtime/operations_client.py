@@ -325,7 +325,7 @@ class OperationsClient:
             while True:
                 try:
                     status = await self.refresh_status(run, status)
-                except (RPCError, RuntimeError):
+                except RPCError, RuntimeError:
                     status = OperationStatus(run, progress=status.progress, note=self.explain_silent_server())
                     await self.reconnect()
                 yield status
@@ -339,7 +339,7 @@ class OperationsClient:
                 await (asyncio.sleep(poll_s) if end.done() else asyncio.wait([end], timeout=poll_s))
 
     @asynccontextmanager
-    async def track_end(self, run: OperationRun) -> AsyncIterator["asyncio.Future[Any]"]:
+    async def track_end(self, run: OperationRun) -> AsyncIterator[asyncio.Future[Any]]:
         """Yield a future that is done when the operation ends.
 
         A failed request also completes it, and is not repeated.
@@ -394,7 +394,7 @@ class OperationsClient:
     async def read_status(self, run: OperationRun) -> OperationStatus:
         return await self.refresh_status(run, OperationStatus(run))
 
-    async def query_progress(self, run: OperationRun) -> "OperationProgress | None":
+    async def query_progress(self, run: OperationRun) -> OperationProgress | None:
         """Query the progress; None if no worker answers."""
         from quorate.engine.operation import OperationProgress
         from quorate.runbooks.backup import BackupProgress
@@ -404,7 +404,7 @@ class OperationsClient:
             answer = await self.get_run_handle(run).query(
                 "progress", result_type=result_type, rpc_timeout=STATUS_TIMEOUT
             )
-        except (RPCError, WorkflowQueryFailedError, WorkflowQueryRejectedError):
+        except RPCError, WorkflowQueryFailedError, WorkflowQueryRejectedError:
             return None
         return convert_backup_progress(answer) if isinstance(answer, BackupProgress) else answer
 
@@ -455,7 +455,7 @@ class OperationsClient:
             await self.get_run_handle(run).get_update_handle(update_id).result(rpc_timeout=RPC_TIMEOUT)
         except WorkflowUpdateFailedError:
             return False
-        except (RPCError, WorkflowUpdateRPCTimeoutOrCancelledError):
+        except RPCError, WorkflowUpdateRPCTimeoutOrCancelledError:
             return None
         return True
 
@@ -498,7 +498,7 @@ async def read_operation_run(execution: WorkflowExecution) -> OperationRun:
     )
 
 
-def finish_running_step(progress: "OperationProgress") -> "OperationProgress":
+def finish_running_step(progress: OperationProgress) -> OperationProgress:
     """Mark the running step as done: the workflow has completed."""
     return replace(
         progress,
@@ -506,7 +506,7 @@ def finish_running_step(progress: "OperationProgress") -> "OperationProgress":
     )
 
 
-def convert_backup_progress(progress: "BackupProgress") -> "OperationProgress":
+def convert_backup_progress(progress: BackupProgress) -> OperationProgress:
     """Convert the progress of a backup, which has one step at a time on one node."""
     from quorate.engine.operation import OperationProgress, StepRecord
     from quorate.runbooks.backup import BACKUP_STEPS

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 @contextmanager
 def seal_outcome(
-    root: Path, journals: "FileJournals", operation: str, success: str, fields: dict[str, Any]
+    root: Path, journals: FileJournals, operation: str, success: str, fields: dict[str, Any]
 ) -> Iterator[None]:
     """Record the outcome of work that this process does itself, and seal its audit trail, also after a failure."""
     outcome, failure = "failed", dict[str, Any]()

@@ -57,7 +57,7 @@ def list_runs_if_idle(settings: HasState, limit: int) -> tuple[OperationRun, ...
             runs = decode_runs(list_runs(encode_list_request(namespace, ownership.names, limit), ANSWER_S))
             if decode_runs(running.result()):
                 return None
-    except (grpc.RpcError, ValueError):
+    except grpc.RpcError, ValueError:
         return None
     return None if any(each.is_open for each in runs) else runs
 

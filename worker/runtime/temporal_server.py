@@ -102,7 +102,7 @@ def read_last_server(state: Path) -> TemporalServer | None:
         return TemporalServer(
             record["pid"], record["started"], record["port"], record["version"], record.get("private")
         )
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return None
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from activities.adapters.crypto.age import PyrageCipher
 from activities.adapters.crypto.signature_check import SshSignatures
@@ -95,7 +95,6 @@ if TYPE_CHECKING:
     from quorate.engine.plan import Plan
     from worker.runtime.change_logs import ChangeLogs
 
-T = TypeVar("T")
 PROBE_TIMEOUT_S = 1.0  # for each answer to the probe of a drill
 # For nodes and stores that accept a connection and are slow.
 TERMINAL_TIMEOUTS = SurveyTimeouts(node_s=10.0, store_s=10.0, outage_s=15.0, settle_s=0.0)
@@ -132,7 +131,7 @@ class Wiring(StoreWiring):
         return build_etcds(self.hosts)
 
     @cached_property
-    def watched_members(self) -> "GrpcWatchedMembers":
+    def watched_members(self) -> GrpcWatchedMembers:
         from activities.adapters.etcd.watch import GrpcWatchedMembers
 
         return GrpcWatchedMembers(GrpcEtcds(self.secrets, links=self.links), self.hosts)
@@ -192,14 +191,14 @@ class Wiring(StoreWiring):
         entry = self.settings.inventory.clusters.get(cluster)
         return {name: self.settings.inventory.stores[name] for name in (entry.backup.stores if entry else ())}
 
-    def read_store_gaps(self, cluster: str) -> "tuple[StoreGap, ...]":
+    def read_store_gaps(self, cluster: str) -> tuple[StoreGap, ...]:
         return read_store_gaps(self.settings, cluster)
 
     @property
     def undelivered(self) -> UndeliveredFiles:
         return UndeliveredFiles(self.settings.state)
 
-    def open_change_log(self, cluster: str, store: str = "") -> "ChangeLog":
+    def open_change_log(self, cluster: str, store: str = "") -> ChangeLog:
         """Open the change log of a cluster in the store of this name, or else for reading in all its stores."""
         from activities.continuous.change_log import ChangeLog
 
@@ -220,14 +219,14 @@ class Wiring(StoreWiring):
         )
 
     @cached_property
-    def known_log_records(self) -> "dict[tuple[str, str], KnownRecords]":
+    def known_log_records(self) -> dict[tuple[str, str], KnownRecords]:
         return {}
 
-    def maintain_change_log(self, cluster: str) -> "UpkeepResult":
+    def maintain_change_log(self, cluster: str) -> UpkeepResult:
         return self.change_logs.maintain_log(cluster)
 
     @cached_property
-    def change_logs(self) -> "ChangeLogs":
+    def change_logs(self) -> ChangeLogs:
         from worker.runtime.change_logs import ChangeLogs
 
         return ChangeLogs(
@@ -281,10 +280,10 @@ class Wiring(StoreWiring):
             files=SnapshotFiles(self.hosts, self.fold_directory) if self.chain == CLI_CHAIN else None,
         )
 
-    def is_own_restore(self, link: "Lineage") -> bool:
+    def is_own_restore(self, link: Lineage) -> bool:
         return has_restored_id(self.settings.operations, link.operation, link.after)
 
-    def read_follower(self, cluster: str) -> "FollowerState | None":
+    def read_follower(self, cluster: str) -> FollowerState | None:
         return read_follower_states(self.settings.state).get(cluster)
 
     @property
@@ -295,7 +294,7 @@ class Wiring(StoreWiring):
     def noted_setbacks(self) -> ClusterNotes[NotedSetback]:
         return ClusterNotes(self.settings.state, "setback", get_type_adapter(NotedSetback))
 
-    def _plan_site_restore(self, surveyor: RestoreSurveyor, request: "OperationRequest[Any]") -> "Plan":
+    def _plan_site_restore(self, surveyor: RestoreSurveyor, request: OperationRequest[Any]) -> Plan:
         from activities.site.site_survey import SiteSurveyor
 
         return SiteSurveyor(
@@ -303,7 +302,7 @@ class Wiring(StoreWiring):
         ).plan_restore(request)
 
     @cached_property
-    def bundle_opener(self) -> "BundleOpener":
+    def bundle_opener(self) -> BundleOpener:
         from activities.adapters.crypto.x509_issue import X509Issuer
         from activities.site.bundle_opening import BundleOpener
 
@@ -327,7 +326,7 @@ class Wiring(StoreWiring):
         return self.api_rights.why_none(name, cluster)
 
     @cached_property
-    def api_rights(self) -> "ApiRights":
+    def api_rights(self) -> ApiRights:
         from activities.cluster.api_rights import ApiRights
         from activities.cluster.tunnels import ForwardedApis
 
@@ -350,37 +349,37 @@ class Wiring(StoreWiring):
         return X509Reader()
 
     @cached_property
-    def certificate_composer(self) -> "X509Composer":
+    def certificate_composer(self) -> X509Composer:
         from activities.adapters.crypto.x509_renewal import X509Composer
 
         return X509Composer()
 
     @cached_property
-    def credential_files(self) -> "LocalCredentialFiles":
+    def credential_files(self) -> LocalCredentialFiles:
         from activities.adapters.local.credential_files import LocalCredentialFiles
 
         return LocalCredentialFiles()
 
     @cached_property
-    def etcd_metrics(self) -> "EtcdMetrics":
+    def etcd_metrics(self) -> EtcdMetrics:
         from activities.adapters.etcd.metrics import EtcdMetrics
 
         return EtcdMetrics(self.secrets, self.links)
 
     @cached_property
-    def health_details(self) -> "HealthDetails":
+    def health_details(self) -> HealthDetails:
         from activities.cluster.health_details import HealthDetails
 
         return HealthDetails(etcds=self.etcds, meters=self.etcd_metrics, apis=self.kube_apis, tunnels=self.hosts)
 
     @cached_property
-    def kube_apis(self) -> "KubeApis":
+    def kube_apis(self) -> KubeApis:
         from activities.adapters.kube_api import KubeApis
 
         return KubeApis(self.secrets, links=self.links)
 
     @cached_property
-    def short_timeout_apis(self) -> "KubeApis":
+    def short_timeout_apis(self) -> KubeApis:
         from activities.adapters.kube_api import PROMPT_TIMEOUT, KubeApis
 
         return KubeApis(self.secrets, PROMPT_TIMEOUT, self.links)
@@ -390,24 +389,24 @@ class Wiring(StoreWiring):
         return CredentialExpiry(self.secrets, self.certificate_reader)
 
     @cached_property
-    def webhooks(self) -> "HttpWebhooks":
+    def webhooks(self) -> HttpWebhooks:
         from activities.adapters.webhooks import HttpWebhooks
         from worker.runtime.proxies import find_proxy
 
         return HttpWebhooks(find_proxy)
 
     @cached_property
-    def plan_activities(self) -> "PlanActivities":
+    def plan_activities(self) -> PlanActivities:
         return self._build_planning(self._limit_store_answers(self.timeout_s))
 
     @cached_property
-    def fresh_plans(self) -> "FreshPlans":
+    def fresh_plans(self) -> FreshPlans:
         from activities.cluster.fresh_plans import FreshPlans
 
         return FreshPlans()
 
     @cached_property
-    def observer(self) -> "ClusterObserver":
+    def observer(self) -> ClusterObserver:
         from activities.cluster.cluster_observer import ClusterObserver
         from activities.cluster.tunnels import ForwardedApis
 
@@ -417,13 +416,13 @@ class Wiring(StoreWiring):
 
     def build_command_planning(
         self, stores: ConfiguredStores, timeout_s: float, report_progress: Callable[[str], None]
-    ) -> "PlanActivities":
+    ) -> PlanActivities:
         """Build planners with the connections of this process, and the time limits of a command."""
         surveyor = self._replace_survey_stores(replace(stores, joins_copies=True))
         surveyor = replace(surveyor, timeouts=OPERATION_TIMEOUTS, report_progress=report_progress)
         return self._build_planning(surveyor.extend_timeouts(self._build_patient_clients(timeout_s), timeout_s))
 
-    def _build_patient_planning(self, timeout_s: float) -> "PlanActivities":
+    def _build_patient_planning(self, timeout_s: float) -> PlanActivities:
         surveyor = self._limit_store_answers(timeout_s)
         return self._build_planning(surveyor.extend_timeouts(self._build_patient_clients(timeout_s), timeout_s))
 
@@ -437,7 +436,7 @@ class Wiring(StoreWiring):
             self.surveyor, stores=stores, separate_stores=stores, forget_silent_stores=stores.hung_at.clear
         )
 
-    def _build_planning(self, surveyor: RestoreSurveyor) -> "PlanActivities":
+    def _build_planning(self, surveyor: RestoreSurveyor) -> PlanActivities:
         from activities.cluster.certificate_survey import CertificateSurveyor
         from activities.cluster.plan_activities import PlanActivities
         from activities.cluster.rolling_survey import RollingSurveyor
@@ -466,20 +465,20 @@ class Wiring(StoreWiring):
         """List the distributions on which a drill has passed."""
         return list_tried_distributions(self.settings.inventory, list_drilled_clusters(self.settings.operations))
 
-    def _plan_undelete(self, request: "OperationRequest") -> "Plan":
+    def _plan_undelete(self, request: OperationRequest) -> Plan:
         from activities.undelete.planner import plan_chosen_undelete
 
         return plan_chosen_undelete(
             request, keys=self.prefix_activities, records=self.exact_activities, objects=self.undelete_activities
         )
 
-    def _plan_revert(self, request: "OperationRequest") -> "Plan":
+    def _plan_revert(self, request: OperationRequest) -> Plan:
         from quorate.runbooks.revert import plan_revert
 
         return plan_revert(request)
 
     @cached_property
-    def exact_activities(self) -> "ExactActivities":
+    def exact_activities(self) -> ExactActivities:
         from activities.adapters.crypto.record_cipher import decrypt_record
         from activities.undelete.control_plane import ControlPlanes
         from activities.undelete.exact_activities import ExactActivities
@@ -497,19 +496,19 @@ class Wiring(StoreWiring):
         )
 
     @cached_property
-    def fenced_activities(self) -> "FencedActivities":
+    def fenced_activities(self) -> FencedActivities:
         from activities.undelete.fenced_activities import FencedActivities
 
         return FencedActivities(self.exact_activities)
 
     @cached_property
-    def prefix_activities(self) -> "PrefixActivities":
+    def prefix_activities(self) -> PrefixActivities:
         from activities.undelete.prefix_activities import PrefixActivities
 
         return PrefixActivities(self.services, self.exact_activities.sources, self.object_handover)
 
     @cached_property
-    def revert_activities(self) -> "RevertActivities":
+    def revert_activities(self) -> RevertActivities:
         from activities.undelete.revert_activities import RevertActivities
 
         exact = self.exact_activities
@@ -518,7 +517,7 @@ class Wiring(StoreWiring):
         )
 
     @cached_property
-    def undelete_activities(self) -> "UndeleteActivities":
+    def undelete_activities(self) -> UndeleteActivities:
         from activities.undelete.deleted_objects import DeletedObjects
         from activities.undelete.live_objects import LiveClusters
         from activities.undelete.undelete_activities import UndeleteActivities
@@ -537,7 +536,7 @@ class Wiring(StoreWiring):
         )
 
     @cached_property
-    def object_handover(self) -> "ObjectHandover":
+    def object_handover(self) -> ObjectHandover:
         from activities.undelete.handover import ObjectHandover
 
         return ObjectHandover(
@@ -547,13 +546,13 @@ class Wiring(StoreWiring):
         )
 
     @cached_property
-    def releases(self) -> "LocalReleases":
+    def releases(self) -> LocalReleases:
         from activities.adapters.local.release_files import LocalReleases
 
         return LocalReleases()
 
     @cached_property
-    def claim_scan(self) -> "ClaimScan":
+    def claim_scan(self) -> ClaimScan:
         from activities.cluster.claim_scan import ClaimScan
 
         return ClaimScan(self.hosts)
@@ -603,7 +602,7 @@ class Wiring(StoreWiring):
         return self.settings.state if os.access(self.settings.state, os.W_OK) else DEFAULT_FOLD_DIRECTORY
 
     @cached_property
-    def record_writer(self) -> "RecordWriter":
+    def record_writer(self) -> RecordWriter:
         from activities.engine.record_writer import RecordWriter
 
         return RecordWriter(
@@ -624,26 +623,26 @@ class Wiring(StoreWiring):
         return RemovedMemberNotes(self.settings.state)
 
     @cached_property
-    def host_key_trust(self) -> "HostKeyTrust":
+    def host_key_trust(self) -> HostKeyTrust:
         from activities.adapters.ssh.known_hosts_files import LocalKnownHosts
         from activities.cluster.host_key_trust import HostKeyTrust
 
         return HostKeyTrust(keys=self.hosts, files=LocalKnownHosts(), journals=self.journals.at, clock=time)
 
     @cached_property
-    def prune_activities(self) -> "PruneActivities":
+    def prune_activities(self) -> PruneActivities:
         from activities.backup.backup_removal import PruneActivities
 
         return PruneActivities(self.services, self.settings.operations)
 
     @cached_property
-    def verify_activities(self) -> "VerifyActivities":
+    def verify_activities(self) -> VerifyActivities:
         from activities.backup.backup_verification import VerifyActivities
 
         return VerifyActivities(self.services)
 
     @cached_property
-    def snapshot_import(self) -> "SnapshotImport":
+    def snapshot_import(self) -> SnapshotImport:
         from activities.backup.snapshot_import import SnapshotImport
         from activities.backup.snapshot_upload import SnapshotActivities
 
@@ -652,8 +651,8 @@ class Wiring(StoreWiring):
         )
 
     def open_sandbox_session(
-        self, *, warn: Callable[[str], None], track_step: "StepTracker", tick: Callable[[str], None]
-    ) -> "SandboxSession":
+        self, *, warn: Callable[[str], None], track_step: StepTracker, tick: Callable[[str], None]
+    ) -> SandboxSession:
         """Open a sandbox session for a command that reads a backup itself.
 
         `warn` receives reasons for waiting, and `tick` receives what the running step does.
@@ -677,7 +676,7 @@ class Wiring(StoreWiring):
         stores = replace(self.services.stores, stores=self.named_stores)
         return stores.at(self.settings.get_store(cluster, store), ticket)
 
-    def record_action(self, ticket: Ticket, place: str, argv: tuple[str, ...], act: Callable[[], T]) -> T:
+    def record_action[T](self, ticket: Ticket, place: str, argv: tuple[str, ...], act: Callable[[], T]) -> T:
         """Run and record an action of a command in its own process."""
         return AuditWriter(
             journal=self.journals.at(ticket.operation), ticket=ticket, place=place, clock=time

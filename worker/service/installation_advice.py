@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from quorate.inventory.models import Inventory
 
 
-def fit_to_installation(advice: Advice, inventory: "Inventory", find_unit: Callable[[], str], name: str) -> Advice:
+def fit_to_installation(advice: Advice, inventory: Inventory, find_unit: Callable[[], str], name: str) -> Advice:
     """Return advice that works here. `name` is that of the typed `--as`, or ""."""
     if advice.then:
         advice = replace(advice, then=fit_to_installation(advice.then, inventory, find_unit, name))

@@ -6,7 +6,7 @@ Temporal's client takes most of a command's start time, so this module imports i
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from quorate.advice import advise
 from quorate.errors import NoDaemon, QuorateError, StillRunning
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from worker.inventory_file import Settings
     from worker.runtime.operations_client import OperationRun, OperationsClient
 
-T = TypeVar("T")
 ANSWER_S = 10.0  # a machine that swaps takes seconds to load the client
 LATE_S = 12.0  # callers that can do without an answer give up earlier
 
@@ -27,8 +26,8 @@ def ignore(*_: object) -> None:
 
 @asynccontextmanager
 async def open_operations(
-    settings: "Settings", warn: Callable[[str], None] = ignore
-) -> AsyncIterator["OperationsClient"]:
+    settings: Settings, warn: Callable[[str], None] = ignore
+) -> AsyncIterator[OperationsClient]:
     """Connect to the server. If that takes long, `warn` gets a message that names what is awaited."""
     with gc_disabled():
         from worker.runtime.operations_client import connect_operations, get_server_address
@@ -43,9 +42,9 @@ async def open_operations(
         timer.cancel()
 
 
-async def query_server(
-    settings: "Settings",
-    query: "Callable[[OperationsClient], Awaitable[T]]",
+async def query_server[T](
+    settings: Settings,
+    query: Callable[[OperationsClient], Awaitable[T]],
     warn: Callable[[str], None] = ignore,
     *,
     extra_s: float = 0.0,
@@ -67,7 +66,7 @@ async def query_server(
         raise build_late_error(settings, is_connected=is_connected) from None
 
 
-async def query_server_or_none(settings: "Settings", query: "Callable[[OperationsClient], Awaitable[T]]") -> T | None:
+async def query_server_or_none[T](settings: Settings, query: Callable[[OperationsClient], Awaitable[T]]) -> T | None:
     """Query the server; None if it does not answer."""
     try:
         return await query_server(settings, query)
@@ -75,12 +74,12 @@ async def query_server_or_none(settings: "Settings", query: "Callable[[Operation
         return None
 
 
-async def list_open_operations(settings: "Settings") -> "tuple[OperationRun, ...] | None":
+async def list_open_operations(settings: Settings) -> tuple[OperationRun, ...] | None:
     """Return the running operations of all clusters; None if the server does not answer."""
     return await query_server_or_none(settings, lambda client: client.list_open_runs())
 
 
-def build_late_error(settings: "Settings", *, is_connected: bool) -> QuorateError:
+def build_late_error(settings: Settings, *, is_connected: bool) -> QuorateError:
     """Name the part that did not answer in time: the daemon, or the server whose address it has published."""
     from worker.runtime import temporal_server
     from worker.runtime.operations_client import get_server_address
@@ -94,7 +93,7 @@ def build_late_error(settings: "Settings", *, is_connected: bool) -> QuorateErro
     return StillRunning("the daemon is starting", next=advise("operations ls"))
 
 
-async def check_daemon_polls(client: "OperationsClient") -> None:
+async def check_daemon_polls(client: OperationsClient) -> None:
     """Check that a worker polls the task queue, else NoDaemon. The daemon of this machine reports that itself."""
     from worker.runtime import daemon_status
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from worker.inventory_file import Settings, UnparsedSettings
 
 
-def open_settings(config: Path | None) -> "Settings":
+def open_settings(config: Path | None) -> Settings:
     """Load the settings for work that uses the state directory. Denied if another account owns it."""
     from worker.state.state_directory import enter_state_directory
 
@@ -25,7 +25,7 @@ def open_settings(config: Path | None) -> "Settings":
     return settings
 
 
-def open_settings_in_force(config: Path | None) -> "UnparsedSettings | None":
+def open_settings_in_force(config: Path | None) -> UnparsedSettings | None:
     """Find the state directory without parsing, if a daemon has accepted this very file and it includes no other."""
     from worker.inventory_versions import WatchedFiles
     from worker.runtime.inventory_status import read_inventory_status
@@ -36,7 +36,7 @@ def open_settings_in_force(config: Path | None) -> "UnparsedSettings | None":
     return settings if status and not status.problem and sha256 and status.sha256 == sha256 else None
 
 
-def open_unparsed_settings(config: Path | None) -> "UnparsedSettings | None":
+def open_unparsed_settings(config: Path | None) -> UnparsedSettings | None:
     """Read only `state_dir`. None unless a daemon has run there; Denied if another account owns it."""
     from worker.inventory_file import find_inventory_path, read_unparsed_settings
     from worker.state.state_directory import enter_state_directory
@@ -48,7 +48,7 @@ def open_unparsed_settings(config: Path | None) -> "UnparsedSettings | None":
     return settings
 
 
-def read_settings(config: Path | None) -> "Settings":
+def read_settings(config: Path | None) -> Settings:
     """Load the inventory alone. If it is invalid, the error also says which inventory the daemon uses."""
     from worker.inventory_file import find_inventory_path, load_settings
 

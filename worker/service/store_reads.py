@@ -6,13 +6,12 @@ import time
 from collections.abc import Callable, Hashable
 from concurrent.futures import Future
 from dataclasses import dataclass, field
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from activities.cluster.queries import try_asking
 from quorate.errors import NoAnswer
 from worker.service.threads import start_detached
 
-T = TypeVar("T")
 RESULTS_MAX = 32
 THREADS_MAX, GROUP_THREADS_MAX = 16, 2
 FAILURE_S = 2.0  # a failed read is repeated after this time
@@ -32,9 +31,9 @@ class StoreReads:
     """For one event loop. Each group of reads has few threads, so a store that hangs leaves threads for others."""
 
     results: dict[Hashable, ReadResult] = field(default_factory=dict)  # the newest is the last
-    running: "dict[tuple[Hashable, Hashable], Future[ReadResult]]" = field(default_factory=dict)
+    running: dict[tuple[Hashable, Hashable], Future[ReadResult]] = field(default_factory=dict)
 
-    async def read_value(
+    async def read_value[T](
         self, group: Hashable, key: Hashable, read: Callable[[], T], *, max_age_s: float, deadline: float
     ) -> T | NoAnswer:
         """Return a recent result, or wait for a new one until `deadline`, which is by `time.monotonic()`."""

@@ -4,12 +4,9 @@ import asyncio
 from collections.abc import Callable
 from concurrent.futures import Future
 from threading import Thread
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def start_thread(work: Callable[[], T]) -> "asyncio.Future[T]":
+def start_thread[T](work: Callable[[], T]) -> asyncio.Future[T]:
     """Start `work` at once in a thread of its own, and return the future of its result.
 
     Unlike `asyncio.to_thread`, any number of them run at the same time, and the end of the loop does not wait for
@@ -18,7 +15,7 @@ def start_thread(work: Callable[[], T]) -> "asyncio.Future[T]":
     return asyncio.wrap_future(start_detached(work))
 
 
-def start_detached(work: Callable[[], T]) -> "Future[T]":
+def start_detached[T](work: Callable[[], T]) -> Future[T]:
     """Start `work` in a thread that does not delay the end of the process."""
     result = Future[T]()
 

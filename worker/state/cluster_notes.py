@@ -3,17 +3,14 @@
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from pydantic import TypeAdapter, ValidationError
 
 from activities.durable_files import remove_file, replace_file
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True, slots=True)
-class ClusterNotes(Generic[T]):
+class ClusterNotes[T]:
     """A note only adds to what the stores and the members show. So no error of the disk is reported."""
 
     state: Path
@@ -23,7 +20,7 @@ class ClusterNotes(Generic[T]):
     def read(self, cluster: str) -> T | None:
         try:
             return self.adapter.validate_json(self._get_path(cluster).read_bytes())
-        except (OSError, ValidationError):
+        except OSError, ValidationError:
             return None
 
     def write(self, cluster: str, note: T | None) -> None:

@@ -92,5 +92,5 @@ def read_grant(path: Path) -> LoginGrant | None:
     try:
         grant = LoginGrant(**json.loads(path.read_bytes()))
         return grant if time.time() < grant.expires_at else None
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return None

@@ -15,7 +15,7 @@ def read_follower_states(state: Path) -> dict[str, FollowerState]:
     """Read the last published states, by cluster. A file that is missing or damaged has none."""
     try:
         return {each.cluster: each for each in STATES_FORMAT.validate_json((state / FOLLOWERS_FILE).read_bytes())}
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
 
 

@@ -122,6 +122,6 @@ def read_json_object(path: Path) -> dict[str, Any]:
     """Read a JSON object; empty if the file is missing or unreadable."""
     try:
         data = json.loads(path.read_text(errors="replace"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     return data if isinstance(data, dict) else {}

@@ -55,12 +55,12 @@ class OperationRecord:
     def parse_json_file(self, name: str) -> dict[str, Any] | None:
         try:
             data = json.loads(self.files[name])
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             return None
         return data if isinstance(data, dict) else None
 
 
-def read_plan(record: OperationRecord) -> "Plan | None":
+def read_plan(record: OperationRecord) -> Plan | None:
     """Read the plan; None if there is none that this version can read."""
     from quorate.engine.operation_records import get_type_adapter  # these would delay a listing
     from quorate.engine.plan import Plan

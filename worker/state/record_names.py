@@ -13,7 +13,7 @@ def list_record_names(root: Path) -> list[str]:
     try:
         with os.scandir(root) as entries:
             return [each.name for each in entries if each.is_dir()]
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []
 
 

@@ -76,7 +76,7 @@ def read_planned_nodes(directory: Path) -> tuple[RecordedNode, ...]:
     """Read a plan, which never changes. It is read as JSON, because the model of a plan would delay `quorate`."""
     try:
         return tuple(parse_planned_nodes(directory.name, read_json_object(directory / "plan.json")["chosen"]))
-    except (LookupError, TypeError, ValueError, AttributeError):
+    except LookupError, TypeError, ValueError, AttributeError:
         return ()  # `quorate audit verify` reports a damaged record
 
 

@@ -31,6 +31,6 @@ def read_remedy_waits(state: Path, cluster: str, now: float) -> tuple[RemedyWait
     """Return the waits; none if no daemon has written them lately."""
     try:
         waits = WAITS.validate_json(get_waits_path(state, cluster).read_bytes())
-    except (OSError, ValidationError):
+    except OSError, ValidationError:
         return ()
     return tuple(each for each in waits if now - each.surveyed <= FRESH_S)

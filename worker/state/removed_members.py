@@ -67,7 +67,7 @@ class RemovedMemberNotes:
     def _load_notes(self) -> Notes:
         try:
             return NOTES_ADAPTER.validate_json((self.state / NOTE_FILE).read_bytes())
-        except (OSError, ValidationError):
+        except OSError, ValidationError:
             return {}
 
     @contextmanager
@@ -86,7 +86,7 @@ def read_ended_operation(directory: Path) -> tuple[Plan, OperationResult] | None
         outcome = max(directory.glob("outcome*.json"), key=lambda path: parse_turn(path.name))
         plan = get_type_adapter(Plan).validate_json((directory / "plan.json").read_bytes())
         return plan, get_type_adapter(OperationResult).validate_json(outcome.read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -14,7 +14,7 @@ def read_removed_counts(state: Path) -> RunCounts:
     try:
         rows = json.loads((state / REMOVED_FILE).read_text())
         return Counter({(cluster, kind, outcome): int(count) for cluster, kind, outcome, count in rows})
-    except (FileNotFoundError, ValueError, TypeError):
+    except FileNotFoundError, ValueError, TypeError:
         return Counter()
 
 

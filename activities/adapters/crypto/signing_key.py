@@ -41,7 +41,7 @@ def find_public_key(path: Path, load_key: Callable[[], Ed25519SigningKey]) -> st
     """Return the public key; "" if there is none. No key is created."""
     try:
         return load_key().public_key if path.exists() else ""
-    except (Denied, OSError):
+    except Denied, OSError:
         return ""  # `doctor` names the cause; a restore must not depend on this key
 
 

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from types import ModuleType
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 import grpc
@@ -56,7 +56,6 @@ from quorate.link import SURVEY_ROUND_TRIPS, Link
 from quorate.ports import EtcdClient, SecretResolver
 from quorate.restore.canary_writes import PUTS_IN_FLIGHT
 
-R = TypeVar("R", bound=Message)
 FIRST_KEY = b"\0"  # a role that may read all keys may read this one
 
 # Every wait has a limit: a call has a deadline, and a stream must deliver bytes.
@@ -450,7 +449,7 @@ class GrpcEtcd:
     def _alarm(self, request: rpc.AlarmRequest, deadline_s: float) -> rpc.AlarmResponse:
         return self._call("Maintenance/Alarm", request, rpc.AlarmResponse, deadline_s)
 
-    def _call(self, method: str, request: Message, answer: type[R], deadline_s: float) -> R:
+    def _call[R: Message](self, method: str, request: Message, answer: type[R], deadline_s: float) -> R:
         """Call a method, and log in again if the token is no longer valid."""
         what = f"{method.split('/')[1]} of {self.target.name} ({self.target.url})"
         deadline_s = self.link.extend_wait(deadline_s)

@@ -5,7 +5,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 import grpc
@@ -18,7 +18,6 @@ from quorate.etcd.members import EtcdTarget
 from quorate.link import SURVEY_ROUND_TRIPS, Link
 from quorate.size_limits import describe_excess
 
-R = TypeVar("R", bound=Message)
 CALL_S = 5.0
 KEEPALIVE_ANSWER_S = 10.0
 WINDOW_BYTES_MIN = 1 << 20
@@ -161,7 +160,7 @@ def is_tls_error(error: QuorateError) -> bool:
     return bool(TLS_ERROR.search(details or ""))
 
 
-def call_etcd(
+def call_etcd[R: Message](
     channel: grpc.Channel,
     method: str,
     request: Message,

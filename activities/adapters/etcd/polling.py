@@ -45,7 +45,7 @@ class PollingClients:
 
     def open_member(
         self, target: EtcdTarget, open_probe: Callable[[ProbeAddress], MemberProbe] | None = None
-    ) -> "PolledMember":
+    ) -> PolledMember:
         """Prepare the polls of a member. Without `open_probe`, its probe runs on the caller's event loop."""
         address = ProbeAddress(
             target.url, target.ca, target.cert, target.key, target.user, target.password, self.timeout_s

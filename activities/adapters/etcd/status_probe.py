@@ -44,7 +44,7 @@ class ProbeAddress(NamedTuple):
 class TlsContexts:
     """The TLS contexts of all probes, and the queue for their handshakes."""
 
-    secrets: "SecretResolver"
+    secrets: SecretResolver
     contexts: WeakValueDictionary[bytes, ssl.SSLContext] = field(default_factory=WeakValueDictionary)
     reads: dict[tuple[str, ...], asyncio.Task[list[bytes]]] = field(default_factory=dict)  # those under way
     handshake_turn: asyncio.Lock = field(default_factory=asyncio.Lock)

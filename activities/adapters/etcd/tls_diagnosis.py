@@ -33,7 +33,7 @@ def explain_tls_refusal(host: str, port: int, *, name: str, ca: bytes | None, id
         try:
             with open_memory_file(identity.cert + b"\n" + identity.key) as path:
                 context.load_cert_chain(path)
-        except (ssl.SSLError, ValueError, OSError):
+        except ssl.SSLError, ValueError, OSError:
             return f"{identity.named} and its key are not PEM, or do not belong together: no request was sent to etcd"
     try:
         with (

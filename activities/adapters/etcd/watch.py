@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
 from contextlib import ExitStack, aclosing, asynccontextmanager
 from dataclasses import dataclass, field
 from itertools import groupby
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 from google.protobuf.message import Message
@@ -34,7 +34,6 @@ from quorate.etcd.key_ranges import RANGE_END_ALL
 from quorate.etcd.members import EtcdTarget
 from quorate.link import Link
 
-R = TypeVar("R", bound=Message)
 HEAD_S = 3.0  # a member that needs longer for a linearizable read is left
 QUEUED_BYTES = 4 << 20  # an answer waits behind the watch's data in the send buffer of the member's kernel
 LAST_EVENTS_S = 0.2  # for what the member has sent before
@@ -158,7 +157,7 @@ class GrpcWatchedMember:
         except Missing:
             return 0
 
-    async def watch(self, start_revision: int, *, fragments: bool = True) -> AsyncGenerator[WatchAnswer, None]:
+    async def watch(self, start_revision: int, *, fragments: bool = True) -> AsyncGenerator[WatchAnswer]:
         what = f"Watch of {self.target.name} ({self.target.url})"
         create = rpc.WatchCreateRequest(
             key=RANGE_END_ALL,
@@ -217,7 +216,9 @@ class GrpcWatchedMember:
                 self.token = ""
         return (("token", self.token),) if self.token else ()
 
-    async def _call(self, method: str, request: Message, answer: type[R], deadline_s: float = CALL_S) -> R:
+    async def _call[R: Message](
+        self, method: str, request: Message, answer: type[R], deadline_s: float = CALL_S
+    ) -> R:
         """Call a method, and log in again if the token is no longer valid."""
         try:
             return await self._send(method, request, answer, deadline_s, await self._log_in())
@@ -227,7 +228,7 @@ class GrpcWatchedMember:
         self.token = None
         return await self._send(method, request, answer, deadline_s, await self._log_in())
 
-    async def _send(
+    async def _send[R: Message](
         self,
         method: str,
         request: Message,

@@ -28,7 +28,7 @@ def _read_chain_end(path: Path) -> tuple[int, str]:
     for line in path.read_bytes().split(b"\n"):
         try:
             count, last = count + 1, json.loads(line)["hash"]
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             break
     return count, last
 

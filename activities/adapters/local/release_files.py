@@ -8,7 +8,8 @@ import tarfile
 import zlib
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
-from typing import Self
+from types import MappingProxyType
+from typing import Any
 
 from activities.durable_files import open_part
 from activities.user_files import read_user_file
@@ -33,10 +34,17 @@ class OversizedArchiveError(Exception):
 class LimitedEntry(tarfile.TarInfo):
     """An entry whose size is checked at once, because the library reads an extended header as a whole."""
 
-    @classmethod
-    def frombuf(cls, buf: bytes | bytearray, encoding: str, errors: str) -> Self:
-        check_entry_size(entry := super().frombuf(buf, encoding, errors))
-        return entry
+    def _proc_member(self, archive: tarfile.TarFile) -> Any:
+        """Check each header. The library names this method as the one that a subclass extends."""
+        check_entry_size(self)
+        return super()._proc_member(archive)  # type: ignore[misc]
+
+
+class ReleaseArchive(tarfile.TarFile):
+    """An archive without zstd, which no release of etcd uses and some builds of Python lack."""
+
+    OPEN_METH = MappingProxyType({name: each for name, each in tarfile.TarFile.OPEN_METH.items() if name != "zst"})
+    tarinfo = LimitedEntry
 
 
 def check_entry_size(entry: tarfile.TarInfo) -> None:
@@ -98,7 +106,7 @@ def read_programs(source: str, names: tuple[str, ...] = RELEASE_PROGRAMS) -> Ite
                 (name, read_user_file(path / name, PROGRAM_BYTES_MAX)) for name in names if (path / name).is_file()
             )
             return
-        with tarfile.open(path, tarinfo=LimitedEntry) as archive:
+        with ReleaseArchive.open(path) as archive:
             for number, entry in enumerate(archive, 1):
                 check_entry_size(entry)  # an extended header may have changed it
                 if number > ARCHIVE_ENTRIES_MAX:

@@ -201,7 +201,7 @@ def decode_listing(text: str) -> tuple[StoredObject, ...]:
             StoredObject(key, size_bytes, etag, is_archived=bool(rest))
             for key, size_bytes, etag, *rest in json.loads(text)
         )
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return ()
 
 

@@ -67,5 +67,5 @@ def read_upload(path: Path) -> tuple[str, str]:
     try:
         noted = json.loads(path.read_text())
         return str(noted["place"]), str(noted["key"])
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return "", ""

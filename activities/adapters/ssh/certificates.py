@@ -27,7 +27,7 @@ def host_certificate_refusal(signed: SSHCertificate, known: PinnedKeys, host: st
         return f"was signed by {signer}, but the pinned @cert-authority is {', '.join(map(str, known.authorities))}"
     try:
         signed.verify_cert_signature()
-    except (InvalidSignature, UnsupportedAlgorithm, ValueError):
+    except InvalidSignature, UnsupportedAlgorithm, ValueError:
         return f"has no valid signature of {signer}"
     if signed.critical_options:
         return "has critical options, which a host certificate must not have"

@@ -222,7 +222,7 @@ class SshHosts(SshConnections):
                 # A proxy command starts even if the machine is gone, so only the greeting of sshd counts.
                 stream.settimeout(max(within_s, self.get_answer_timeout_s(node)))
                 return bool(stream.recv(1))
-        except (QuorateError, OSError):
+        except QuorateError, OSError:
             return False
 
 

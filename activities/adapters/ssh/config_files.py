@@ -129,5 +129,5 @@ def list_aliases(file: Path, folder: Path, depth: int = 0) -> Iterator[str]:
             elif found[1].lower() == "include":
                 for included in list_included_files(split_words(found[2]), folder):
                     yield from list_aliases(included, folder, depth + 1)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return  # reading the options of a host reports a broken file

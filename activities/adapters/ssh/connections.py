@@ -169,7 +169,7 @@ class SshConnections:
     def _accepts_connection(self, node: Node) -> bool:
         try:
             self._open_stream(node, self.links.get_link(node.host).extend_wait(ACCEPT_S)).close()
-        except (QuorateError, paramiko.SSHException, OSError):
+        except QuorateError, paramiko.SSHException, OSError:
             return False
         return node.ssh.is_direct or bool(node.ssh.hops)  # a proxy command starts even if the link is down
 
@@ -365,7 +365,7 @@ def has_answered(transport: SshConnection) -> bool:
         transport.open_session(timeout=transport.link.extend_wait(2.0)).close()
     except paramiko.ChannelException:
         return True
-    except (paramiko.SSHException, OSError, EOFError):
+    except paramiko.SSHException, OSError, EOFError:
         return False
     return True
 

@@ -60,7 +60,7 @@ def list_key_forms(text: str) -> Iterator[str]:
         return
     try:
         key = load_pem_private_key(text.encode(), None)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return
     if isinstance(key, RSAPrivateKey | EllipticCurvePrivateKey | Ed25519PrivateKey):
         yield key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).decode()
@@ -72,7 +72,7 @@ def parse_private_key(text: str) -> paramiko.PKey | None:
             return kind.from_private_key(io.StringIO(text))
         except paramiko.PasswordRequiredException:
             raise
-        except (paramiko.SSHException, ValueError, IndexError):
+        except paramiko.SSHException, ValueError, IndexError:
             continue
     return None
 
@@ -101,7 +101,7 @@ def decode_key_body(text: str) -> bytes:
     """Decode the text between the first and the last line."""
     try:
         return base64.b64decode("".join(line for line in text.splitlines() if "-" not in line))
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return b""
 
 

@@ -22,7 +22,7 @@ class SshConnection(paramiko.Transport):
     """A connection that measures its round trip. If that is long, it opens the next session in advance."""
 
     quickest_answer_s, answer_count = math.inf, 0
-    spare: "Future[paramiko.Channel | None] | None" = None
+    spare: Future[paramiko.Channel | None] | None = None
     spare_asked_at = -math.inf
     spare_lock = threading.Lock()
 
@@ -69,7 +69,7 @@ class SshConnection(paramiko.Transport):
         self.answer_count += 1
         return channel
 
-    def _open_spare(self, spare: "Future[paramiko.Channel | None]", timeout_s: float) -> None:
+    def _open_spare(self, spare: Future[paramiko.Channel | None], timeout_s: float) -> None:
         channel = None
         try:
             with suppress(paramiko.SSHException, OSError, EOFError):  # sshd may allow no further session

@@ -111,9 +111,7 @@ def build_client(settings: Azure, secret: str) -> ContainerClient:
         )
 
 
-def build_credential(
-    settings: Azure, secret: str
-) -> "AzureNamedKeyCredential | AzureSasCredential | TokenCredential":
+def build_credential(settings: Azure, secret: str) -> AzureNamedKeyCredential | AzureSasCredential | TokenCredential:
     """Build the one credential. There is no chain: only `managed_identity` ever asks a metadata service."""
     if settings.account_key:
         return AzureNamedKeyCredential(settings.account, check_account_key(secret, settings.account_key))

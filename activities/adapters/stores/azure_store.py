@@ -1,6 +1,5 @@
 """A store in Azure Blob Storage: puts that never overwrite, blocks with checksums, versions and locks."""
 
-import os
 import secrets
 from collections.abc import Callable, Collection, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -20,6 +19,7 @@ from activities.adapters.stores.slow_link import resume_download
 from quorate.advice import Advice
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, Archived, Denied, Missing, QuorateError, Unreachable
+from quorate.etcd.key_ranges import find_common_prefix
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Azure
@@ -74,7 +74,7 @@ class AzureStore:
                 send(content, metadata={MARK_METADATA: mark}, match_condition=MatchConditions.IfMissing, **options)
         except Denied:
             raise
-        except (AlreadyThere, Unreachable):
+        except AlreadyThere, Unreachable:
             stored_mark = self._read_mark(key)
             if stored_mark is None:
                 raise
@@ -85,7 +85,7 @@ class AzureStore:
         """Return the put id of the existing object; None if there is none, or if it may not be read."""
         try:
             return (self._read_properties(key, "put").metadata or {}).get(MARK_METADATA, "")
-        except (Missing, Denied):
+        except Missing, Denied:
             return None
 
     def get(self, key: str) -> Iterator[bytes]:
@@ -174,7 +174,7 @@ class AzureStore:
                 self._open_blob(key).delete_blob(version_id=row.version_id)
 
         names = {self._format_name(key) for key in keys}
-        rows = self._list_rows(os.path.commonprefix(list(keys)), "versions")  # noqa: RUF071 - keys are no paths
+        rows = self._list_rows(find_common_prefix(keys, ""), "versions")
         earlier = [row for row in rows if row.name in names and row.version_id and not row.is_current_version]
         with ThreadPoolExecutor(REMOVERS, "remove") as pool:
             return bool(list(pool.map(delete_version, earlier)))

@@ -74,7 +74,7 @@ class DirectoryMarker:
         """Return whether the store had a marker; None if this machine does not know the store."""
         try:
             return bool(json.loads(self.note.read_text())["marked"])
-        except (FileNotFoundError, NotADirectoryError, ValueError, KeyError, TypeError):
+        except FileNotFoundError, NotADirectoryError, ValueError, KeyError, TypeError:
             return None
 
     def _write_note(self, *, marked: bool) -> None:

@@ -26,7 +26,7 @@ class StoreAdapters:
     """Opens the adapter for a store's settings. A library is loaded when the first store needs it."""
 
     secrets: SecretResolver
-    load_azure: "Callable[[SecretResolver], AzureStores]"  # its libraries may not be installed
+    load_azure: Callable[[SecretResolver], AzureStores]  # its libraries may not be installed
     state: Path | None = None  # where this machine notes the directory stores that it knows
 
     def open_store(self, store: Store) -> ObjectStore:
@@ -38,13 +38,13 @@ class StoreAdapters:
         return DirectoryStore(store.directory, self.state)
 
     @cached_property
-    def _s3_stores(self) -> "S3Stores":
+    def _s3_stores(self) -> S3Stores:
         from activities.adapters.stores.s3_clients import S3Stores  # noqa: PLC0415 - it loads boto3
 
         return S3Stores(RecentSecrets(self.secrets))
 
     @cached_property
-    def _azure_stores(self) -> "AzureStores":
+    def _azure_stores(self) -> AzureStores:
         return self.load_azure(RecentSecrets(self.secrets))
 
 

@@ -62,7 +62,7 @@ MODELS = CachedModels()
 class CachedClient:
     """A client, and the keys of the inventory with which it was created."""
 
-    client: "S3Client"
+    client: S3Client
     keys: tuple[str | None, ...] = field(repr=False)
 
 
@@ -85,7 +85,7 @@ class S3Stores:
         return S3Store(found.client, settings, abilities=self.abilities.setdefault(name, StoreFeatures()))
 
 
-def build_client(settings: S3, keys: tuple[str | None, ...]) -> "S3Client":
+def build_client(settings: S3, keys: tuple[str | None, ...]) -> S3Client:
     """Create a client. Its first request searches for the credentials."""
     style = Config(s3={"addressing_style": "path" if settings.path_style else "auto"})
     credentials = LastingCredentials(lambda: find_credentials(open_session(), settings, keys))

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from threading import Lock
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 from botocore import exceptions as boto
@@ -26,7 +26,6 @@ from botocore.session import Session
 from activities.adapters.stores.s3_errors import LIBRARY_ERRORS
 from quorate.inventory.stores import S3
 
-T = TypeVar("T")
 AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws")
 SEARCH_EVERY_S = 300.0
 RENEWAL_PAUSE_S = 30.0  # after a failure, so that not every request waits for a silent source
@@ -125,7 +124,7 @@ def is_from_file(source: Credentials | None) -> bool:
     return source is not None and source.method in FILE_METHODS
 
 
-def call_source(ask: Callable[[], T]) -> T:
+def call_source[T](ask: Callable[[], T]) -> T:
     try:
         return ask()
     except SOURCE_ERRORS as error:

@@ -119,7 +119,7 @@ def explain_clock_skew(error: BaseException) -> str:
     try:
         said = parsedate_to_datetime(answer.get("HTTPHeaders", {}).get("date", ""))
         off_s = (datetime.now(UTC) - said).total_seconds()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return f"the clocks of this machine and of the store differ too much ({error})" if named else ""
     if not named and (answer.get("HTTPStatusCode") != 403 or abs(off_s) < SKEW_S_MAX):
         return ""

@@ -5,11 +5,10 @@ import hashlib
 import zlib
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from botocore.exceptions import ClientError
 
-T = TypeVar("T")
 NOT_IMPLEMENTED = frozenset({"NotImplemented", "XNotImplemented"})
 REFUSAL_CODES = NOT_IMPLEMENTED | {
     "InvalidArgument",
@@ -31,7 +30,7 @@ class StoreFeatures:
     has_archive: bool = False  # a listing has shown an archived object
     versions_refused_until: float = 0.0  # on the monotonic clock
 
-    def asked(self, ask: Callable[[], T]) -> T:
+    def asked[T](self, ask: Callable[[], T]) -> T:
         """Send the request. Repeat it with fewer headers for as long as the store refuses one of them."""
         while True:
             before = self.create_only, self.crc32

@@ -1,6 +1,5 @@
 """S3 with boto3: puts that never overwrite, parts with checksums, and cleanup after a failed put."""
 
-import os
 import secrets
 import time
 from collections.abc import Collection, Iterable, Iterator
@@ -20,6 +19,7 @@ from activities.adapters.stores.slow_link import resume_download
 from quorate.advice import Advice
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, Archived, Denied, Missing, Unreachable
+from quorate.etcd.key_ranges import find_common_prefix
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import S3
@@ -40,12 +40,12 @@ REFUSAL_KEPT_S = 60.0  # after this time, a right that was added counts
 READ_BYTES = 1 << 20
 
 
-LOCK_MODES: "dict[LockMode, ObjectLockRetentionModeType]" = {"compliance": "COMPLIANCE", "governance": "GOVERNANCE"}
+LOCK_MODES: dict[LockMode, ObjectLockRetentionModeType] = {"compliance": "COMPLIANCE", "governance": "GOVERNANCE"}
 
 
 @dataclass(frozen=True, slots=True)
 class S3Store:
-    client: "S3Client"
+    client: S3Client
     settings: S3
     part_bytes: int = PART_BYTES
     abilities: StoreFeatures = field(default_factory=StoreFeatures)
@@ -96,7 +96,7 @@ class S3Store:
             with self._map_errors(f"look at {self._url(key)}"):
                 metadata = self.client.head_object(**self._object(key)).get("Metadata", {})
                 return next((value for name, value in metadata.items() if name.lower() == MARK_METADATA), "")
-        except (Missing, Denied):
+        except Missing, Denied:
             return None
 
     def _try_abilities(self, key: str) -> None:
@@ -176,7 +176,7 @@ class S3Store:
                 if row["Key"].startswith(self._key(prefix))
             )
 
-    def _uploads(self, prefix: str) -> "list[MultipartUploadTypeDef]":
+    def _uploads(self, prefix: str) -> list[MultipartUploadTypeDef]:
         pages = self.client.get_paginator("list_multipart_uploads")
         return [row for page in pages.paginate(**self._bucket(), Prefix=prefix) for row in page.get("Uploads", [])]
 
@@ -184,7 +184,7 @@ class S3Store:
         with self._map_errors(f"abandon {self._url(upload.key)}"):
             self._abort(self._key(upload.key), upload.id)
 
-    def _read_last_part_time(self, upload: "MultipartUploadTypeDef") -> float:
+    def _read_last_part_time(self, upload: MultipartUploadTypeDef) -> float:
         """Return the time of the latest part; an upload that is being completed has none."""
         at = [upload["Initiated"]]
         try:
@@ -218,7 +218,7 @@ class S3Store:
     def _remove_together(self, keys: Collection[str]) -> bool:
         """Tell whether one listing has shown all objects, and the store has removed all their versions."""
         wanted = {self._key(key) for key in keys}
-        rows = self._list_versions(os.path.commonprefix(list(keys)))  # noqa: RUF071 - keys are no paths
+        rows = self._list_versions(find_common_prefix(keys, ""))
         versions: list[Any] = [
             {name: each[name] for name in ("Key", "VersionId") if each.get(name)}
             for each in rows

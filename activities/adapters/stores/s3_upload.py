@@ -65,7 +65,7 @@ class PartBody(io.IOBase):
 class PartUpload:
     """Sends two parts while a third is filled, in three reused buffers, so that memory use is constant."""
 
-    client: "S3Client"
+    client: S3Client
     target: dict[str, Any]
     abilities: StoreFeatures
     sent_bytes: int = 0

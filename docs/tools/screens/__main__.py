@@ -1,7 +1,5 @@
 """`python -m docs.tools.screens`: type commands on a lab, and write what they print into README.md and docs/."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

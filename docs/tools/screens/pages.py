@@ -1,7 +1,5 @@
 """Puts screens into pages. A page asks for one with a comment above a code block: `<!-- screen: NAME -->`."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import TYPE_CHECKING

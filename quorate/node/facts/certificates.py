@@ -31,7 +31,7 @@ class Certificate:
     issuer: str = ""  # the subject of its authority
 
     @property
-    def validity(self) -> "Validity":
+    def validity(self) -> Validity:
         return Validity(self.not_before, self.not_after)
 
     def expired(self, now: float) -> bool:

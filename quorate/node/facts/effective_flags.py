@@ -171,7 +171,7 @@ def parse_config_files(rows: list[list[str]]) -> dict[str, dict[str, str] | None
 def parse_config_file(text: str) -> dict[str, str] | None:
     try:
         found = load_typed_yaml(base64.b64decode(text).decode())
-    except (ValueError, yaml.YAMLError):
+    except ValueError, yaml.YAMLError:
         return None
     return dict(_flatten_sections(found)) if isinstance(found, dict) else None
 

@@ -49,7 +49,7 @@ class Probe:
     keepalived: bool = False
     receiver: str = ""  # the data directory of an etcd that waits for the database of its leader
 
-    def __or__(self, other: "Probe") -> "Probe":
+    def __or__(self, other: Probe) -> Probe:
         return Probe(
             paths=drop_repeats(self.paths + other.paths),
             units=drop_repeats(self.units + other.units),
@@ -326,7 +326,7 @@ class ProcessFlags:
     accounts: dict[str, str]  # `UID:GID` of each etcd
 
     @classmethod
-    def of(cls, rows: list[list[str]]) -> "ProcessFlags":
+    def of(cls, rows: list[list[str]]) -> ProcessFlags:
         keepers = [r for r in rows if r[0] == "keeper" and len(r) == 5]
         paths = {pid: program.removesuffix(" (deleted)") for _, pid, program, _, _ in keepers}
         return cls(

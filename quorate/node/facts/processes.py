@@ -164,7 +164,7 @@ def parse_pod_manifest(path: str, text: str) -> tuple[PodManifest, ...]:
         spec, name = document["spec"], str((document.get("metadata") or {}).get("name", ""))
         volumes = {each["name"]: each.get("hostPath", {}).get("path", "") for each in spec.get("volumes", ())}
         found = [_parse_container(path, name, each, volumes) for each in spec["containers"]]
-    except (ValueError, KeyError, TypeError, AttributeError, yaml.YAMLError):
+    except ValueError, KeyError, TypeError, AttributeError, yaml.YAMLError:
         return ()
     return tuple(each for each in found if each.program in CLUSTER_PROGRAMS)
 

@@ -63,7 +63,7 @@ class JoiningEtcd:
     user: str
     flags: tuple[str, ...]
 
-    def keep_members(self, names: Collection[str]) -> "JoiningEtcd":
+    def keep_members(self, names: Collection[str]) -> JoiningEtcd:
         """Name only these members. etcd does not join unless its list is that of the cluster."""
 
         def narrow(word: str) -> str:

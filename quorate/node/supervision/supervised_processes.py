@@ -6,7 +6,7 @@ and asks the result. No caller examines the name.
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TypeAlias, get_args
+from typing import get_args
 
 from quorate.converge import RemainingActs
 from quorate.inventory.models import Cluster
@@ -20,8 +20,8 @@ from quorate.node.supervision.systemd import SystemdUnit, merge_acts
 from quorate.remote.command import Command
 
 # Every kind of process. A name is of the first kind that recognizes it, so a special kind stands first.
-SupervisedProcess: TypeAlias = Rke2Unit | K0sUnit | K3sUnit | SystemdUnit | StaticPod
-PROCESS_KINDS: tuple[type[SupervisedProcess], ...] = get_args(SupervisedProcess)
+type SupervisedProcess = Rke2Unit | K0sUnit | K3sUnit | SystemdUnit | StaticPod
+PROCESS_KINDS: tuple[type[SupervisedProcess], ...] = get_args(SupervisedProcess.__value__)
 
 RUNNING_STATES = ("active", "activating", "reloading")
 

@@ -165,7 +165,7 @@ class LeafFiles:
     pems: dict[str, str] = field(default_factory=dict)
     public_keys: dict[str, str] = field(default_factory=dict)
 
-    def __or__(self, other: "LeafFiles") -> "LeafFiles":
+    def __or__(self, other: LeafFiles) -> LeafFiles:
         return LeafFiles(
             self.openssl, self.reals | other.reals, self.pems | other.pems, self.public_keys | other.public_keys
         )

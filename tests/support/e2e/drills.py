@@ -71,7 +71,7 @@ def write_short_scenario(tmp_path: Path, kind: str = "stop", at: str = "leader")
     return str(file)
 
 
-def start_drill(quorate: QuorateCli, *words: str) -> "subprocess.Popen[str]":
+def start_drill(quorate: QuorateCli, *words: str) -> subprocess.Popen[str]:
     argv = [str(QUORATE), "--config", str(quorate.config), "drill", "start", *words, "-o", "json"]
     return subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 

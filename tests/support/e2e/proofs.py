@@ -8,7 +8,7 @@ from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.fast_command import QUORATE
 
 
-def start_proof(quorate: QuorateCli, what: str) -> "subprocess.Popen[str]":
+def start_proof(quorate: QuorateCli, what: str) -> subprocess.Popen[str]:
     argv = [str(QUORATE), "--config", str(quorate.config), "snapshots", "verify", what, "--restore", "-o", "json"]
     return subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 

@@ -143,7 +143,7 @@ def at_every_step(steps: list[str]) -> list[str]:
 
 
 @contextmanager
-def begin_runbook(quorate: QuorateCli, runbook: str, *words: str) -> "Iterator[RunningCommand]":
+def begin_runbook(quorate: QuorateCli, runbook: str, *words: str) -> Iterator[RunningCommand]:
     known = set((quorate.state / "operations").glob(f"{runbook}-*"))
     argv = [str(QUORATE), "--config", str(quorate.config), runbook, quorate.cluster, *words]
     with tempfile.TemporaryFile("w+") as printed:

@@ -21,7 +21,7 @@ AREAS = {
         logs namespace parallel_requests private_server process_state registry removal request_payload runbook_values
         schedule server_access server_errors soak standby state_ step_ task_ temporal timed_out timeouts watchdog
         wiring wrong_clock""",
-    "deployment": "compose container_image demo deployment helm install_page installation kit newest_python",
+    "deployment": "compose container_image demo deployment helm install_page installation kit",
     "diagnosis": """advi api_rights before_and_after cluster_history cluster_observer comparison corruption
         data_differs deleted_data diagnosis doctor empty_clusters exit_reason finding health inspect junit
         key_differences next_commands outage preflight probe recovery_options slow_ speed_limits starting_members
@@ -37,7 +37,7 @@ AREAS = {
     "monitoring": "alerts dashboards fleet hanging_targets metrics monitor notification periodic polling watching",
     "project": """architecture changelog deploy/ documentation lab/ layout manual module_imports runbooks
         service_layer structure""",
-    "records": "audit incidents operations record regressions report",
+    "records": "audit durable_files incidents operations record regressions report",
     "released": "released replay",
     "restore": """journeys/
         blank_nodes cancel_and_hold cluster_verification containerd data_locations default_source directory_swap disk

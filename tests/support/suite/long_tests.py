@@ -5,11 +5,9 @@ from collections import deque
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import Self, TypeVar
+from typing import Self
 
 from tests.support.suite.turns import TURN_S
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -35,7 +33,7 @@ def choose_part(files: Iterable[str], durations_s: Mapping[str, float], part: Pa
     return parts[part.number - 1]
 
 
-def run_two_at_once(files: Sequence[str], with_kubelets: Container[str], run_file: Callable[[str], T]) -> list[T]:
+def run_two_at_once[T](files: Sequence[str], with_kubelets: Container[str], run_file: Callable[[str], T]) -> list[T]:
     """Run the files in their order, two at once. Two labs with kubelets would overload two cores."""
     heavy = deque(file for file in files if file in with_kubelets)
     light = deque(file for file in files if file not in with_kubelets)

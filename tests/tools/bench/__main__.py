@@ -4,8 +4,6 @@ With `--record`, each part writes its result into results/. `python -m docs.tool
 Each part's module has its method.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import platform

@@ -13,8 +13,6 @@ other.
 - Memory is the resident memory of the daemon's process, read 20 times a second during the first backup on each lab.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import statistics

@@ -7,8 +7,6 @@ A look is compared with the idle cluster just before it. The daemon runs at both
 so that it asks the members and not the daemon.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 import time

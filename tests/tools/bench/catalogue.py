@@ -3,8 +3,6 @@
 Each figure is the median of five commands, without a daemon.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import statistics

@@ -8,8 +8,6 @@ cores that etcd uses.
 writer, and compares each acknowledgement with the times at which its segment and the base were stored.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 import time

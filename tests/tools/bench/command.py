@@ -1,7 +1,5 @@
 """Runs `quorate` with the inventory of a lab, for the benchmark and the soak."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

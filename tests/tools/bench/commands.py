@@ -10,8 +10,6 @@ With a control plane, the commands that need an API server are timed too. The re
 `snapshots verify --restore` do the same work.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 import time

@@ -1,7 +1,5 @@
 """A client that sends the console the same requests as a browser with `console.js`, and draws nothing."""
 
-from __future__ import annotations
-
 import gzip
 import re
 import socket

@@ -1,7 +1,5 @@
 """What the daemon's own process has written to disk: a file that is gone again counts, a socket does not."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import TYPE_CHECKING

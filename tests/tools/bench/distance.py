@@ -6,8 +6,6 @@ command to the first write of a client beside the nodes.
 The round trips of an outage are its growth with the delay: a healthy cluster is restored at two round-trip times.
 """
 
-from __future__ import annotations
-
 import statistics
 import time
 from collections import defaultdict

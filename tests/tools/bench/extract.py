@@ -1,7 +1,5 @@
 """One namespace out of a backup: from the command to its manifests."""
 
-from __future__ import annotations
-
 import time
 from typing import TYPE_CHECKING, Any
 

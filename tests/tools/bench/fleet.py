@@ -3,8 +3,6 @@
 Each cluster has one member with TLS, no SSH, and a backup every hour. The second and third minute are measured.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

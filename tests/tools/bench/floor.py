@@ -1,7 +1,5 @@
 """What no restore can be faster than: etcd's and the API servers' own starts on the same data."""
 
-from __future__ import annotations
-
 import statistics
 import time
 from concurrent.futures import ThreadPoolExecutor

@@ -5,8 +5,6 @@ it. Eight clients write values of 1,000 bytes at a fixed rate. A segment counts 
 its file in place. Processor and memory are the differences between the two daemons.
 """
 
-from __future__ import annotations
-
 import statistics
 import time
 from bisect import bisect_left

@@ -1,7 +1,5 @@
 """A daemon with clusters of one member each and an S3 server, all as plain processes."""
 
-from __future__ import annotations
-
 import json
 import tempfile
 from contextlib import ExitStack, contextmanager

@@ -6,8 +6,6 @@ to notice silence. The run is too short for the hourly upkeep of the log; tests/
 those requests for a log of a week.
 """
 
-from __future__ import annotations
-
 import statistics
 import threading
 import time

@@ -4,8 +4,6 @@ The time runs from the first stop until every API server has taken a write. k3s_
 and restores a local snapshot.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 import subprocess

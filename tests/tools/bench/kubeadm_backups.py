@@ -5,8 +5,6 @@ lease for 10 s exits, and comes back under another identity. So a lease is kept 
 acquisition stay the same. For the restore, the first store is stopped and the cluster loses its quorum.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import contextmanager
 from dataclasses import replace

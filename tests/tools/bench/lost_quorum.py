@@ -11,8 +11,6 @@ A link exists only while a restore runs, so that the backups between the restore
 measures the link in their place. The restore then meets a new daemon, which has no connection for its steps yet.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 import time

@@ -4,8 +4,6 @@ All three machines are stopped, and the cluster is restored onto three blank one
 server has answered.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 import subprocess

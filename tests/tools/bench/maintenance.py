@@ -13,8 +13,6 @@ is repeated, and the wait counts from the first. Each API server uses all member
 that it defragments. The figure does not hold under kubeadm, where each API server has one member.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import time

@@ -3,8 +3,6 @@
 Each proof is compared with the 10 s before it. The sandbox shares the cores and the disk with all three members.
 """
 
-from __future__ import annotations
-
 import statistics
 import time
 from typing import TYPE_CHECKING

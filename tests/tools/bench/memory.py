@@ -1,7 +1,5 @@
 """What the daemon's own process holds in memory while something happens."""
 
-from __future__ import annotations
-
 import json
 import re
 import threading

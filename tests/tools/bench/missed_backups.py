@@ -1,7 +1,5 @@
 """Decide which scheduled backups were missed, from the times at which they were due and those in the store."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ signed. The backup and the last moment are restored in turn, and the whole comma
 members, and one above 700,000 records.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 import time

@@ -1,7 +1,5 @@
 """`put FILE OBJECT` and `get OBJECT FILE`, in parallel parts as `aws s3 cp` does it."""
 
-from __future__ import annotations
-
 import sys
 
 from deploy.lab import s3

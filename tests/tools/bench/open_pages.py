@@ -6,8 +6,6 @@ of the console's script, and every refused request is counted. All pages belong 
 share an answer for a second.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor

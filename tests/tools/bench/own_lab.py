@@ -1,7 +1,5 @@
 """A lab for one measurement, gone afterwards."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from contextlib import contextmanager

@@ -6,8 +6,6 @@ Kinds of writes: `etcd` and `api`, through each single member or API server, who
 API servers at a fixed rate, with `failed` for each attempt of these that got an error.
 """
 
-from __future__ import annotations
-
 import itertools
 import subprocess
 import sys
@@ -122,7 +120,7 @@ def repeat_writes(kind: str, attempt: Callable[[], None], sink: Path) -> None:
         while True:
             try:
                 attempt()
-            except (NoAnswerError, ValueError):
+            except NoAnswerError, ValueError:
                 time.sleep(RETRY_S)
                 continue
             answered = time.time()

@@ -1,7 +1,5 @@
 """Read the resource use of processes from the kernel's own counts."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Figures as rows: what, what to reach, what was seen, whether that is enough."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """How large and how long the measurements of continuous backup are."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -1,7 +1,5 @@
 """How long a command takes on an open connection."""
 
-from __future__ import annotations
-
 import statistics
 import time
 from pathlib import Path

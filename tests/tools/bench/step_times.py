@@ -1,7 +1,5 @@
 """How long steps and single acts of an operation took, by its audit trail."""
 
-from __future__ import annotations
-
 import json
 from datetime import datetime
 from typing import TYPE_CHECKING, Any

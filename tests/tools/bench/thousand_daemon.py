@@ -17,8 +17,6 @@ answer, and the others are judged. A run appends a line of JSON to the file in `
 daemon's log beside it. Both remain after an interruption.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import os
@@ -239,7 +237,7 @@ def scrape_metrics(address: str) -> Scrape | None:
             connection.request("GET", "/metrics", headers={"Accept-Encoding": "gzip"})
             answer = connection.getresponse()
             sent, took_s = answer.read(), time.monotonic() - began
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return None
     text = gzip.decompress(sent) if answer.getheader("Content-Encoding") == "gzip" else sent
     series = sum(not line.startswith(b"#") for line in text.splitlines())

@@ -10,8 +10,6 @@ The measurements begin when the daemon knows the state of every cluster. Backups
   quorum `unknown`, because it cannot tell frozen nodes from a partition.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import statistics

@@ -5,8 +5,6 @@ revision, and after a compaction. The whole command also waits for the controlle
 each round.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import statistics

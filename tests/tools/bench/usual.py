@@ -8,8 +8,6 @@ With static pods it moves the manifests away and back, and waits for each pod's 
 of an API server is 30 s. Quorate stops the containers itself.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import subprocess

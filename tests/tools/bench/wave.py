@@ -4,8 +4,6 @@ A hundred clusters of 8 MiB have a backup due in the same minute. Meanwhile anot
 restored five times. The first restore begins 2 s after the due time.
 """
 
-from __future__ import annotations
-
 import shutil
 import statistics
 import tempfile

@@ -4,8 +4,6 @@ The cluster has three members with 4 MiB. In `gaps`, its API servers run under s
 `pod-gaps` has static pods, as under kubeadm.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import ip_address
 from typing import TYPE_CHECKING

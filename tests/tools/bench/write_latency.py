@@ -1,7 +1,5 @@
 """How long clients wait for their writes: before a backup, during it, and during one that may go no faster."""
 
-from __future__ import annotations
-
 import statistics
 import time
 from contextlib import contextmanager

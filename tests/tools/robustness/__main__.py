@@ -1,7 +1,5 @@
 """`python -m tests.tools.robustness`: operations with a fault or two each; exit 1 unless all of them pass."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import signal
@@ -207,7 +205,7 @@ def run_cases(
     minutes: float,
     *,
     keep: bool = False,
-) -> Generator[Ran, None, None]:
+) -> Generator[Ran]:
     """Run the cases, and a substitute for each that does not count. Replace the lab when it is no longer usable."""
     left, limit = sorted(cases, key=lambda each: each.lab_kind), time.monotonic() + minutes * 60
     while left and time.monotonic() < limit:

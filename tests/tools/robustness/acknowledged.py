@@ -1,7 +1,5 @@
 """Every acknowledgement is judged by its header: what was promised is there, or was taken back as announced."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import TYPE_CHECKING
 

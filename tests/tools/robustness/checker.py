@@ -1,7 +1,5 @@
 """Decides from the cluster how a restore ended: fully new, fully as before, held and truly described, or failed."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Whether what stands there is one cluster that serves everybody, whichever data it serves."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from tests.tools.robustness.hold_checks import restored_at

@@ -1,7 +1,5 @@
 """A client of one API server that makes and overwrites ConfigMaps, and what an API server holds of them."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -38,7 +36,7 @@ class Client:
         try:
             answer = self.api.call("PUT", f"{MAPS}/{name}", body) if again else self.api.call("POST", MAPS, body)
             revision = int(answer["metadata"]["resourceVersion"])
-        except (NoAnswerError, ValueError, KeyError, TypeError):
+        except NoAnswerError, ValueError, KeyError, TypeError:
             revision = 0
         return Write(name, self.through, began, time.monotonic(), revision=revision, value=str(number))
 

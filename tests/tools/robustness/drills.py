@@ -1,7 +1,5 @@
 """`python -m tests.tools.robustness.drills`: drills whose daemon, Temporal or both are killed at each act in turn."""
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import sys

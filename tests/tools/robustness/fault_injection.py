@@ -1,7 +1,5 @@
 """A restore is begun, and everything strikes it at its moment and is healed in its time."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@
 running etcd then exits. That depends on timing, so `tests/e2e/test_failures.py` forces the case.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Whether what a held operation says of every node is so on that node."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING
 

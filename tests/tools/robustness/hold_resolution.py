@@ -1,7 +1,5 @@
 """What a person does about an operation that does not go on by itself."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from tests.tools.robustness.checker import FAILED, HELD

@@ -1,7 +1,5 @@
 """Reads a lab past the product: each node by `docker exec`, each member as any client would."""
 
-from __future__ import annotations
-
 import re
 import time
 from base64 import b64decode

@@ -1,7 +1,5 @@
 """A seed decides which fault of machines strikes which operation. Twelve seeds in a row have every pair once."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The faults of machines that `make robustness` and `make year` share. Each acts only inside a lab's containers."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass

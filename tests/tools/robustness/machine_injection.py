@@ -1,7 +1,5 @@
 """A fault of machines waits for its step in the audit trails, strikes once, and lasts until it is mended."""
 
-from __future__ import annotations
-
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """One operation that a fault of machines strikes, the recovery by an operator, and the count of all writes."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """When a fault strikes: at a step, as the audit trail shows it while it grows, or at any instant."""
 
-from __future__ import annotations
-
 import json
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Every acknowledgement of an API server is judged by its resourceVersion, which is the revision in etcd."""
 
-from __future__ import annotations
-
 from itertools import groupby
 from math import inf
 from typing import TYPE_CHECKING

@@ -1,19 +1,15 @@
 """Runs several series side by side, each on a lab of its own."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from queue import SimpleQueue
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator, Sequence
 
-T = TypeVar("T")
 
-
-def merge_series(series: Sequence[Generator[T, None, None]]) -> Iterator[T]:
+def merge_series[T](series: Sequence[Generator[T]]) -> Iterator[T]:
     """Yield the results as they come, and then raise the first error. After an interruption, each ends its run."""
     if len(series) == 1:
         yield from series[0]
@@ -21,7 +17,7 @@ def merge_series(series: Sequence[Generator[T, None, None]]) -> Iterator[T]:
     results: SimpleQueue[T | None] = SimpleQueue()
     is_over = threading.Event()
 
-    def drain_series(one: Generator[T, None, None]) -> None:
+    def drain_series(one: Generator[T]) -> None:
         try:
             for result in one:
                 results.put(result)

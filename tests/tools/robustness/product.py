@@ -1,7 +1,5 @@
 """Quorate as its users run it; whatever it answers is an answer, none is an error here."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """What was seen of a cluster at one moment, and what was heard of it: values that the checker judges."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from math import inf

@@ -1,7 +1,5 @@
 """The operation that a run is about, as far as it is known from outside."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ Clients write through every member, each key once, and remember every acknowledg
 node and member is read. The restore begins, and each fault strikes and is healed. Then everything is read again.
 """
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

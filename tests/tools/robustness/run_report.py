@@ -1,7 +1,5 @@
 """A line a run, a table of all of them, and a file that keeps them for the next table."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from typing import TYPE_CHECKING, Any

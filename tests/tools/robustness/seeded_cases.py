@@ -1,7 +1,5 @@
 """A seed decides everything about a run, so that the seed alone repeats it."""
 
-from __future__ import annotations
-
 import random
 import re
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ The survivor writes to its files until the restore stops it, so no earlier check
 /run: after a boot, it is unknown whether the files have changed.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING
 

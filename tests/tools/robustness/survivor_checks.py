@@ -1,7 +1,5 @@
 """What only a restore from a survivor promises: its files stay as they are, and nodes that wait stay fenced."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from tests.tools.robustness.acknowledged import list_missing_keys

@@ -4,8 +4,6 @@ The person knows nothing of the fault. They go to the machines and mend it only 
 when a command is refused, or when the advice leads to a node. They override no gate that the advice meets.
 """
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections import Counter

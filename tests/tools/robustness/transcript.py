@@ -1,7 +1,5 @@
 """All that happened in a run, in its order. A failed run prints it."""
 
-from __future__ import annotations
-
 import json
 import time
 from dataclasses import dataclass, field

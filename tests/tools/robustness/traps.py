@@ -1,7 +1,5 @@
 """One command of a restore is stopped on its node until a fault has struck: commands and renames are counted."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -71,7 +69,7 @@ class Trap:
         """False where the node is not there to be told so."""
         try:
             return node_exec(self.lab, self.node, ["touch", f"{FOLDER}/go"])[0] == 0
-        except (APIError, LabError):
+        except APIError, LabError:
             return False
 
     def take_away(self) -> None:

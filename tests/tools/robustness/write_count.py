@@ -4,8 +4,6 @@ A write may be missing only if the fault has destroyed its last copy, or if a pl
 operator confirmed it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from itertools import groupby

@@ -1,7 +1,5 @@
 """Clients outside, one a member and one an API server, that write all the time and remember every acknowledgement."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 import time
@@ -63,7 +61,7 @@ class Writers:
                 "POST", "/v3/kv/put", {"key": encode_base64(key.encode()), "value": encode_base64(value_of(key))}
             )
             header = answer["header"]
-        except (NoAnswerError, ValueError, KeyError, TypeError):
+        except NoAnswerError, ValueError, KeyError, TypeError:
             return Write(key, through, began, time.monotonic())
         return Write(key, through, began, time.monotonic(), str(header["cluster_id"]), int(header["revision"]))
 

@@ -1,7 +1,5 @@
 """`python -m tests.tools.year`: runs one sequence on one lab; exit 1 if the checker finds anything."""
 
-from __future__ import annotations
-
 import argparse
 import signal
 import sys

@@ -6,8 +6,6 @@ Nothing else is repaired: an outside API server is restarted, the pods of a virt
 or a certificate is renewed only if the result names it.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import TYPE_CHECKING

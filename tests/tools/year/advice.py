@@ -1,7 +1,5 @@
 """A person who types `quorate` after a fault, and then each `next:` line word for word."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from typing import TYPE_CHECKING

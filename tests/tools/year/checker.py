@@ -11,8 +11,6 @@ It demands that:
   exactly the members' nodes are control planes, and `kubeadm join` would find every member.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 

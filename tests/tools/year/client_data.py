@@ -1,7 +1,5 @@
 """Write as a client before each step, so that the backup of every step differs from all others."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from typing import TYPE_CHECKING
 

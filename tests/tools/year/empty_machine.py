@@ -4,8 +4,6 @@ The person types `quorate init USER@NODE`, with `--kubeconfig` if no node has on
 release on K3s. Afterwards the former installation starts again.
 """
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 from contextlib import ExitStack, contextmanager

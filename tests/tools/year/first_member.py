@@ -1,7 +1,5 @@
 """What a year expects of a restore that starts one member first: its order, and the backup beside its joins."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from tests.tools.year.site import poll_flaws

@@ -1,7 +1,5 @@
 """The steps in which the quorum is lost, and a person follows the advice. It has to keep all that can be kept."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 from dataclasses import replace

@@ -4,8 +4,6 @@
 both, a blank machine joins as a worker and runs a pod, and another pod reads its volume.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from deploy.lab.binaries import KUBERNETES

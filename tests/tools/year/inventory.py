@@ -1,7 +1,5 @@
 """Reads and edits a lab's inventory, as its owner does with an editor."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """The lab that a sequence of steps needs."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from deploy.lab.spec import LabSpec

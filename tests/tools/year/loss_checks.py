@@ -5,8 +5,6 @@ outage. After a wipe of all members, that also holds for the overview and the me
 an earlier one, unless there were writes between them.
 """
 
-from __future__ import annotations
-
 from itertools import combinations
 from typing import TYPE_CHECKING
 

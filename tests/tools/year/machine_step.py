@@ -1,7 +1,5 @@
 """The step in which a fault of machines strikes an operation. `make robustness` has the same case for a seed."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import TYPE_CHECKING

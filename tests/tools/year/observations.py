@@ -1,7 +1,5 @@
 """The values that the checker judges: what is expected of the cluster, and what was observed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Observes a lab past Quorate: machines by `docker exec`, etcd and API servers as their clients do."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import tarfile
@@ -11,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from io import BytesIO
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import yaml
 from cryptography import x509
@@ -36,7 +34,6 @@ if TYPE_CHECKING:
 
     from deploy.lab.spec import Lab, Node
 
-T = TypeVar("T")
 
 ANSWER_S = 15
 LEASE_AGE = timedelta(seconds=30)  # a leader renews its lease every 2 s, and a kubelet every 10 s
@@ -59,7 +56,7 @@ class Attempts:
     lab: Lab
     failures: list[str] = field(default_factory=list)
 
-    def run_on(self, nodes: Iterable[Node], failure: str, attempt: Callable[[Lab, Node], T]) -> dict[str, T]:
+    def run_on[T](self, nodes: Iterable[Node], failure: str, attempt: Callable[[Lab, Node], T]) -> dict[str, T]:
         """Return the results by node. `failure` says what it means if the attempt raises."""
         with ThreadPoolExecutor() as pool:
             futures = {node.name: pool.submit(attempt, self.lab, node) for node in nodes}

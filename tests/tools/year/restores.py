@@ -4,8 +4,6 @@ For about half of the restores, a second person approves after 25 or 40 s. In tw
 twice for 12 s before the restore.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import re

@@ -1,7 +1,5 @@
 """Runs a sequence: before each step clients write, and after it the cluster, a backup and `quorate` are judged."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any

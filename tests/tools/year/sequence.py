@@ -1,7 +1,5 @@
 """Sequences of steps: which steps are possible one after another, how a seed draws them, and how they are written."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, replace
 from functools import reduce

@@ -1,7 +1,5 @@
 """One lab with Quorate, and what is known of it after the steps so far."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import time

@@ -1,7 +1,5 @@
 """Lose all machines, and go on with new ones, as the pages about a lost site say."""
 
-from __future__ import annotations
-
 import re
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace

@@ -11,8 +11,6 @@ These gates are overridden:
 - `disk-slow` and `far`, when a node joins, because all nodes of a lab share one disk and the processors.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 FROM_COMMAND_LINE = "COMMANDLINE"
 
 
-def rebuild_command_line(context: "Context", *add: str, verb: str = "", without: Collection[str] = ()) -> Advice:
+def rebuild_command_line(context: Context, *add: str, verb: str = "", without: Collection[str] = ()) -> Advice:
     """Return the typed command followed by `add`. `verb` replaces the command, `without` names parameters to drop."""
     command = verb.split() or context.command_path.split()[1:]
     parameters = cast("list[Parameter]", context.command.get_params(context))
@@ -33,17 +33,17 @@ def rebuild_command_line(context: "Context", *add: str, verb: str = "", without:
     return Advice(shlex.join((PROGRAM, *command)), (*arguments, *options, *add, *trailing))
 
 
-def is_trailing(argument: "Parameter") -> bool:
+def is_trailing(argument: Parameter) -> bool:
     """Tell whether an argument is another program's command line, which follows `--`."""
     return (argument.metavar or "").startswith("-- ")
 
 
-def is_given(context: "Context", name: str) -> bool:
+def is_given(context: Context, name: str) -> bool:
     source = context.get_parameter_source(name)
     return source is not None and source.name == FROM_COMMAND_LINE
 
 
-def format_option(context: "Context", parameter: "Parameter") -> Iterator[str]:
+def format_option(context: Context, parameter: Parameter) -> Iterator[str]:
     """Yield the option's long name once for each value; a switch has no value."""
     name = max(parameter.opts, key=len)
     if getattr(parameter, "is_flag", False):
@@ -53,7 +53,7 @@ def format_option(context: "Context", parameter: "Parameter") -> Iterator[str]:
         yield from (name, value)
 
 
-def list_values(context: "Context", parameter: "Parameter") -> tuple[str, ...]:
+def list_values(context: Context, parameter: Parameter) -> tuple[str, ...]:
     value: Any = context.params[parameter.name or ""]
     values = value if isinstance(value, list | tuple) else (value,)
     return tuple(str(item) for item in values)

@@ -71,7 +71,7 @@ def complete_clusters_and_snapshots(ctx: typer.Context, incomplete: str) -> list
     return [*complete_clusters(ctx, incomplete), *complete_snapshots(ctx, incomplete)]
 
 
-def list_cached_snapshots(settings: "Settings", cluster: str) -> Iterator[str]:
+def list_cached_snapshots(settings: Settings, cluster: str) -> Iterator[str]:
     from quorate.backup.catalogue import MANIFEST_FILE
     from worker.state.store_cache import open_store_cache
 
@@ -86,7 +86,7 @@ def filter_by_prefix(incomplete: str, names: Iterable[str]) -> list[str]:
     return [name for name in names if name.startswith(incomplete)]
 
 
-def load_settings_or_none(ctx: typer.Context) -> "Settings | None":
+def load_settings_or_none(ctx: typer.Context) -> Settings | None:
     """Load the settings. None if the inventory cannot be read: the command itself reports the reason."""
     from worker.inventory_file import load_settings
 

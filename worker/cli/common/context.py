@@ -37,26 +37,26 @@ class CliContext:
     context: typer.Context | None = None
     timeout_s: float = 0.0  # of `--timeout`
     is_verbose: bool = False
-    settings: "Settings | None" = None  # once the command has read them
+    settings: Settings | None = None  # once the command has read them
     is_inventory_valid: bool = False  # although it is not read yet; advice reads it if that is needed
-    store_probes: "dict[str, tuple[Store, StoreProbe]]" = field(default_factory=dict)  # shared by its wirings
+    store_probes: dict[str, tuple[Store, StoreProbe]] = field(default_factory=dict)  # shared by its wirings
 
-    def open_settings(self) -> "Settings":
+    def open_settings(self) -> Settings:
         """The settings, for commands that use the state directory. Denied if another account owns it."""
         self.settings = open_settings(self.config)
         return self.settings
 
-    def read_settings(self) -> "Settings":
+    def read_settings(self) -> Settings:
         """The inventory alone, without the state directory."""
         self.settings = read_settings(self.config)
         return self.settings
 
-    def build_store_wiring(self) -> "StoreWiring":
+    def build_store_wiring(self) -> StoreWiring:
         from worker.runtime.store_wiring import CLI_CHAIN, StoreWiring
 
         return StoreWiring(self.open_settings(), CLI_CHAIN)
 
-    def build_wiring(self, *, begins_operation: bool = False, settings: "Settings | None" = None) -> "Wiring":
+    def build_wiring(self, *, begins_operation: bool = False, settings: Settings | None = None) -> Wiring:
         from worker.runtime.wiring import Wiring
 
         if begins_operation:

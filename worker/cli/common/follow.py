@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Callable, Coroutine, Iterable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from quorate.advice import advise
 from quorate.errors import Detached, Held, StillRunning
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from worker.inventory_file import Settings
     from worker.runtime.operations_client import OperationRun, OperationStatus
 
-T = TypeVar("T")
 HOUR = "1h"
 DETACH_HINT = "Ctrl-C ends only this display."
 DISPLAY_POLL_S = 0.3
@@ -53,10 +52,10 @@ class LineDisplay:
     output: OutputForm
     printed_lines: set[str] = field(default_factory=set)
     long_steps: LongSteps = field(default_factory=LongSteps)
-    progress: "OperationProgress | None" = None  # the last one shown
+    progress: OperationProgress | None = None  # the last one shown
     rates: ByteRates = field(default_factory=ByteRates)
 
-    def show_status(self, status: "OperationStatus") -> None:
+    def show_status(self, status: OperationStatus) -> None:
         if self.output is OutputForm.JSON:
             self.print_new_lines(
                 (status.note, *format_notes(status, self.cli.format_advice, self.cli.console_url)), print_warning
@@ -66,7 +65,7 @@ class LineDisplay:
             self.print_long_steps(status)
             self.progress = status.progress
 
-    def print_long_steps(self, status: "OperationStatus") -> None:
+    def print_long_steps(self, status: OperationStatus) -> None:
         """Print the progress of long steps, unless the operation waits for a person, which its notes say."""
         waits = any(each and (each.awaiting or each.hold) for each in (status, status.child))
         if status.progress and not (waits or status.is_closed):
@@ -91,7 +90,7 @@ class LineDisplay:
 class PhaseDisplay(LineDisplay):
     """The display on a terminal: the same lines, and below them the running phase, which changes in place."""
 
-    def show_status(self, status: "OperationStatus") -> None:
+    def show_status(self, status: OperationStatus) -> None:
         style = self.cli.style
         slow = list(format_slow_steps(status, style.format_advice))  # shown only while they are slow
         self.print_new_lines((line for line in format_progress_lines(status, style) if line not in slow), print_text)
@@ -121,10 +120,10 @@ class TreeDisplay:
     """The display of `--verbose` on a terminal: the step tree, redrawn in place from the first status on."""
 
     style: ViewStyle
-    live: "Live | None" = None
+    live: Live | None = None
     rates: ByteRates = field(default_factory=ByteRates)
 
-    def show_status(self, status: "OperationStatus") -> None:
+    def show_status(self, status: OperationStatus) -> None:
         from rich.console import Console
         from rich.live import Live
         from rich.text import Text
@@ -134,7 +133,7 @@ class TreeDisplay:
             self.live.start()
         self.live.update(Text.from_ansi(prepare_for_terminal(self.render_status(status))), refresh=True)
 
-    def render_status(self, status: "OperationStatus") -> str:
+    def render_status(self, status: OperationStatus) -> str:
         if status.progress is None:
             return status.note or "…"
         run, now, format_advice = status.run, time.time(), self.style.format_advice
@@ -167,22 +166,22 @@ class OperationFollower:
     timeout_s: float
     fields: dict[str, Any]
 
-    def start_and_wait(self, settings: "Settings", kind: str, request: Any) -> "RunbookResult":
+    def start_and_wait(self, settings: Settings, kind: str, request: Any) -> RunbookResult:
         """Start an operation, then wait for its end."""
         return self.run_waiting_service(
             request.operation, lambda waiting: run_operation(settings, kind, request, waiting)
         )
 
-    def follow_operation(self, settings: "Settings", operation: str) -> "RunbookResult":
+    def follow_operation(self, settings: Settings, operation: str) -> RunbookResult:
         """Wait for an operation that was started before."""
         return self.run_waiting_service(operation, lambda waiting: follow_operation(settings, operation, waiting))
 
-    def run_waiting_service(self, operation: str, service: Callable[[Waiting], Coroutine[Any, Any, T]]) -> T:
+    def run_waiting_service[T](self, operation: str, service: Callable[[Waiting], Coroutine[Any, Any, T]]) -> T:
         """Run a service that waits for the operation. After Ctrl-C, Detached says how to follow it again."""
         is_script = self.output is OutputForm.JSON
         display, last_status = self.choose_display(), None
 
-        def show_status(status: "OperationStatus") -> None:
+        def show_status(status: OperationStatus) -> None:
             nonlocal last_status
             last_status = status
             display.show_status(status)
@@ -211,14 +210,14 @@ class OperationFollower:
             return LineDisplay(self.cli, self.output)
         return TreeDisplay(self.cli.style) if self.cli.is_verbose else PhaseDisplay(self.cli, self.output)
 
-    def report_start(self, run: "OperationRun") -> None:
+    def report_start(self, run: OperationRun) -> None:
         self.fields["operation"] = run.operation
         if self.output is OutputForm.TABLE:
             watch = f"; to follow it again: {self.cli.format_advice(advise('watch', run.operation))}"
             print_text(f"{run.operation} was sent to the daemon{watch if self.cli.is_verbose else '.'}")
 
 
-def print_result(result: "RunbookResult", cli: CliContext, output: OutputForm) -> int:
+def print_result(result: RunbookResult, cli: CliContext, output: OutputForm) -> int:
     """Print the result, and return the exit code."""
     data = result_json(result, cli.format_advice)
     if output is OutputForm.JSON:

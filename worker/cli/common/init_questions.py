@@ -3,14 +3,12 @@
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeVar
 
 from quorate.errors import BadInput, Detached
 from worker.cli.common.output import get_columns, print_warning
 from worker.cli.views.format import wrap_text
 from worker.cli.views.terminal import prepare_for_terminal
 
-T = TypeVar("T")
 ATTEMPTS = 3
 
 
@@ -30,7 +28,7 @@ class TerminalDialog:
     def ask_yes(self, question: str) -> bool:
         return ask_line(f"{question} [y/N]").lower() in {"y", "yes"}
 
-    def ask_value(self, question: str, parse: Callable[[str], T]) -> T:
+    def ask_value[T](self, question: str, parse: Callable[[str], T]) -> T:
         """Ask again after an answer for which `parse` raises BadInput. The last such error ends the command."""
         for _ in range(ATTEMPTS - 1):
             try:

@@ -166,7 +166,7 @@ class TreeProgress(LocalProgress):
     def show_note(self, note: str) -> None:
         self.note = note
 
-    def render_tree(self) -> "Text":
+    def render_tree(self) -> Text:
         from rich.text import Text
 
         now, activity = time.time(), self.activity

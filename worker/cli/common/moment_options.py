@@ -26,7 +26,7 @@ RevisionOption = Annotated[
 ]
 
 
-def read_moment_choice(at: str | None, revision: int | None) -> "MomentChoice | None":
+def read_moment_choice(at: str | None, revision: int | None) -> MomentChoice | None:
     """Read the two options; None if neither is given. A time without a zone is that of the terminal."""
     from quorate.continuous.moment_choice import parse_moment_choice
 

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from worker.cli.common.context import CliContext, json_errors
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
@@ -13,11 +13,9 @@ if TYPE_CHECKING:
     from worker.inventory_file import Settings
     from worker.service.operations.steering import OperationControl
 
-T = TypeVar("T")
-
 
 def run_steering_command(
-    cli: CliContext, operation: str, send: "Callable[[OperationControl], Awaitable[str]]", output: OutputForm
+    cli: CliContext, operation: str, send: Callable[[OperationControl], Awaitable[str]], output: OutputForm
 ) -> int:
     """Send a command to the operation, then print what was sent and how to follow its effect."""
     with json_errors(cli, output, {"operation": operation, "done": None}):
@@ -30,7 +28,7 @@ def run_steering_command(
     return 0
 
 
-def send_to_operation(settings: "Settings", operation: str, send: "Callable[[OperationControl], Awaitable[T]]") -> T:
+def send_to_operation[T](settings: Settings, operation: str, send: Callable[[OperationControl], Awaitable[T]]) -> T:
     """Find the operation, and send it a command."""
     from worker.service.operations.steering import control_operation
 

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from worker.inventory_file import Settings
 
 
-def ask_about_other_users(settings: "Settings") -> None:
+def ask_about_other_users(settings: Settings) -> None:
     """Record a yes for all later starts. After any other answer, and without a terminal, the daemon refuses."""
     from worker.runtime.daemon_status import is_daemon_running
     from worker.runtime.server_access import OPEN_SERVER_RISK, needs_statement, record_statement

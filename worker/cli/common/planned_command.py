@@ -103,7 +103,7 @@ def run_planned_command(
 def build_planner(cli: CliContext) -> Planner:
     settings = cli.open_settings()
 
-    def build_wiring() -> "Wiring":
+    def build_wiring() -> Wiring:
         wiring = cli.build_wiring(begins_operation=True, settings=settings)
         wiring.hosts.shares_connections = True  # a plan moves little data, so one login to each node is enough
         return wiring

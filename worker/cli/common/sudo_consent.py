@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from quorate.advice import Advice
 from quorate.engine.operation import OperationRequest, consent_to_sudo_log
@@ -13,15 +13,13 @@ from worker.cli.common.dry_run import advise_real_command
 from worker.cli.common.operation_options import SharedOptions
 from worker.cli.common.output import print_warning
 
-T = TypeVar("T")
-
 CONSENT_NOTICE = (
     "This plan needs keys or data from there. If you confirm, sudo's log gets them on every node where it is on, "
     "even if the plan is refused later."
 )
 
 
-def plan_with_consent(
+def plan_with_consent[T](
     cli: CliContext,
     shared: SharedOptions,
     request: OperationRequest[Any],

@@ -23,7 +23,7 @@ REMOVING_NOTICE = "removing the backup from the sandbox; if this is interrupted,
 STRAY_REASON = "no snapshot: left by a dead attempt or an interrupted removal; can be removed"
 
 
-def render_backup_list(backup_list: "BackupList") -> str:
+def render_backup_list(backup_list: BackupList) -> str:
     from quorate.backup.catalogue import format_cluster_id  # `quorate backup` loads this module, and no catalogue
 
     now, untrusted_ids = datetime.now(UTC), backup_list.untrusted_ids
@@ -50,7 +50,7 @@ def render_backup_list(backup_list: "BackupList") -> str:
     return f"{table}\n{notes}" if notes else table
 
 
-def format_list_notes(backup_list: "BackupList", now: datetime) -> Iterator[str]:
+def format_list_notes(backup_list: BackupList, now: datetime) -> Iterator[str]:
     """Say which backups do not count, how old the list is, and what is wrong with the cache."""
     yield from (f"does not count: {id_}: {reason}" for id_, reason in backup_list.discount_reasons.items())
     if backup_list.untrusted_ids:
@@ -70,7 +70,7 @@ def format_list_notes(backup_list: "BackupList", now: datetime) -> Iterator[str]
             yield f"{cluster}: {backups.cache_error}"
 
 
-def format_store_notes(backups: "ClusterBackups") -> Iterator[str]:
+def format_store_notes(backups: ClusterBackups) -> Iterator[str]:
     """Say how the stores of one cluster differ."""
     for store, reason in backups.unread_stores.items():
         yield f"the store {store} cannot be read, and may have other backups: {reason}"
@@ -80,7 +80,7 @@ def format_store_notes(backups: "ClusterBackups") -> Iterator[str]:
         yield f"older backups in {store} that the first store lacks: {count}; `--store {store}` shows them"
 
 
-def format_proof(manifest: "Manifest", marks: "MarkState", now: datetime) -> str:
+def format_proof(manifest: Manifest, marks: MarkState, now: datetime) -> str:
     """Say how the backup was verified last, and when. Every backup was read back before it was published."""
     times = {"restored": marks.restored, "verified": marks.verified, "read back": manifest.created_at}
     if marks.restored == marks.verified:
@@ -89,7 +89,7 @@ def format_proof(manifest: "Manifest", marks: "MarkState", now: datetime) -> str
     return ", ".join((*proofs[: max(1, len(proofs) - 1)], *marks.words))
 
 
-def render_sound_snapshot(manifest: "Manifest", moment: "Moment | None" = None) -> str:
+def render_sound_snapshot(manifest: Manifest, moment: Moment | None = None) -> str:
     size = format_size(manifest.size_bytes)
     if moment:
         from quorate.continuous.moment_text import describe_moment
@@ -103,7 +103,7 @@ def render_sound_snapshot(manifest: "Manifest", moment: "Moment | None" = None) 
 
 
 def render_pulled_files(
-    manifest: "Manifest", moment: "Moment | None" = None, *, snapshot_file: Path | None, bundle_file: Path | None
+    manifest: Manifest, moment: Moment | None = None, *, snapshot_file: Path | None, bundle_file: Path | None
 ) -> str:
     lines = []
     if snapshot_file:
@@ -120,7 +120,7 @@ def render_pulled_files(
     return "\n".join(lines)
 
 
-def render_steps_by_hand(cluster: str, steps: "RestoreByHand", style: ViewStyle) -> str:
+def render_steps_by_hand(cluster: str, steps: RestoreByHand, style: ViewStyle) -> str:
     """Render the steps. No command is wrapped, so that a person can copy it."""
     lines = (
         f"\nTo restore {cluster} from this file:",
@@ -138,7 +138,7 @@ def render_steps_by_hand(cluster: str, steps: "RestoreByHand", style: ViewStyle)
     return "\n".join((*lines, style.format_next(advise("backup", cluster, comment=comment), 0)))
 
 
-def render_prune_preview(preview: "PrunePreview") -> str:
+def render_prune_preview(preview: PrunePreview) -> str:
     rows = [
         [each.manifest.id, format_size(each.manifest.stored_bytes), "; ".join(each.stays) or "can be removed"]
         for each in preview.decisions

@@ -32,7 +32,7 @@ def describe_first_backup(backup: FirstBackup) -> str:
     return f"{subject} was not taken ({backup.outcome}){reason or '.'}"
 
 
-def render_reload(status: "InventoryStatus") -> str:
+def render_reload(status: InventoryStatus) -> str:
     lines = [f"{status.config} {'is now' if status.changed else 'was already'} in force"]
     lines += [f"changed    {field}" for field in status.changed]
     lines += [f"confirmed  {edit}" for edit in status.weakening]

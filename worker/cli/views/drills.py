@@ -23,7 +23,7 @@ FAULT_SENTENCES = {
 ROLE_NAMES = {"leader": "the leader", "follower": "a follower", "majority": "a majority of the members"}
 
 
-def render_drill_plan(cluster: str, scenario: "Scenario", paint: TextColours) -> str:
+def render_drill_plan(cluster: str, scenario: Scenario, paint: TextColours) -> str:
     lines = [f"{scenario.title}.", f"expected: {scenario.hypothesis}", "", "stages:"]
     for number, stage in enumerate(scenario.stages, 1):
         lines += [f"  {number}. {stage.title}", *(f"     {each}" for each in describe_stage(stage))]
@@ -33,7 +33,7 @@ def render_drill_plan(cluster: str, scenario: "Scenario", paint: TextColours) ->
     return "\n".join((heading, "", *map(show_on_one_line, lines)))
 
 
-def describe_drill_scans(scenario: "Scenario") -> tuple[str, ...]:
+def describe_drill_scans(scenario: Scenario) -> tuple[str, ...]:
     from quorate.engine.member_scans import COMPARE_MEMBERS, LIST_KEYS, describe_purposes
 
     runs = {stage.run for stage in scenario.stages}
@@ -41,7 +41,7 @@ def describe_drill_scans(scenario: "Scenario") -> tuple[str, ...]:
     return describe_purposes([LIST_KEYS] * ("restore" in runs) + [COMPARE_MEMBERS] * compares)
 
 
-def describe_stage(stage: "Stage") -> Iterator[str]:
+def describe_stage(stage: Stage) -> Iterator[str]:
     if stage.fault:
         yield FAULT_SENTENCES[stage.fault.kind].format(at=ROLE_NAMES.get(stage.fault.at, stage.fault.at))
     if stage.mistake:
@@ -54,12 +54,12 @@ def describe_stage(stage: "Stage") -> Iterator[str]:
     yield f"It runs the operation `{stage.run}`." if stage.run else f"The fault lasts {stage.hold:g} s."
 
 
-def render_drill_list(scenarios: "Sequence[Scenario]", drills: "Sequence[DrillCoverage]", paint: TextColours) -> str:
+def render_drill_list(scenarios: Sequence[Scenario], drills: Sequence[DrillCoverage], paint: TextColours) -> str:
     rows = [[each.scenario, "yes" if each.faults else "no", each.title] for each in scenarios]
     return f"{format_table([['SCENARIO', 'FAULTS', ''], *rows])}\n\n{render_last_drills(drills, paint)}"
 
 
-def render_last_drills(drills: "Sequence[DrillCoverage]", paint: TextColours) -> str:
+def render_last_drills(drills: Sequence[DrillCoverage], paint: TextColours) -> str:
     if not drills:
         return "no drill was ever held, and the inventory requires none"
     rows = [
@@ -76,7 +76,7 @@ def render_last_drills(drills: "Sequence[DrillCoverage]", paint: TextColours) ->
     return format_table([["CLUSTER", "SCENARIO", "LAST", "AGO", "DUE", "OPERATION"], *rows])
 
 
-def render_due_drills(drills: "Sequence[DrillCoverage]", style: ViewStyle) -> str:
+def render_due_drills(drills: Sequence[DrillCoverage], style: ViewStyle) -> str:
     entries = (
         f"{style.paint.colour_state('WARN')} {each.cluster}: the drill {each.scenario} is due: {each.why_due}\n"
         + format_next(style.format_advice(advise("drill start", each.scenario, each.cluster)), 3)

@@ -14,12 +14,12 @@ NOT_ENCRYPTED = (
 )
 
 
-def render_key_list(keys: "KeyList", format_advice: AdviceFormat) -> str:
+def render_key_list(keys: KeyList, format_advice: AdviceFormat) -> str:
     text = render_recipients(keys) if keys.recipients else NOT_ENCRYPTED
     return f"{text}\n{format_next(format_advice(keys.advice))}" if keys.advice else text
 
 
-def render_recipients(keys: "KeyList") -> str:
+def render_recipients(keys: KeyList) -> str:
     rows = [
         [
             shorten_recipient(each.public_key),
@@ -39,7 +39,7 @@ def shorten_recipient(recipient: str) -> str:
     return recipient if len(recipient) <= 72 else f"{recipient[:60]}…{recipient[-8:]}"
 
 
-def render_new_key(key: "NewKey", format_advice: AdviceFormat, *, is_replacement: bool) -> str:
+def render_new_key(key: NewKey, format_advice: AdviceFormat, *, is_replacement: bool) -> str:
     count, place = len(key.encrypted_backups), " instead of the old one" * is_replacement
     keep_note = f"keep the old keys: {count} backups need them until they are pruned"
     return "\n".join(

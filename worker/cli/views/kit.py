@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from worker.service.kit.archive import ExportedKit
 
 
-def render_kit_export(file: Path, export: "ExportedKit", *, needs_temporal: bool) -> str:
+def render_kit_export(file: Path, export: ExportedKit, *, needs_temporal: bool) -> str:
     """`needs_temporal` is true if the daemon runs a Temporal server of its own."""
     kit = export.kit
     size = format_size(sum(each.size_bytes for each in kit.contents.values()))
@@ -21,6 +21,6 @@ def render_kit_export(file: Path, export: "ExportedKit", *, needs_temporal: bool
     return "\n".join([*lines, *(f"finding: {each}" for each in export.findings)])
 
 
-def render_kit_check(file: Path, kit: "Kit", findings: list[str]) -> str:
+def render_kit_check(file: Path, kit: Kit, findings: list[str]) -> str:
     heading = f"{file} is complete: {len(kit.contents)} files, made {kit.made_at:%Y-%m-%d %H:%M}Z"
     return "\n".join([heading, *(f"finding: {each}" for each in findings)])

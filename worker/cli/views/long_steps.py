@@ -21,7 +21,7 @@ class LongSteps:
     reported_at: dict[str, float] = field(default_factory=dict)
 
     def take_due_lines(
-        self, progress: "OperationProgress", activities: Sequence[PlaceActivity], now: float
+        self, progress: OperationProgress, activities: Sequence[PlaceActivity], now: float
     ) -> Iterator[str]:
         """Yield a line for each long step that has had none lately, with the hosts that still work on it."""
         running = [step for step in progress.steps if step.state == "running"]

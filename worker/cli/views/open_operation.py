@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from worker.runtime.operations_client import OperationStatus
 
 
-def format_waiting(status: "OperationStatus", format_advice: AdviceFormat, console_url: str = "") -> Iterator[str]:
+def format_waiting(status: OperationStatus, format_advice: AdviceFormat, console_url: str = "") -> Iterator[str]:
     """Yield everything that the operation waits for."""
     if status.is_closed:
         return
@@ -36,7 +36,7 @@ def format_waiting(status: "OperationStatus", format_advice: AdviceFormat, conso
     yield from format_notes(status, format_advice, console_url)
 
 
-def format_progress_lines(status: "OperationStatus", style: ViewStyle) -> Iterator[str]:
+def format_progress_lines(status: OperationStatus, style: ViewStyle) -> Iterator[str]:
     """Yield a line for each phase that has ended, or with `--verbose` for each step, and the notes."""
     if status.progress:
         runbook = "" if style.is_verbose else status.run.kind
@@ -48,7 +48,7 @@ def format_progress_lines(status: "OperationStatus", style: ViewStyle) -> Iterat
         yield status.note
 
 
-def format_notes(status: "OperationStatus", format_advice: AdviceFormat, console_url: str = "") -> Iterator[str]:
+def format_notes(status: OperationStatus, format_advice: AdviceFormat, console_url: str = "") -> Iterator[str]:
     """Yield the notes to show while following. A held child of a drill does not end the following."""
     yield from status.progress.notes if status.progress else ()
     if status.awaiting:
@@ -60,7 +60,7 @@ def format_notes(status: "OperationStatus", format_advice: AdviceFormat, console
 
 
 def format_approval(
-    awaiting: "AwaitedApproval", operation: str, format_advice: AdviceFormat, console_url: str = ""
+    awaiting: AwaitedApproval, operation: str, format_advice: AdviceFormat, console_url: str = ""
 ) -> str:
     """Show who has approved, who may, the deadline, the reason, and how to approve."""
     from quorate.engine.approval import describe_requester, format_expiry  # it would delay the start of an operation
@@ -88,7 +88,7 @@ def format_approval(
     )
 
 
-def format_failing_steps(status: "OperationStatus") -> Iterator[str]:
+def format_failing_steps(status: OperationStatus) -> Iterator[str]:
     """Yield a line for each step that has failed and is being retried."""
     for activity in list_retried_activities(status):
         step = find_running_step(status, activity)
@@ -98,7 +98,7 @@ def format_failing_steps(status: "OperationStatus") -> Iterator[str]:
         yield f"retries  {title} ({activity.place}): {show_on_one_line(first_line)}{' …' if rest else ''}"
 
 
-def format_slow_steps(status: "OperationStatus", format_advice: AdviceFormat) -> Iterator[str]:
+def format_slow_steps(status: OperationStatus, format_advice: AdviceFormat) -> Iterator[str]:
     """Yield a line for each step that makes no progress for a while, with the command that finds the silent part."""
     for each in list_slow_steps(status):
         assert status.progress, "it has the step"

@@ -20,7 +20,7 @@ ADOPT_KEY = "adopt"  # it takes an operation over, and belongs to none of its ph
 UNDO_PREFIX = "undo-"
 
 
-def group_steps(runbook: str, progress: "OperationProgress") -> list[Phase]:
+def group_steps(runbook: str, progress: OperationProgress) -> list[Phase]:
     """Return the phases of the plan, and then the undo if one has begun."""
     phases = list_phases(runbook, [key for key in progress.titles if key != ADOPT_KEY])
     undone = tuple(dict.fromkeys(step.id for step in progress.steps if step.id.startswith(UNDO_PREFIX)))
@@ -28,7 +28,7 @@ def group_steps(runbook: str, progress: "OperationProgress") -> list[Phase]:
 
 
 def format_ended_lines(
-    runbook: str, progress: "OperationProgress", *, is_closed: bool, has_all_steps: bool = True
+    runbook: str, progress: OperationProgress, *, is_closed: bool, has_all_steps: bool = True
 ) -> Iterator[str]:
     """Yield a line for each phase that is done, and for each step that has failed, was skipped or has no phase.
 
@@ -47,21 +47,21 @@ def format_ended_lines(
             yield f"done     {phase.name}{'' if duration_s is None else f', {format_seconds(duration_s)}'}"
 
 
-def list_step_states(progress: "OperationProgress") -> dict[str, str]:
+def list_step_states(progress: OperationProgress) -> dict[str, str]:
     records: dict[str, list[StepRecord]] = {}
     for step in progress.steps:
         records.setdefault(step.id, []).append(step)
     return {key: combine_states(steps) for key, steps in records.items()}
 
 
-def measure_duration_s(steps: Sequence["StepRecord"]) -> float | None:
+def measure_duration_s(steps: Sequence[StepRecord]) -> float | None:
     """Return the time from the first start to the last end; None if no step has recorded them."""
     spans = [(step.started, step.started + (step.duration_s or 0.0)) for step in steps if step.started]
     return max(end for _, end in spans) - min(start for start, _ in spans) if spans else None
 
 
 def format_running_line(
-    runbook: str, progress: "OperationProgress", activities: Sequence[PlaceActivity], *, now: float, columns: int
+    runbook: str, progress: OperationProgress, activities: Sequence[PlaceActivity], *, now: float, columns: int
 ) -> str:
     """Name the running phase and its step in at most `columns` characters. A transfer's figures are never cut."""
     running = [step for step in progress.steps if step.state == "running"]

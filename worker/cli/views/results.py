@@ -39,7 +39,7 @@ DETAIL_LABELS = frozenset({"sha256", "content", "key files"})  # of a backup and
 SUBJECT_WIDTH_MAX = 28  # one long name of a kind does not push all other lines to the right
 
 
-def render_result(result: "RunbookResult", style: ViewStyle) -> str:
+def render_result(result: RunbookResult, style: ViewStyle) -> str:
     """Render any result. It is recognized by its class name: an import would load every runbook."""
     renderers: dict[str, Callable[[Any, ViewStyle], str]] = {
         "BackupResult": render_backup_result,
@@ -51,7 +51,7 @@ def render_result(result: "RunbookResult", style: ViewStyle) -> str:
     return renderers.get(type(result).__name__, render_operation_result)(result, style)
 
 
-def render_operation_result(result: "OperationResult", style: ViewStyle) -> str:
+def render_operation_result(result: OperationResult, style: ViewStyle) -> str:
     """Say how it has ended, and what a person has to know or do. The record has all details."""
     if style.is_verbose:
         return render_result_details(result, style)
@@ -70,14 +70,14 @@ def render_operation_result(result: "OperationResult", style: ViewStyle) -> str:
     return "\n".join((*lines, f"record: {style.format_advice(advise('operations show', result.operation))}"))
 
 
-def get_next_repair(result: "RunbookResult", style: ViewStyle) -> Advice:
+def get_next_repair(result: RunbookResult, style: ViewStyle) -> Advice:
     """Return the command for the first thing that is worse. It is the one `next:`, unless there is an error."""
     if style.is_verbose or not is_operation_result(result) or result.error or not result.worse:
         return NO_ADVICE
     return result.worse[0].advice
 
 
-def format_outcome(result: "OperationResult", style: ViewStyle) -> list[str]:
+def format_outcome(result: OperationResult, style: ViewStyle) -> list[str]:
     word = style.paint.colour_state(result.outcome)
     if result.outcome != "restored":
         sentence = get_result_runbook(result).get_ending(result.outcome).sentence
@@ -90,7 +90,7 @@ def format_outcome(result: "OperationResult", style: ViewStyle) -> list[str]:
     return wrap_beside("", sentence, style.columns, "  ")
 
 
-def render_result_details(result: "OperationResult", style: ViewStyle) -> str:
+def render_result_details(result: OperationResult, style: ViewStyle) -> str:
     lines = [f"{style.paint.colour_state(result.outcome)}  {result.operation}  snapshot {result.snapshot}"]
     if not is_restore(result.operation):
         lines = [f"{style.paint.colour_state(result.outcome)}  {result.operation}  {result.member}".rstrip()]
@@ -103,7 +103,7 @@ def render_result_details(result: "OperationResult", style: ViewStyle) -> str:
     return join_lines(lines)
 
 
-def format_regressions(result: "OperationResult", style: ViewStyle) -> Iterator[str]:
+def format_regressions(result: OperationResult, style: ViewStyle) -> Iterator[str]:
     """Yield what is worse than before. Lines that have the same command share it."""
     for advice, regressions in groupby(result.worse, key=lambda each: each.advice):
         yield from (f"  {style.paint('WORSE', 'red')}        {each.message}" for each in regressions)
@@ -114,38 +114,38 @@ def format_facts(facts: Iterable[Fact], label_width: int = 8) -> list[str]:
     return [f"  {label:<{label_width}} {text}" for label, text in facts]
 
 
-def format_differences(result: "OperationResult") -> Iterator[str]:
+def format_differences(result: OperationResult) -> Iterator[str]:
     for label, text in list_differences(result, SUBJECT_WIDTH_MAX):
         yield f"  {label}  {text}"
 
 
-def explain_outcome(result: "OperationResult") -> str:
+def explain_outcome(result: OperationResult) -> str:
     if result.outcome == "undone" and (result.findings or result.worse):
         return "Everything was undone, except for what the findings above name."
     sentence = get_result_runbook(result).get_ending(result.outcome).sentence
     return f"{sentence} But see what is WORSE, above." if result.worse and not result.error else sentence
 
 
-def render_backup_result(result: "BackupResult", style: ViewStyle) -> str:
+def render_backup_result(result: BackupResult, style: ViewStyle) -> str:
     heading = f"{style.paint.colour_state(result.outcome)}  {result.snapshot}"
     return join_lines([heading, *format_facts(list_shown_facts(result, style))])
 
 
-def list_shown_facts(result: "BackupResult | ProveResult", style: ViewStyle) -> list[Fact]:
+def list_shown_facts(result: BackupResult | ProveResult, style: ViewStyle) -> list[Fact]:
     return [fact for fact in list_result_facts(result) if style.is_verbose or fact[0] not in DETAIL_LABELS]
 
 
-def render_store_result(result: "PruneResult | VerifyResult", style: ViewStyle) -> str:
+def render_store_result(result: PruneResult | VerifyResult, style: ViewStyle) -> str:
     heading = f"{style.paint.colour_state(result.outcome)}  {result.operation}"
     return join_lines([heading, *format_facts(list_result_facts(result))])
 
 
-def render_prove_result(result: "ProveResult", style: ViewStyle) -> str:
+def render_prove_result(result: ProveResult, style: ViewStyle) -> str:
     heading = f"{style.paint.colour_state(result.outcome)}  {result.snapshot or result.operation}"
     return join_lines([heading, *(f"  {label}: {text}" for label, text in list_shown_facts(result, style))])
 
 
-def render_drill_result(result: "DrillResult", style: ViewStyle) -> str:
+def render_drill_result(result: DrillResult, style: ViewStyle) -> str:
     """Render the verdict, the recovery times, the results of the checks, and what is left to do."""
     lines = [f"{style.paint.colour_state(result.outcome)}  {result.scenario} on {result.cluster}  {result.operation}"]
     lines += format_facts(list_drill_objectives(result))

@@ -18,7 +18,7 @@ class OperationView:
     """The state of an operation at one moment, as it is displayed."""
 
     heading: str
-    progress: "OperationProgress"
+    progress: OperationProgress
     activities: tuple[PlaceActivity, ...] = ()
     expected: dict[str, float] | None = None
     note: str = ""
@@ -59,7 +59,7 @@ def render_step(view: OperationView, paint: TextColours, number: int, key: str) 
     return lines
 
 
-def format_step_line(progress: "OperationProgress", key: str) -> str:
+def format_step_line(progress: OperationProgress, key: str) -> str:
     """Show the state of a step in one line, with its duration when it is done."""
     steps = [step for step in progress.steps if step.id == key]
     state = combine_states(steps)
@@ -69,7 +69,7 @@ def format_step_line(progress: "OperationProgress", key: str) -> str:
     return f"{state:<8} {name_step_and_hosts(progress, key, hosts)}{duration}"
 
 
-def format_step_time(view: OperationView, steps: Sequence["StepRecord"], key: str) -> str:
+def format_step_time(view: OperationView, steps: Sequence[StepRecord], key: str) -> str:
     """Show the duration of a finished step; for a running one the time so far and the expected time."""
     expected = (view.expected or {}).get(key)
     expectation = f" (expected {format_seconds(expected)})" if expected else ""

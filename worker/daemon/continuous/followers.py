@@ -46,7 +46,7 @@ class RunningFollower:
 
     settings: object
     follower: Follower
-    task: "asyncio.Task[None]"
+    task: asyncio.Task[None]
 
 
 @dataclass(slots=True)
@@ -202,7 +202,7 @@ class Followers:
                 forget_follower_states(directory)
 
 
-def cancel_once(task: "asyncio.Task[None]") -> None:
+def cancel_once(task: asyncio.Task[None]) -> None:
     """Cancel a task. A second cancellation would interrupt it while it stores what it has."""
     if not task.cancelling():
         task.cancel()

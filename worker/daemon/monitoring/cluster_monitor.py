@@ -76,7 +76,7 @@ class StoreMonitor:
     last_read_s: float = READ_TIMEOUT_S  # duration of the last read; the first one fetches every manifest
     doubts: Mapping[str, str] = field(default_factory=dict)  # of `index`
     gaps: tuple[StoreGap, ...] = ()  # of all stores of the cluster, at the last read of this one
-    siblings: list["StoreMonitor"] = field(default_factory=list, repr=False, compare=False)  # all of the cluster
+    siblings: list[StoreMonitor] = field(default_factory=list, repr=False, compare=False)  # all of the cluster
     samples: tuple[MetricSample, ...] = ()  # as they are published
     lock: threading.Lock = field(default_factory=threading.Lock, repr=False, compare=False)
 

@@ -176,7 +176,7 @@ class ClusterObservations:
     node_operation: str = ""  # the id of the open operation that changes the nodes
     is_restoring: bool = False  # that operation is a restore, and does not wait for a person
 
-    def inherit_survey(self, summary: ClusterSummary | None, max_age_s: float) -> "ClusterObservations":
+    def inherit_survey(self, summary: ClusterSummary | None, max_age_s: float) -> ClusterObservations:
         """Take over what was known before a start or a reload, so that neither turns a cluster OK.
 
         Warnings stay until the next survey. After a failure, the state is unknown until then.

@@ -3,7 +3,6 @@
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
 
 from quorate.schedule.temporal_names import parse_schedule_cluster
 from worker.service.health.cluster_summary import QuorumSummary
@@ -11,7 +10,6 @@ from worker.service.health.fleet import Fleet
 from worker.service.health.fleet_file import STALE_S
 
 AGES_S = 30.0  # all versions change this often, so that open pages show true ages
-Key = TypeVar("Key")
 STOPPED_REASON = "the daemon has stopped updating its figures; see its log"
 
 
@@ -70,7 +68,7 @@ def list_surveyed_clusters(old: Fleet, new: Fleet) -> Iterator[str]:
     )
 
 
-def list_changed_keys(old: Mapping[Key, object], new: Mapping[Key, object]) -> Iterator[Key]:
+def list_changed_keys[Key](old: Mapping[Key, object], new: Mapping[Key, object]) -> Iterator[Key]:
     if old is not new:
         yield from old.keys() - new.keys()
         yield from (key for key, value in new.items() if (before := old.get(key)) is not value and before != value)

@@ -28,7 +28,7 @@ class LateStartWatch:
     It surveys a cluster only while something is open. Each operation gets at most one notification.
     """
 
-    wiring: "Wiring"
+    wiring: Wiring
     list_runs: Callable[[], Iterable[RunOutcome]]
     notifications: dict[str, Notification] = field(default_factory=dict)  # by operation
 

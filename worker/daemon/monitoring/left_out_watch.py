@@ -37,7 +37,7 @@ class LeftOutWatch:
     name: str
     cluster: Cluster
     states: dict[str, str] = field(default_factory=dict)  # by member: FENCED, AWAY, SPARED, or the error
-    probes: dict[str, "Future[str]"] = field(default_factory=dict)  # by member: the last attempt to fence it
+    probes: dict[str, Future[str]] = field(default_factory=dict)  # by member: the last attempt to fence it
     operations: dict[str, str] = field(default_factory=dict)  # by member: the unfinished operation that fences it
     had_nodes: bool = True  # at the last check; the first one publishes the zeros
 
@@ -119,7 +119,7 @@ class LeftOutWatch:
         log.warning("fenced", cluster=self.name, member=member, operation=operation, left_out_by=left_out.operation)
 
 
-def run_in_background(probe: Callable[[], str]) -> "Future[str]":
+def run_in_background(probe: Callable[[], str]) -> Future[str]:
     """Run `probe` in a daemon thread, which does not delay the end of the process.
 
     A dead node takes seconds to time out.

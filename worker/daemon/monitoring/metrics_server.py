@@ -45,7 +45,7 @@ class MetricBoard(Collector):
     """The last samples of every source. Each source replaces all of its samples at once."""
 
     samples: dict[str, tuple[MetricSample, ...]] = field(default_factory=dict)  # by source
-    cluster_boards: tuple["MetricBoard", ...] = ()  # a board each, so that a removed cluster takes its samples along
+    cluster_boards: tuple[MetricBoard, ...] = ()  # a board each, so that a removed cluster takes its samples along
     bypasses_library: bool = False  # whether `format_text` answers a scrape
 
     def publish(self, source: str, samples: Iterable[MetricSample]) -> None:
@@ -88,12 +88,12 @@ def build_registry(board: MetricBoard | None) -> CollectorRegistry:
     return registry
 
 
-def build_metrics_app(board: MetricBoard) -> "WSGIApplication":
+def build_metrics_app(board: MetricBoard) -> WSGIApplication:
     """Answer scrapes. Those of a large fleet bypass the library, which would keep the daemon busy for a second."""
     library_app: WSGIApplication = make_wsgi_app(build_registry(board))
     process_registry = build_registry(None)
 
-    def serve_request(request: "WSGIEnvironment", start_response: "StartResponse") -> Iterable[bytes]:
+    def serve_request(request: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
         is_plain_scrape = request["REQUEST_METHOD"] == "GET" and not request.get("QUERY_STRING")
         if not board.bypasses_library or not is_plain_scrape:
             return library_app(request, start_response)
@@ -155,7 +155,7 @@ class SavedCatalogueSamples:
     def __post_init__(self) -> None:
         try:
             self.entries = {label: json.dumps(entry) for label, entry in json.loads(self.path.read_text()).items()}
-        except (OSError, ValueError, AttributeError):
+        except OSError, ValueError, AttributeError:
             self.entries = {}
 
     def save(self, label: str, latest: Manifest | None, samples: Iterable[MetricSample]) -> None:
@@ -183,6 +183,6 @@ class SavedCatalogueSamples:
                 for name, label_values, value in entry["figures"]
             ]
             latest = Manifest.model_validate_json(entry["latest"]) if entry["latest"] else None
-        except (KeyError, ValueError, TypeError):
+        except KeyError, ValueError, TypeError:
             return None, ()
         return latest, tuple(each for each in samples if label_counts.get(each.name) == len(each.labels))

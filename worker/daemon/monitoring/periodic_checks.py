@@ -42,7 +42,7 @@ class PeriodicCheck:
     failure: str = ""  # of the last run
     due_at: float = 0.0  # by `time.monotonic()`
 
-    def __lt__(self, other: "PeriodicCheck") -> bool:
+    def __lt__(self, other: PeriodicCheck) -> bool:
         return self.due_at < other.due_at
 
     def choose_interval_s(self) -> float:

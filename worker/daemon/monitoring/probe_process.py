@@ -80,7 +80,7 @@ class ProbeProcess:
         self.task: asyncio.Task[None] | None = None
         self.pid = 0
 
-    def open_probe(self, address: ProbeAddress) -> "RemoteProbe":
+    def open_probe(self, address: ProbeAddress) -> RemoteProbe:
         return RemoteProbe(self, next(self.numbers), address)
 
     async def ask_probe(self, number: int, address: ProbeAddress) -> list[bytes] | Exception:
@@ -135,7 +135,7 @@ class RemoteProbe:
         self.process.stream.send_message(self.number, None)
 
 
-def start_child(connection: socket.socket) -> "subprocess.Popen[bytes]":
+def start_child(connection: socket.socket) -> subprocess.Popen[bytes]:
     """Start the child with the daemon's modules. In a process group of its own, Ctrl-C does not reach it."""
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
     return subprocess.Popen(

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import structlog
 
@@ -47,14 +47,13 @@ from worker.service.schedules.schedule_status import survey_schedules
 from worker.state.remedy_waits import write_remedy_waits
 
 REPLAN_S = 900.0  # after a plan that was refused: it hashes every member
-T = TypeVar("T")
 log = structlog.get_logger("quorate.remedies")
 
 
 class LoopRunner(Protocol):
     """Runs a call in the daemon's event loop, and returns its result to the calling thread."""
 
-    def __call__(self, call: Coroutine[Any, Any, T], /) -> T: ...
+    def __call__[T](self, call: Coroutine[Any, Any, T], /) -> T: ...
 
 
 @dataclass(frozen=True, slots=True)

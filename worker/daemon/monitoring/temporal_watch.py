@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Coroutine, Iterable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from temporalio.service import RPCError
 
@@ -25,7 +25,6 @@ from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.operations_client import OperationsClient, OperationStatus
 
 ANSWER_S = 30.0  # for one query of Temporal
-T = TypeVar("T")
 
 
 class TemporalWatch:
@@ -72,7 +71,7 @@ class TemporalWatch:
         if cluster:
             self._publish_schedules(self.query_temporal(self.schedules.read_cluster(cluster)))
 
-    def query_temporal(self, query: Coroutine[Any, Any, T]) -> T:
+    def query_temporal[T](self, query: Coroutine[Any, Any, T]) -> T:
         """Query Temporal from a thread: its client belongs to the daemon's event loop."""
         try:
             return asyncio.run_coroutine_threadsafe(query, self.loop).result(ANSWER_S)

@@ -46,7 +46,7 @@ class NotificationOutbox:
     def __post_init__(self) -> None:
         try:
             self.receivers = dict(json.loads(self.path.read_text()))
-        except (OSError, ValueError, TypeError):
+        except OSError, ValueError, TypeError:
             self.receivers = {}
 
     def list_pending(

@@ -113,11 +113,11 @@ async def poll_temporal(query_temporal: Callable[[], Awaitable[object]], readine
         await asyncio.sleep(POLL_S)
 
 
-def add_health_paths(metrics_app: "WSGIApplication", readiness: DaemonReadiness) -> "WSGIApplication":
+def add_health_paths(metrics_app: WSGIApplication, readiness: DaemonReadiness) -> WSGIApplication:
     """Answer `/healthz` and `/readyz` with 200, or with 503 and the reason. `metrics_app` serves all other paths."""
     checks = {"/healthz": readiness.explain_not_working, "/readyz": readiness.explain_not_ready}
 
-    def serve_request(request: "WSGIEnvironment", start_response: "StartResponse") -> Iterable[bytes]:
+    def serve_request(request: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
         check = checks.get(request["PATH_INFO"])
         if check is None or request["REQUEST_METHOD"] not in {"GET", "HEAD"}:
             return metrics_app(request, start_response)

@@ -5,10 +5,7 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from concurrent.futures import wait as wait_for_futures
-from typing import Any, ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
+from typing import Any
 
 
 class ThreadPerTask(ThreadPoolExecutor):
@@ -22,7 +19,7 @@ class ThreadPerTask(ThreadPoolExecutor):
         self.name = name
         self.pending_futures: set[Future[Any]] = set()
 
-    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         pool = ThreadPoolExecutor(1, self.name)
         future = pool.submit(fn, *args, **kwargs)
         pool.shutdown(wait=False)

@@ -88,7 +88,7 @@ async def try_schedules(server: temporal_server.TemporalServer, directory: Path)
             async for _ in await client.list_schedules():
                 break
             await client.create_schedule("quorate-trial", paused_schedule, rpc_timeout=timedelta(seconds=TRIAL_S))
-        except (RPCError, RuntimeError):  # a server listens before it is healthy, and then refuses a client
+        except RPCError, RuntimeError:  # a server listens before it is healthy, and then refuses a client
             if time.monotonic() > deadline:
                 raise
             await asyncio.sleep(0.5)

@@ -106,5 +106,5 @@ def list_schedule_stores(description: ScheduleDescription) -> list[Store]:
     try:
         request = json.loads(action.args[0].data)["request"]
         return [Store.model_validate(each) for each in (request["store"], *request.get("copies", {}).values())]
-    except (ValueError, LookupError):
+    except ValueError, LookupError:
         return []

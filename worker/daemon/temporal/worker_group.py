@@ -60,6 +60,6 @@ class OwnLoopWorker(AbstractAsyncContextManager[None]):
             await asyncio.to_thread(self.thread.join)
             self.loop.close()
 
-    def _cancel_after_failure(self, _run_future: "asyncio.Future[None]") -> None:
+    def _cancel_after_failure(self, _run_future: asyncio.Future[None]) -> None:
         if not self.is_ending and self.owner_task:
             self.owner_task.cancel()

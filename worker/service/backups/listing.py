@@ -108,10 +108,10 @@ class BackupReader:
     settings: Settings
     store: str
     mode: ReadMode
-    own_wiring: "StoreWiring | None" = None  # of a process that has one already
+    own_wiring: StoreWiring | None = None  # of a process that has one already
 
     @cached_property
-    def wiring(self) -> "StoreWiring":
+    def wiring(self) -> StoreWiring:
         from worker.runtime.store_wiring import StoreWiring
 
         return self.own_wiring or StoreWiring(self.settings, chain="cli")

@@ -8,7 +8,6 @@ import secrets
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TypeAlias
 from urllib.parse import parse_qs, urlsplit
 
 from quorate.errors import QuorateError
@@ -16,7 +15,7 @@ from quorate.sandbox.api_server import ApiAnswer
 from worker.runtime.limited_server import LimitedHandler, LimitedServer
 
 JSON = "application/json"
-FetchAnswer: TypeAlias = Callable[[str, str], ApiAnswer]  # arguments: path and Accept header
+type FetchAnswer = Callable[[str, str], ApiAnswer]  # arguments: path and Accept header
 
 
 @contextmanager

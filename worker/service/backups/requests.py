@@ -43,7 +43,7 @@ def build_backup_failure(error: QuorateError) -> Failed | None:
 
 def prepare_verification(
     settings: Settings, cluster: str, actor: str, *, store: str = "", include_recent: bool = False
-) -> "VerifyRequest":
+) -> VerifyRequest:
     """Prepare the verification of a cluster's backups: those that are due, or all with `include_recent`."""
     from quorate.runbooks.verify import build_verify_request
 
@@ -55,15 +55,15 @@ def prepare_verification(
 
 
 def prepare_proof(
-    wiring: "Wiring",
+    wiring: Wiring,
     snapshot: str,
     actor: str,
     *,
     store: str = "",
     on_member: bool = False,
-    choice: "MomentChoice | None" = None,
+    choice: MomentChoice | None = None,
     warn: Callable[[str], None],
-) -> "ProveRequest":
+) -> ProveRequest:
     """Prepare the proof of a snapshot. For the bare name of a cluster, the daemon takes the newest that counts.
 
     `CLUSTER/latest` and a moment are resolved here, so that the operation concerns one fixed snapshot.

@@ -4,7 +4,6 @@ import time
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeVar
 
 from quorate.continuous.search_budget import limit_search
 from quorate.errors import NoAnswer
@@ -22,7 +21,6 @@ from worker.service.backups.timeline_events import EventList, read_events
 from worker.service.health.fleet import Fleet
 from worker.service.store_reads import StoreReads
 
-T = TypeVar("T")
 TIMELINE_WAIT_S = 5.0
 LISTING_AGE_S = 10.0
 FULL_SEARCH_AGE_S = 300.0  # the more of its budget a search has used, the longer its result is kept
@@ -78,7 +76,7 @@ class TimelineReader:
             return choose_backup_before(backups, at, f"It is unknown whether the change log has this time: {point}.")
         return point
 
-    async def _read_part(
+    async def _read_part[T](
         self, part: str, read: Callable[[], T], subject: Hashable = None, max_age_s: float = LISTING_AGE_S
     ) -> T | NoAnswer:
         group = self.wiring.settings.get_store(self.cluster, self.store).place, part

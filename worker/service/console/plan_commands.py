@@ -66,10 +66,10 @@ class PlanCommand:
             raise BadInput(f"{flag} {text!r}: expected a whole number from 1 on")
         return int(text) if text else None
 
-    def with_option(self, flag: str, *values: str) -> "PlanCommand":
+    def with_option(self, flag: str, *values: str) -> PlanCommand:
         return replace(self, options=(*self.options, *((flag, each) for each in values)))
 
-    def without_options(self, *flags: str) -> "PlanCommand":
+    def without_options(self, *flags: str) -> PlanCommand:
         return replace(self, options=tuple(each for each in self.options if each[0] not in flags))
 
 

@@ -198,7 +198,7 @@ class ConsoleSteering:
             update_id = hashlib.sha256(update_id.encode()).hexdigest()
         try:
             yield update_id
-        except (Refusal, NotApproved):
+        except Refusal, NotApproved:
             if not await self.control.client.has_update_succeeded(self.control.run, update_id):
                 raise
 

@@ -13,7 +13,7 @@ CLUSTERS_MAX, ANSWER_S = 10, 30.0  # a person waits for the answer
 
 
 def find_missing_backups(
-    settings: Settings, build_wiring: Callable[[], "Wiring"], first_backups: Sequence[FirstBackup]
+    settings: Settings, build_wiring: Callable[[], Wiring], first_backups: Sequence[FirstBackup]
 ) -> dict[str, str]:
     """Return a sentence for each cluster with scheduled backups that is not known to have one that counts.
 

@@ -99,7 +99,7 @@ def build_start_error(settings: Settings, exit_code: int, output: str) -> Quorat
         error = json.loads(output[f"\n{output}".rindex("\n{\n") :])["error"]
         message = f"the daemon did not start: {error['message']}"
         return classes[error["kind"]](message, next=decode_advice(error["next"]))
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         tail = read_log_tail(get_log_path(settings))
         return NoDaemon(f"the daemon ended with {exit_code}:\n{tail}", next=settings.advise("up"))
 

@@ -108,7 +108,7 @@ def warn_of_no_encryption(settings: Settings, name: str) -> DoctorCheck:
 def read_public_key(path: Path) -> str:
     try:
         return parse_public_key(path.read_text().strip())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
 
 

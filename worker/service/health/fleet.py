@@ -35,7 +35,7 @@ class FleetFilter:
     def __bool__(self) -> bool:
         return bool(self.name or self.states or self.environments or self.labels)
 
-    def matches_settings(self, name: str, cluster: "Cluster | ClusterSummary") -> bool:
+    def matches_settings(self, name: str, cluster: Cluster | ClusterSummary) -> bool:
         """Apply the conditions that the inventory alone decides."""
         return (
             self.name.lower() in name.lower()
@@ -92,17 +92,17 @@ class Fleet:
     """Times are Unix times; 0 means not yet."""
 
     clusters: Mapping[str, ClusterSummary] = field(default_factory=dict)  # by name
-    surveys: "Mapping[str, ClusterHealth]" = field(default_factory=dict)  # the last one of each cluster that has one
+    surveys: Mapping[str, ClusterHealth] = field(default_factory=dict)  # the last one of each cluster that has one
     machine_findings: tuple[Finding, ...] = ()  # about Quorate's own machine and its inventory
     open_operations: tuple[OperationStatus, ...] = ()  # empty unless `are_operations_known`
     operations_observed_at: float = 0.0
     temporal_silent_since: float | None = None
-    schedules: "SchedulesById" = field(default_factory=dict)
+    schedules: SchedulesById = field(default_factory=dict)
     schedules_observed_at: float = 0.0
     unread_schedule_ids: frozenset[str] = frozenset()  # `schedules` lacks them, because a large fleet takes turns
     oldest_schedule_read_at: float = 0.0  # 0 if all are read together
     drills: tuple[DrillCoverage, ...] = ()
-    finished_operations: "Mapping[str, FinishedOperation]" = field(default_factory=dict)  # by id
+    finished_operations: Mapping[str, FinishedOperation] = field(default_factory=dict)  # by id
     records_observed_at: float = 0.0  # of `drills` and `finished_operations`
     published_at: float = 0.0
 
@@ -140,12 +140,12 @@ class Fleet:
     def find_open_operation(self, operation: str) -> OperationStatus | None:
         return next((each for each in self.open_operations if each.run.operation == operation), None)
 
-    def list_finished_runs(self, cluster: str) -> "list[RunOutcome]":
+    def list_finished_runs(self, cluster: str) -> list[RunOutcome]:
         """List how the operations of a cluster have ended, the newest first."""
         runs = (run for each in self.finished_operations.values() for run in each.runs if run.cluster == cluster)
         return sorted(runs, key=lambda run: -run.began)
 
-    def find_health(self, cluster: str) -> "ClusterHealth | None":
+    def find_health(self, cluster: str) -> ClusterHealth | None:
         """Return the last survey with the present findings; None before the first survey."""
         health, summary = self.surveys.get(cluster), self.clusters.get(cluster)
         return replace(health, findings=summary.findings, drills=summary.drills) if health and summary else None

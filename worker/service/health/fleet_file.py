@@ -69,7 +69,7 @@ def read_fleet_file(state: Path) -> FleetFile | None:
     """Read the file of any daemon, however old; None if it is missing, damaged or of another format."""
     try:
         return FleetFile.model_validate_json((state / FLEET_FILE).read_bytes())
-    except (OSError, ValidationError):
+    except OSError, ValidationError:
         return None
 
 

@@ -117,7 +117,7 @@ async def read_server_state(settings: Settings, names: Sequence[str], warn: Call
         return ServerState(error=error)
 
 
-async def query_server_state(operations: "OperationsClient", names: Sequence[str]) -> ServerState:
+async def query_server_state(operations: OperationsClient, names: Sequence[str]) -> ServerState:
     running = await operations.list_indexed_open_runs()
     statuses = await asyncio.gather(*(operations.read_status(each) for each in running if each.is_cancellable))
     state = ServerState(
@@ -133,7 +133,7 @@ async def query_server_state(operations: "OperationsClient", names: Sequence[str
 
 
 async def read_schedule_findings(
-    operations: "OperationsClient", names: Sequence[str]
+    operations: OperationsClient, names: Sequence[str]
 ) -> dict[str, tuple[Finding, ...]]:
     """Return findings by cluster; none if these clusters have no schedule, or if the server does not answer."""
     if not any(map(has_schedule, map(operations.settings.get_cluster, names))):

@@ -68,12 +68,12 @@ def has_degraded_backup(cluster: ClusterSummary) -> bool:
     return cluster.store.newest is not None and cluster.store.newest.outcome == "degraded"
 
 
-def read_daemon_presence(settings: "Settings") -> DaemonPresence:
+def read_daemon_presence(settings: Settings) -> DaemonPresence:
     """Look at this machine without asking Temporal. With an external server, a daemon may run anywhere."""
     if settings.inventory.temporal.address or is_daemon_running(settings):
         return RUNNING_DAEMON
     return describe_missing_daemon(settings)
 
 
-def describe_missing_daemon(settings: "Settings") -> DaemonPresence:
+def describe_missing_daemon(settings: Settings) -> DaemonPresence:
     return DaemonPresence(is_running=False, is_started_by_restore=may_start_daemon(settings))

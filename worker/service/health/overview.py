@@ -106,7 +106,7 @@ def choose_shown_statuses(statuses: Iterable[OperationStatus]) -> dict[str, Oper
 def add_daemon_findings(
     cluster: ClusterSummary,
     schedule_findings: Iterable[Finding],
-    obstacles: "Iterable[BackupObstacle]",
+    obstacles: Iterable[BackupObstacle],
     machine_findings: Iterable[Finding],
 ) -> ClusterSummary:
     """Add what keeps the daemon from taking backups. A store that cannot be read has a finding already.

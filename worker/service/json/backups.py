@@ -15,7 +15,7 @@ PROTECT_FIELDS = SNAPSHOTS_PROTECT.names
 EXTRACT_FIELDS = SNAPSHOTS_EXTRACT.names
 
 
-def backup_list_json(backup_list: "BackupList") -> dict[str, Any]:
+def backup_list_json(backup_list: BackupList) -> dict[str, Any]:
     reasons, lacking_stores = backup_list.discount_reasons, backup_list.lacking_stores
     return {
         "snapshots": [
@@ -47,7 +47,7 @@ def backup_list_json(backup_list: "BackupList") -> dict[str, Any]:
     }
 
 
-def snapshot_json(manifest: "Manifest") -> dict[str, Any]:
+def snapshot_json(manifest: Manifest) -> dict[str, Any]:
     return {
         "snapshot": manifest.id,
         "created_at": manifest.created_at.isoformat(),
@@ -61,7 +61,7 @@ def snapshot_json(manifest: "Manifest") -> dict[str, Any]:
     }
 
 
-def marks_json(marks: "MarkState") -> dict[str, Any]:
+def marks_json(marks: MarkState) -> dict[str, Any]:
     return {
         "verified_at": marks.verified.isoformat() if marks.verified else None,
         "restored_at": marks.restored.isoformat() if marks.restored else None,
@@ -71,7 +71,7 @@ def marks_json(marks: "MarkState") -> dict[str, Any]:
     }
 
 
-def prune_preview_json(preview: "PrunePreview") -> dict[str, Any]:
+def prune_preview_json(preview: PrunePreview) -> dict[str, Any]:
     return {
         "backups": [
             {

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 DEFRAG_FIELDS = ("operation", "cluster", "outcome", "revision", "members", "disarmed", "findings")
 
 
-def defrag_plan_json(members: "Mapping[str, EtcdStatus]") -> dict[str, Any]:
+def defrag_plan_json(members: Mapping[str, EtcdStatus]) -> dict[str, Any]:
     return {
         "members": [
             {"member": name, "db_bytes": status.db_bytes, "db_in_use_bytes": status.db_in_use_bytes}

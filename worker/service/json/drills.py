@@ -13,7 +13,7 @@ DUE_FIELDS = ("due",)
 VALIDATE_FIELDS = ("scenario", "file")
 
 
-def drill_list_json(scenarios: "Iterable[Scenario]", drills: "Iterable[DrillCoverage]") -> dict[str, Any]:
+def drill_list_json(scenarios: Iterable[Scenario], drills: Iterable[DrillCoverage]) -> dict[str, Any]:
     return {
         "scenarios": [{"scenario": each.scenario, "title": each.title, "faults": each.faults} for each in scenarios],
         "drills": [coverage_json(each) for each in drills],
@@ -21,11 +21,11 @@ def drill_list_json(scenarios: "Iterable[Scenario]", drills: "Iterable[DrillCove
     }
 
 
-def due_drills_json(drills: "Iterable[DrillCoverage]") -> dict[str, Any]:
+def due_drills_json(drills: Iterable[DrillCoverage]) -> dict[str, Any]:
     return {"due": [coverage_json(each) for each in drills], "error": None}
 
 
-def coverage_json(drill: "DrillCoverage") -> dict[str, Any]:
+def coverage_json(drill: DrillCoverage) -> dict[str, Any]:
     return {
         "cluster": drill.cluster,
         "scenario": drill.scenario,
@@ -37,6 +37,6 @@ def coverage_json(drill: "DrillCoverage") -> dict[str, Any]:
     }
 
 
-def scenario_file_json(file: Path, scenario: "Scenario | None") -> dict[str, Any]:
+def scenario_file_json(file: Path, scenario: Scenario | None) -> dict[str, Any]:
     """`scenario` is None if the file is invalid."""
     return {"scenario": scenario.scenario if scenario else None, "file": str(file), "error": None}

@@ -13,7 +13,7 @@ TEST_FIELDS = KEYS_TEST.names
 ROTATE_FIELDS = KEYS_NEW.names
 
 
-def key_list_json(keys: "KeyList") -> dict[str, Any]:
+def key_list_json(keys: KeyList) -> dict[str, Any]:
     return {
         "cluster": keys.cluster,
         "recipients": [
@@ -32,7 +32,7 @@ def key_list_json(keys: "KeyList") -> dict[str, Any]:
     }
 
 
-def new_key_json(key: "NewKey", format_advice: AdviceFormat) -> dict[str, Any]:
+def new_key_json(key: NewKey, format_advice: AdviceFormat) -> dict[str, Any]:
     return {
         "cluster": key.cluster,
         "recipient": key.recipient,

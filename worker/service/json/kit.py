@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from worker.service.kit.archive import ExportedKit
 
 
-def kit_export_json(file: Path, export: "ExportedKit") -> dict[str, Any]:
+def kit_export_json(file: Path, export: ExportedKit) -> dict[str, Any]:
     return {
         "file": str(file),
         "version": export.kit.version,
@@ -19,5 +19,5 @@ def kit_export_json(file: Path, export: "ExportedKit") -> dict[str, Any]:
     }
 
 
-def kit_check_json(file: Path, kit: "Kit", findings: list[str]) -> dict[str, Any]:
+def kit_check_json(file: Path, kit: Kit, findings: list[str]) -> dict[str, Any]:
     return {"file": str(file), "made_at": kit.made_at.isoformat(), "version": kit.version, "findings": findings}

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 NO_ATTEMPT = dict.fromkeys(("attempt", "last_error", "next_attempt"))
 
 
-def open_operation_json(status: "OperationStatus", format_advice: AdviceFormat) -> dict[str, Any]:
+def open_operation_json(status: OperationStatus, format_advice: AdviceFormat) -> dict[str, Any]:
     """The fields of a running operation, in addition to its `state`. A drill shows those of its child."""
     active = status.child or status
     awaiting = active.awaiting
@@ -26,7 +26,7 @@ def open_operation_json(status: "OperationStatus", format_advice: AdviceFormat) 
     }
 
 
-def approval_json(awaiting: "AwaitedApproval", operation: str, format_advice: AdviceFormat) -> dict[str, Any]:
+def approval_json(awaiting: AwaitedApproval, operation: str, format_advice: AdviceFormat) -> dict[str, Any]:
     """The approval that an operation waits for."""
     from quorate.engine.approval import format_expiry  # it would delay the start of an operation
 
@@ -47,19 +47,19 @@ def unknown_result_json(operation: str | None) -> dict[str, Any]:
     return {**get_runbook("restore").build_empty_result(), "steps": [], "operation": operation}
 
 
-def held_json(status: "OperationStatus") -> dict[str, Any]:
+def held_json(status: OperationStatus) -> dict[str, Any]:
     """The fields that a held operation has in place of a result."""
     return {"outcome": "held", "steps": steps_json(status), "where": list(status.hold.where) if status.hold else []}
 
 
-def steps_json(status: "OperationStatus") -> list[dict[str, Any]]:
+def steps_json(status: OperationStatus) -> list[dict[str, Any]]:
     """The steps so far. A running step has its attempt."""
     attempts = {(each.pop("step"), each.pop("host")): each for each in attempts_json(status)}
     steps = status.progress.steps if status.progress else ()
     return [{**to_json_value(step), **attempts.get((step.id, step.host), NO_ATTEMPT)} for step in steps]
 
 
-def attempts_json(status: "OperationStatus") -> list[dict[str, Any]]:
+def attempts_json(status: OperationStatus) -> list[dict[str, Any]]:
     """The running steps: the attempt, why the last one failed, and when the next one begins."""
     return [
         {

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def operation_json(
-    record: OperationRecord, status: "OperationStatus | None", format_advice: AdviceFormat
+    record: OperationRecord, status: OperationStatus | None, format_advice: AdviceFormat
 ) -> dict[str, Any]:
     """The record of one operation, and its status if it runs."""
     return {
@@ -41,8 +41,8 @@ def operation_list_json(operations: OperationList, format_advice: AdviceFormat) 
 
 def operation_rows_json(
     records: Iterable[OperationRecord],
-    runs: "Iterable[OperationRun]",
-    statuses: "Iterable[OperationStatus]",
+    runs: Iterable[OperationRun],
+    statuses: Iterable[OperationStatus],
     format_advice: AdviceFormat,
 ) -> list[dict[str, Any]]:
     """One row for each operation, the newest first."""
@@ -78,7 +78,7 @@ def record_row_json(record: OperationRecord) -> dict[str, Any]:
     }
 
 
-def add_run_fields(row: dict[str, Any], run: "OperationRun") -> dict[str, Any]:
+def add_run_fields(row: dict[str, Any], run: OperationRun) -> dict[str, Any]:
     """Add the state on the server. The record has the outcome, the server knows whether the operation runs."""
     state = row["state"] if row.get("outcome") and not run.is_open else run.state
     run_fields = {

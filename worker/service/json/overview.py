@@ -72,7 +72,7 @@ def quorum_json(quorum: QuorumSummary) -> dict[str, Any]:
     }
 
 
-def backup_json(backup: "Manifest | NewestBackup", now: float) -> dict[str, Any]:
+def backup_json(backup: Manifest | NewestBackup, now: float) -> dict[str, Any]:
     return {
         "snapshot": backup.id,
         "revision": backup.revision,

@@ -119,7 +119,7 @@ def refusal_json(plan: Plan, next_command: NextCommand, format_advice: AdviceFor
     }
 
 
-def kept_data_json(survey: "TidySurvey | None") -> dict[str, Any]:
+def kept_data_json(survey: TidySurvey | None) -> dict[str, Any]:
     """The fields are empty until the nodes have been surveyed."""
     if survey is None:
         return {"kept": [], "frees_bytes": None, "unseen": {}}

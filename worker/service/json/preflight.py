@@ -13,9 +13,9 @@ FIELDS = ("operation", "cluster", "outcome", "figures", "findings", "reason")
 MEASURED = "measured"
 
 
-def preflight_plan_json(plan: "PreflightPlan") -> dict[str, Any]:
+def preflight_plan_json(plan: PreflightPlan) -> dict[str, Any]:
     return {"duration_s": plan.duration_s, "actions": list(plan.describe())}
 
 
-def measurement_json(figures: "Sequence[SpeedFigure]", findings: Sequence[str]) -> dict[str, Any]:
+def measurement_json(figures: Sequence[SpeedFigure], findings: Sequence[str]) -> dict[str, Any]:
     return {"outcome": MEASURED, "figures": [to_json_value(each) for each in figures], "findings": list(findings)}

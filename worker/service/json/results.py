@@ -28,7 +28,7 @@ DATA_FIELDS = (
 )
 
 
-def result_json(result: "RunbookResult", format_advice: AdviceFormat) -> dict[str, Any]:
+def result_json(result: RunbookResult, format_advice: AdviceFormat) -> dict[str, Any]:
     """The result of any runbook. One that changes nodes and moves no data has no fields about data."""
     data: dict[str, Any] = to_json_value(result)
     if not is_operation_result(result):

@@ -20,7 +20,7 @@ def to_json_value(value: object) -> Any:
 
 
 @cache
-def get_json_adapter(kind: type) -> "TypeAdapter[Any]":
+def get_json_adapter(kind: type) -> TypeAdapter[Any]:
     from pydantic import TypeAdapter  # `--help` does not need pydantic
 
     return TypeAdapter(kind)
@@ -41,7 +41,7 @@ def dry_run_json(fields: dict[str, Any], plan: dict[str, Any], next_line: str) -
     return success_json(fields, outcome="planned", plan=plan, next=next_line)
 
 
-def moment_json(moment: "Moment | None") -> dict[str, Any] | None:
+def moment_json(moment: Moment | None) -> dict[str, Any] | None:
     if moment is None:
         return None
     return {

@@ -64,7 +64,7 @@ class ExportedKit:
     findings: tuple[str, ...]
 
 
-def export_kit(wiring: "Wiring", target: Path, now: datetime) -> ExportedKit:
+def export_kit(wiring: Wiring, target: Path, now: datetime) -> ExportedKit:
     """Write a new kit; never overwrite a file. If a store is unavailable, the kit has no restore tools."""
     if target.exists():
         raise BadInput(f"{target} already exists: nothing was written")
@@ -98,7 +98,7 @@ def export_kit(wiring: "Wiring", target: Path, now: datetime) -> ExportedKit:
     return ExportedKit(kit, tuple(findings))
 
 
-def collect_local_files(wiring: "Wiring") -> tuple[dict[str, bytes], list[str]]:
+def collect_local_files(wiring: Wiring) -> tuple[dict[str, bytes], list[str]]:
     """Collect the files that are available on this machine."""
     inventory = read_whole_inventory(wiring.settings, wiring.read_own_key())
     contents = {KIT_INVENTORY_FILE: check_no_private_key(str(wiring.settings.path), inventory)}
@@ -140,7 +140,7 @@ def read_whole_inventory(settings: Settings, own_key: str) -> bytes:
     return (comment + dump_inventory(whole)).encode()
 
 
-def list_distinct_readers(wiring: "Wiring") -> Iterable[str]:
+def list_distinct_readers(wiring: Wiring) -> Iterable[str]:
     """Name one cluster for each combination of primary store and `trust`."""
     settings = wiring.settings
     return {
@@ -148,7 +148,7 @@ def list_distinct_readers(wiring: "Wiring") -> Iterable[str]:
     }.values()
 
 
-def list_kept_tools(wiring: "Wiring", cluster: str) -> tuple[list[ToolManifest], list[str]]:
+def list_kept_tools(wiring: Wiring, cluster: str) -> tuple[list[ToolManifest], list[str]]:
     """Return the signed tools in a cluster's store, and the names of the others. People run them as root."""
     store = wiring.joined_stores.at(wiring.settings.get_store(cluster))
     sizes = list_object_sizes(store, f"{TOOLS_PREFIX}/")
@@ -163,7 +163,7 @@ def format_tool_path(tool: ToolManifest) -> str:
     return f"{KIT_TOOLS_FOLDER}/{tool.version}-{tool.architecture}/{tool.program}"
 
 
-def read_tools(store: "ObjectStore", tools: Iterable[ToolManifest]) -> dict[str, bytes]:
+def read_tools(store: ObjectStore, tools: Iterable[ToolManifest]) -> dict[str, bytes]:
     programs = {}
     for tool in tools:
         data = join_chunks(decompress_zstd(store.get(tool.key), tool.key), KIT_FILE_BYTES_MAX, tool.key, Corrupt)
@@ -173,12 +173,12 @@ def read_tools(store: "ObjectStore", tools: Iterable[ToolManifest]) -> dict[str,
     return programs
 
 
-def check_kit(wiring: "Wiring", kit: Kit, now: datetime, older_than_s: float) -> list[str]:
+def check_kit(wiring: Wiring, kit: Kit, now: datetime, older_than_s: float) -> list[str]:
     """Return the findings of a kit: its age, and how it differs from one that would be exported now."""
     return list(compare_kit(kit, read_current_contents(wiring, now), older_than_s))
 
 
-def read_current_contents(wiring: "Wiring", now: datetime) -> CurrentKitState:
+def read_current_contents(wiring: Wiring, now: datetime) -> CurrentKitState:
     contents, _ = collect_local_files(wiring)
     tool_paths: frozenset[str] | None = frozenset()
     for name in list_distinct_readers(wiring):

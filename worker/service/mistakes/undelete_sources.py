@@ -140,7 +140,7 @@ class SourceSearch:
                     get_type_adapter(Plan).validate_json(path.read_bytes()).chosen,
                     path.parent.stat().st_mtime,
                 )
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 continue
             last, outcome = chosen.undeletion, read_last_outcome(path.parent) or {}
             scope = last and (chosen.cluster, last.namespace, last.selectors, last.prefix)

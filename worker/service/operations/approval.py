@@ -19,7 +19,7 @@ DIGEST_MIN = 12
 class PendingApproval:
     """An operation, and the approval that it awaits."""
 
-    run: "OperationRun"
+    run: OperationRun
     awaiting: AwaitedApproval
 
     @property

@@ -19,7 +19,7 @@ ADDING_RUNBOOKS = ("scale", "migrate", "replace-member", "restore")
 
 
 async def complete_member_change(
-    result: RunbookResult, settings: "Settings", plan: "Plan | None" = None
+    result: RunbookResult, settings: Settings, plan: Plan | None = None
 ) -> RunbookResult:
     """Delete removed members from the inventory, and add that to the findings. The daemon follows the edit by itself.
 
@@ -39,7 +39,7 @@ async def complete_member_change(
     return replace(change, findings=(*change.findings, *findings))
 
 
-def find_recorded_plan(settings: "Settings", result: "OperationResult") -> "Plan | None":
+def find_recorded_plan(settings: Settings, result: OperationResult) -> Plan | None:
     """Return the plan of the operation; None if no record has it, or if it may no longer be true."""
     # `watch` imports this module, and only the end of a member change needs the adapters.
     from worker.runtime.store_wiring import CLI_CHAIN
@@ -54,7 +54,7 @@ def find_recorded_plan(settings: "Settings", result: "OperationResult") -> "Plan
     return None if plan is None or is_outdated(result, settings, plan.chosen.cluster) else plan
 
 
-def is_outdated(result: "OperationResult", settings: "Settings", cluster: str) -> bool:
+def is_outdated(result: OperationResult, settings: Settings, cluster: str) -> bool:
     """Tell whether a person or a later operation may have brought back a removed member."""
     ended_at = max(((step.started or 0) + (step.duration_s or 0) for step in result.steps), default=0)
     ulid = result.operation.rpartition("-")[2]
@@ -63,7 +63,7 @@ def is_outdated(result: "OperationResult", settings: "Settings", cluster: str) -
     return edited_at > ended_at or any(name.rpartition("-")[2] > ulid for name in additions)
 
 
-def delete_removed_members(plan: "Plan", settings: "Settings") -> tuple[str, ...]:
+def delete_removed_members(plan: Plan, settings: Settings) -> tuple[str, ...]:
     """Take removed members out of the inventory, since a restore would bring them back. Return what to report."""
     # As above, only the end of a member change needs these.
     from activities.adapters.local.credential_files import LocalCredentialFiles

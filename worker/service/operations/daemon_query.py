@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from temporalio.client import WorkflowFailureError, WorkflowHandle
 from temporalio.service import RPCError
@@ -34,7 +34,6 @@ SILENT_S = 5.0  # without a sign that the daemon works on the query
 REHEARSAL_SILENT_S = 20.0  # the command's own rehearsal says less, and no outage waits for it
 WITHDRAW_S = 1.0
 QUERY_ERRORS = (QuorateError, RPCError, TimeoutError, WorkflowFailureError)
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -76,7 +75,7 @@ async def fetch_daemon_rehearsal(settings: Settings, query: RehearsalQuery) -> s
         return None
 
 
-async def start_query(
+async def start_query[T](
     settings: Settings, workflow: str, query: object, query_id: str, result_type: type[T]
 ) -> WorkflowHandle[Any, T]:
     async with asyncio.timeout(SILENT_S):
@@ -92,7 +91,7 @@ async def start_query(
         )
 
 
-async def wait_for_answer(handle: WorkflowHandle[Any, T], relay: MessageRelay, silent_s: float) -> T:
+async def wait_for_answer[T](handle: WorkflowHandle[Any, T], relay: MessageRelay, silent_s: float) -> T:
     """Wait as long as the daemon works on the query, else TimeoutError. A query that is given up is terminated."""
     answer = asyncio.ensure_future(handle.result())
     try:

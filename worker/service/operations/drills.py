@@ -26,7 +26,7 @@ def prepare_drill(
     in_production: str = "",
     confirm: str = "",
     on_member: bool = False,
-) -> "DrillRequest":
+) -> DrillRequest:
     """Prepare a drill of a scenario, by its name or its path. Refusal if the drill is not allowed.
 
     `in_production` allows faults on a production cluster, and `confirm` approves every restore of the drill. Each

@@ -31,7 +31,7 @@ class SlowStep:
     advice: Advice
 
 
-def get_awaited_answer(status: "OperationStatus") -> str:
+def get_awaited_answer(status: OperationStatus) -> str:
     """Return which kind of answer from a person it waits for, or nothing. A drill also waits if its child does."""
     if status.is_closed:
         return ""
@@ -40,31 +40,31 @@ def get_awaited_answer(status: "OperationStatus") -> str:
     return get_awaited_answer(status.child) if status.child else ""
 
 
-def list_remaining_signers(awaiting: "AwaitedApproval") -> "tuple[Signer, ...]":
+def list_remaining_signers(awaiting: AwaitedApproval) -> tuple[Signer, ...]:
     return tuple(each for each in awaiting.signers if each.name not in awaiting.approved_by) or awaiting.signers
 
 
-def needs_passkey(awaiting: "AwaitedApproval") -> bool:
+def needs_passkey(awaiting: AwaitedApproval) -> bool:
     """Tell whether nobody who may still approve has a key for the terminal."""
     return bool(awaiting.signers) and all(each.has_passkey for each in list_remaining_signers(awaiting))
 
 
-def advise_approval(awaiting: "AwaitedApproval", operation: str) -> Advice:
+def advise_approval(awaiting: AwaitedApproval, operation: str) -> Advice:
     """Return the command without `--as`: the approver would otherwise use another person's name."""
     return advise("approve", operation, "--digest", awaiting.digest, *(("--key", "FILE") if awaiting.signers else ()))
 
 
-def advise_while_unapproved(awaiting: "AwaitedApproval", operation: str) -> Advice:
+def advise_while_unapproved(awaiting: AwaitedApproval, operation: str) -> Advice:
     if needs_passkey(awaiting):
         return advise("watch", operation, comment="shows the page where a passkey approves, and waits")
     return advise_approval(awaiting, operation)
 
 
-def describe_signing_keys(signers: "Iterable[Signer]") -> str:
+def describe_signing_keys(signers: Iterable[Signer]) -> str:
     return " or ".join(sorted({"a passkey" if each.has_passkey else "an SSH key" for each in signers}))
 
 
-def advise_hold_choices(status: "OperationStatus") -> Advice:
+def advise_hold_choices(status: OperationStatus) -> Advice:
     """Return the first command that resolves the hold. Its comment names the others."""
     assert status.hold
     advice = NO_ADVICE
@@ -74,18 +74,18 @@ def advise_hold_choices(status: "OperationStatus") -> Advice:
     return advice
 
 
-def find_running_step(status: "OperationStatus", activity: "ActivityStatus") -> str | None:
+def find_running_step(status: OperationStatus, activity: ActivityStatus) -> str | None:
     """Return the step that runs on the node or store of this activity."""
     steps = status.progress.steps if status.progress else ()
     return next((each.id for each in steps if (each.host, each.state) == (activity.place, "running")), None)
 
 
-def list_retried_activities(status: "OperationStatus") -> "list[ActivityStatus]":
+def list_retried_activities(status: OperationStatus) -> list[ActivityStatus]:
     """List the activities that have failed and are tried again."""
     return [each for each in status.activities if each.failure and each.attempt > 1]
 
 
-def list_slow_steps(status: "OperationStatus") -> list[SlowStep]:
+def list_slow_steps(status: OperationStatus) -> list[SlowStep]:
     """List the steps that have run for a while, and have neither moved bytes nor failed."""
     hosts: dict[str, list[str]] = {}
     for each in status.activities:
@@ -97,7 +97,7 @@ def list_slow_steps(status: "OperationStatus") -> list[SlowStep]:
     return [SlowStep(step, tuple(names), compute_slow_limit_s(status, step), advice) for step, names in hosts.items()]
 
 
-def measure_transfer_times(status: "OperationStatus") -> dict[str, float]:
+def measure_transfer_times(status: OperationStatus) -> dict[str, float]:
     """Return how long each step that moves bytes has run. It is expected to take at least that long."""
     return {
         step: time.time() - each.started_at
@@ -106,7 +106,7 @@ def measure_transfer_times(status: "OperationStatus") -> dict[str, float]:
     }
 
 
-def compute_slow_limit_s(status: "OperationStatus", step: str) -> float:
+def compute_slow_limit_s(status: OperationStatus, step: str) -> float:
     """Return when a step counts as slow. Those of one member are named `defrag:etcd-1`."""
     usual_steps = status.run.runbook.steps if status.run.runbook else ()
     usual_s = ({each.key: each.expected_s for each in usual_steps} | (status.expected_s or {})).get(step, 0.0)

@@ -30,14 +30,14 @@ class OperationList:
     """The newest operations, and all that run. One operation may have both a record and a run."""
 
     records: Sequence[OperationRecord]
-    runs: Sequence["OperationRun"]
-    statuses: Sequence["OperationStatus"]  # of the runs that are open
+    runs: Sequence[OperationRun]
+    statuses: Sequence[OperationStatus]  # of the runs that are open
     older_count: int  # how many operations the limit has left out
     server_error: QuorateError | None  # why the runs are unknown
 
 
 async def list_operations(
-    settings: "Settings",
+    settings: Settings,
     *,
     kind: str = "",
     limit: int = 0,
@@ -55,9 +55,7 @@ async def list_operations(
     return replace(operations, statuses=statuses, server_error=server_error)
 
 
-def list_operations_if_idle(
-    settings: "Settings | UnparsedSettings", *, kind: str, limit: int
-) -> OperationList | None:
+def list_operations_if_idle(settings: Settings | UnparsedSettings, *, kind: str, limit: int) -> OperationList | None:
     """List as `list_operations` does, without Temporal's client and the inventory. None if they are needed."""
     if (runs := list_runs_if_idle(settings, 0 if kind else limit)) is None:
         return None
@@ -65,7 +63,7 @@ def list_operations_if_idle(
 
 
 def read_newest_records(
-    root: Path, record_names: Iterable[str], runs: "Sequence[OperationRun]", kind: str, limit: int
+    root: Path, record_names: Iterable[str], runs: Sequence[OperationRun], kind: str, limit: int
 ) -> OperationList:
     names, older_count = choose_operations(record_names, runs, kind, limit)
     records = [record for name in names if (record := read_local_record(root, name))]
@@ -73,8 +71,8 @@ def read_newest_records(
 
 
 async def query_runs(
-    settings: "Settings", limit: int, warn: Callable[[str], None]
-) -> "tuple[tuple[OperationRun, ...], tuple[OperationStatus, ...], QuorateError | None]":
+    settings: Settings, limit: int, warn: Callable[[str], None]
+) -> tuple[tuple[OperationRun, ...], tuple[OperationStatus, ...], QuorateError | None]:
     """Return what `read_runs` returns, or why it is unknown."""
     try:
         return *await query_server(settings, lambda client: read_runs(client, limit), warn), None
@@ -83,8 +81,8 @@ async def query_runs(
 
 
 async def read_runs(
-    client: "OperationsClient", limit: int
-) -> "tuple[tuple[OperationRun, ...], tuple[OperationStatus, ...]]":
+    client: OperationsClient, limit: int
+) -> tuple[tuple[OperationRun, ...], tuple[OperationStatus, ...]]:
     """Return the runs that the server still has, and the status of those that are open. 0 means no limit."""
     newest_runs, open_runs = await asyncio.gather(client.list_recent_runs(limit), client.list_indexed_open_runs())
     runs = tuple({each.run_id: each for each in (*open_runs, *newest_runs)}.values())
@@ -92,7 +90,7 @@ async def read_runs(
 
 
 def choose_operations(
-    record_names: Iterable[str], runs: "Sequence[OperationRun]", kind: str, limit: int
+    record_names: Iterable[str], runs: Sequence[OperationRun], kind: str, limit: int
 ) -> tuple[set[str], int]:
     """Return the ids of the newest operations and of all that run, and the number of the others. 0 means no limit."""
     all_names = (*record_names, *(each.operation for each in runs))
@@ -102,17 +100,17 @@ def choose_operations(
     return choice, len(names) - len(choice)
 
 
-async def read_open_status(settings: "Settings", operation: str) -> "OperationStatus | None":
+async def read_open_status(settings: Settings, operation: str) -> OperationStatus | None:
     """Return the status of a running operation; None if it is closed, or if no server answers."""
 
-    async def read_status(client: "OperationsClient") -> "OperationStatus | None":
+    async def read_status(client: OperationsClient) -> OperationStatus | None:
         run = next((each for each in await client.list_open_runs() if each.operation == operation), None)
         return await client.read_status(run) if run else None
 
     return await query_server_or_none(settings, read_status)
 
 
-async def find_latest_operation(settings: "Settings", warn: Callable[[str], None] = ignore) -> str:
+async def find_latest_operation(settings: Settings, warn: Callable[[str], None] = ignore) -> str:
     """Return the running operation, else the last that ended. Unreachable if no server answers."""
     try:
         open_runs = await query_server(settings, lambda client: client.list_open_runs(), warn)
@@ -123,12 +121,12 @@ async def find_latest_operation(settings: "Settings", warn: Callable[[str], None
     return await asyncio.to_thread(find_last_ended, settings.operations, lambda each: not is_done_by_command(each))
 
 
-def choose_main_operation(open_runs: "Iterable[OperationRun]") -> str:
+def choose_main_operation(open_runs: Iterable[OperationRun]) -> str:
     """Prefer a drill to the operations that it started, then one that changes nodes, then the newest."""
     return max(open_runs, key=lambda each: (each.kind == "drill", each.changes_nodes, each.started_at)).operation
 
 
-async def read_final_result(settings: "Settings", operation: str) -> "RunbookResult | None":
+async def read_final_result(settings: Settings, operation: str) -> RunbookResult | None:
     """Return the result that is recorded here; None if there is none, or if the operation was adopted and runs.
 
     Members that the operation removed leave the inventory, as after following it.

@@ -44,12 +44,12 @@ class Planner:
     """What a command plans with. It loads the wiring only if no daemon makes the plan."""
 
     settings: Settings
-    build_wiring: Callable[[], "Wiring"]
+    build_wiring: Callable[[], Wiring]
     timeout_s: float
     report_progress: Callable[[str], None]
 
 
-def make_plan(wiring: "Wiring", runbook: str, request: OperationRequest[Any]) -> Plan:
+def make_plan(wiring: Wiring, runbook: str, request: OperationRequest[Any]) -> Plan:
     """Survey the cluster and make the plan. The Temporal server is not asked."""
     if runbook == "restore":  # `wiring.plan_activities` loads Temporal's library, which `plan restore` does not need
         plan = name_exposed_secrets(wiring.surveyor.plan(request), request)
@@ -100,12 +100,12 @@ async def run_planned_operation(settings: Settings, planned: PlannedRequest, wai
     return await complete_member_change(result, settings, planned.plan)
 
 
-def survey_kept_data(wiring: "Wiring", request: OperationRequest[TidyOptions]) -> "TidySurvey":
+def survey_kept_data(wiring: Wiring, request: OperationRequest[TidyOptions]) -> TidySurvey:
     """List the data that operations have kept on the nodes, and plan the removal of what is no longer needed."""
     return wiring.plan_activities.tidy(request)
 
 
-def find_adoptable_operation(wiring: "Wiring", cluster: str) -> AdoptedOperation:
+def find_adoptable_operation(wiring: Wiring, cluster: str) -> AdoptedOperation:
     """Read from the nodes which operation has claimed them, and where it has stopped."""
     from quorate.runbooks.adopt import find_adoption_point  # other operations load only their own runbook
 

@@ -159,6 +159,6 @@ def get_replaced_member(plan: Plan) -> str:
     return plan.chosen.replaced.member
 
 
-def sum_freed_bytes(decisions: "Iterable[LeftoverDecision]") -> int:
+def sum_freed_bytes(decisions: Iterable[LeftoverDecision]) -> int:
     """Add up the size of the kept data that `tidy` can remove."""
     return sum(each.kept.size_bytes for each in decisions if not each.stays)

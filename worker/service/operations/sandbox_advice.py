@@ -20,7 +20,7 @@ REHEARSAL_GATE = "no-rehearsal"
 SANDBOX_PAGES = (advise("page", "prove"), advise("page", REHEARSAL_GATE))
 
 
-def complete_advice(advice: Advice, load_inventory: Callable[[], "Inventory"], typed_command: Advice) -> Advice:
+def complete_advice(advice: Advice, load_inventory: Callable[[], Inventory], typed_command: Advice) -> Advice:
     """Return advice that works with the inventory, which is loaded only for a restore and for users of a sandbox.
 
     If `typed_command` has failed for lack of a sandbox, it takes the place of the page about the sandbox.
@@ -41,7 +41,7 @@ def complete_advice(advice: Advice, load_inventory: Callable[[], "Inventory"], t
     return replace(advice, arguments=(*words[:end], ON_MEMBER, *words[end:]))
 
 
-def needs_member(advice: Advice, load_inventory: Callable[[], "Inventory"]) -> bool:
+def needs_member(advice: Advice, load_inventory: Callable[[], Inventory]) -> bool:
     """Tell whether a command is refused for lack of a sandbox, and a member's node would take its place."""
     words = (*advice.command.split(), *advice.arguments)
     words = words[: words.index("--")] if "--" in words else words
@@ -66,7 +66,7 @@ def needs_member(advice: Advice, load_inventory: Callable[[], "Inventory"]) -> b
     return has_spare_member(inventory, target) and inventory.cluster(get_cluster_name(target)).sandbox is None
 
 
-def is_exact_undelete(inventory: "Inventory", cluster: str, options: list[str]) -> bool:
+def is_exact_undelete(inventory: Inventory, cluster: str, options: list[str]) -> bool:
     is_default = cluster in inventory.clusters and inventory.clusters[cluster].undeletes_exactly
     return "--exact" in options or "--prefix" in options or (is_default and "--through-api" not in options)
 
@@ -76,12 +76,12 @@ def get_cluster_name(target: str) -> str:
     return target.partition("/")[0]
 
 
-def has_spare_member(inventory: "Inventory", target: str) -> bool:
+def has_spare_member(inventory: Inventory, target: str) -> bool:
     settings = inventory.clusters.get(get_cluster_name(target))
     return settings is not None and settings.has_spare_member
 
 
-def can_read_objects(inventory: "Inventory", cluster: str) -> bool:
+def can_read_objects(inventory: Inventory, cluster: str) -> bool:
     from quorate.runbooks.prove import build_reading_request
 
     with suppress(BadInput):
@@ -89,7 +89,7 @@ def can_read_objects(inventory: "Inventory", cluster: str) -> bool:
     return False
 
 
-def is_drill_without_sandbox(inventory: "Inventory", cluster: str, scenario: str) -> bool:
+def is_drill_without_sandbox(inventory: Inventory, cluster: str, scenario: str) -> bool:
     from quorate.drill.authorization import list_missing_sandbox
     from worker.scenarios import find_scenario
 

@@ -28,8 +28,8 @@ REASON_LENGTH_MAX = 500
 class OperationControl:
     """One operation, and the connection to the server that has it."""
 
-    client: "OperationsClient"
-    run: "OperationRun"
+    client: OperationsClient
+    run: OperationRun
     login: str = ""  # how the person has logged in to the console; "" at a terminal
 
     async def resolve_hold(self, choice: str, actor: str) -> str:
@@ -57,7 +57,7 @@ class OperationControl:
             raise Refusal(f"{operation}: {refusal}", next=advise("watch", operation))
         await self.client.send_update(self.run, "resolve", resolution, update_id=f"{operation}/{number}/{choice}")
 
-    async def abort(self, actor: str) -> "RunbookResult":
+    async def abort(self, actor: str) -> RunbookResult:
         """End a held operation, and wait until its outcome is recorded. An unavailable store delays that."""
         await self.resolve_hold("abort", actor)
         try:
@@ -85,14 +85,14 @@ class OperationControl:
 
 @asynccontextmanager
 async def control_operation(
-    settings: "Settings", operation: str, warn: Callable[[str], None] = ignore
+    settings: Settings, operation: str, warn: Callable[[str], None] = ignore
 ) -> AsyncIterator[OperationControl]:
     """Connect, and find the operation. BadInput if the server does not have it."""
     async with open_operations(settings, warn) as client:
         yield OperationControl(client, await client.find_run(operation))
 
 
-def accept_regressions(settings: "Settings", operation: str) -> list[str]:
+def accept_regressions(settings: Settings, operation: str) -> list[str]:
     """End the findings about what the operation has made worse or left on former nodes, and describe them."""
     from worker.state.recorded_nodes import RecordedNodes  # it loads the diagnosis
 

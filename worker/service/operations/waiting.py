@@ -28,13 +28,13 @@ class Waiting:
 
     timeout_s: float
     poll_s: float = 0.3  # between two queries of the status; the end of the operation is noticed at once
-    on_start: "Callable[[OperationRun], None]" = ignore  # the server has the request; the daemon may still refuse it
-    on_status: "Callable[[OperationStatus], None]" = ignore
+    on_start: Callable[[OperationRun], None] = ignore  # the server has the request; the daemon may still refuse it
+    on_status: Callable[[OperationStatus], None] = ignore
     on_end: Callable[[], None] = ignore  # no status follows, whatever has ended the wait
     warn: Callable[[str], None] = ignore  # connecting takes long
 
 
-async def run_operation(settings: "Settings", kind: str, request: Any, waiting: Waiting) -> "RunbookResult":
+async def run_operation(settings: Settings, kind: str, request: Any, waiting: Waiting) -> RunbookResult:
     """Start an operation, and wait for its result. Busy if another operation holds the cluster."""
     async with open_operations(settings, waiting.warn) as client:
         run = await start_after_own_backup(client, kind, request, waiting)
@@ -42,9 +42,7 @@ async def run_operation(settings: "Settings", kind: str, request: Any, waiting: 
         return await wait_for_result(client, run, waiting)
 
 
-async def start_after_own_backup(
-    client: "OperationsClient", kind: str, request: Any, waiting: Waiting
-) -> "OperationRun":
+async def start_after_own_backup(client: OperationsClient, kind: str, request: Any, waiting: Waiting) -> OperationRun:
     """Start an operation. A backup first waits for one that the daemon has begun by itself."""
     deadline, awaited = time.monotonic() + waiting.timeout_s, ""
     while True:
@@ -68,14 +66,14 @@ async def start_after_own_backup(
         await asyncio.sleep(waiting.poll_s)
 
 
-async def follow_operation(settings: "Settings", operation: str, waiting: Waiting) -> "RunbookResult":
+async def follow_operation(settings: Settings, operation: str, waiting: Waiting) -> RunbookResult:
     """Wait for the result of an operation that was started before. Members that it removed leave the inventory."""
     async with open_operations(settings, waiting.warn) as client:
         result = await wait_for_result(client, await client.find_run(operation), waiting)
     return await complete_member_change(result, settings)
 
 
-async def wait_for_result(client: "OperationsClient", run: "OperationRun", waiting: Waiting) -> "RunbookResult":
+async def wait_for_result(client: OperationsClient, run: OperationRun, waiting: Waiting) -> RunbookResult:
     """Wait for the result. Held, StillRunning and a cancelled wait leave the operation as it is."""
     status, expected_s = None, dict[str, float]()
     try:
@@ -96,18 +94,18 @@ async def wait_for_result(client: "OperationsClient", run: "OperationRun", waiti
         waiting.on_end()
 
 
-def read_expected_times(settings: "Settings", operation: str) -> dict[str, float]:
+def read_expected_times(settings: Settings, operation: str) -> dict[str, float]:
     """Return the usual duration of each step, if the plan is recorded on this machine."""
     path = settings.operations / operation / "plan.json"
     try:
         plan = json.loads(path.read_text())
         guesses = {step["key"]: step["expected_s"] for step in plan["chosen"]["steps"]}
         return guesses | dict(plan["estimate"]["step_s"]) if plan.get("estimate") else guesses
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return {}
 
 
-def build_held_error(status: "OperationStatus") -> Held:
+def build_held_error(status: OperationStatus) -> Held:
     from quorate.engine.decisions import describe_consequence  # it would delay the start of an operation
 
     assert status.hold is not None

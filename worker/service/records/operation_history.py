@@ -200,7 +200,7 @@ def read_seal_time(lines: list[str]) -> float:
         if is_chain_sealed([line]):
             try:
                 return datetime.fromisoformat(json.loads(line)["time"]).timestamp()
-            except (ValueError, KeyError, TypeError):
+            except ValueError, KeyError, TypeError:
                 return 0.0
     return 0.0
 

@@ -35,7 +35,7 @@ def read_local_record(root: Path, operation: str) -> OperationRecord | None:
     return OperationRecord(operation, str(directory), files)
 
 
-def find_record(wiring: "StoreWiring", operation: str) -> OperationRecord:
+def find_record(wiring: StoreWiring, operation: str) -> OperationRecord:
     """Find a record here, else in the first store that has it.
 
     BadInput if there is none. `latest` is the last that ended.
@@ -58,7 +58,7 @@ def compute_plan_digest(record: OperationRecord) -> str | None:
     return plan.chosen.digest() if plan else None
 
 
-def explain_expiry(settings: "Settings", operation: str) -> str:
+def explain_expiry(settings: Settings, operation: str) -> str:
     """Return a remark if the retention would have removed the record of this operation."""
     from quorate.monitoring.record_retention import is_routine_before  # it would delay a listing
 
@@ -68,7 +68,7 @@ def explain_expiry(settings: "Settings", operation: str) -> str:
     return f"; records of routine runs are removed after {format_setting_duration(records.keep_routine)}"
 
 
-def find_stored_record(wiring: "StoreWiring", operation: str) -> tuple[OperationRecord | None, list[str]]:
+def find_stored_record(wiring: StoreWiring, operation: str) -> tuple[OperationRecord | None, list[str]]:
     """Return the record from the first store that has it, and which stores could not be asked and why."""
     failures = list[str]()
     for cluster in wiring.settings.inventory.clusters:
@@ -80,7 +80,7 @@ def find_stored_record(wiring: "StoreWiring", operation: str) -> tuple[Operation
     return None, failures
 
 
-def add_stored_files(wiring: "StoreWiring", record: OperationRecord) -> OperationRecord:
+def add_stored_files(wiring: StoreWiring, record: OperationRecord) -> OperationRecord:
     """Add the files that only the store has, such as the audit chains of other daemons, or that are damaged here."""
     stored_record, _ = find_stored_record(wiring, record.operation)
     record = read_local_record(wiring.settings.operations, record.operation) or record  # it may have ended meanwhile
@@ -114,11 +114,11 @@ def read_last_outcome(directory: Path) -> dict[str, Any] | None:
     paths = sorted(directory.glob("outcome*.json"))
     try:
         return dict(json.loads(paths[-1].read_text())) if paths else None
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return {}
 
 
-def read_stored_record(wiring: "StoreWiring", cluster: str, operation: str) -> OperationRecord | None:
+def read_stored_record(wiring: StoreWiring, cluster: str, operation: str) -> OperationRecord | None:
     settings = wiring.settings.get_store(cluster)
     store, prefix = wiring.joined_stores.at(settings), f"{get_record_directory(cluster, operation)}/"
     files = {
@@ -131,7 +131,7 @@ def read_stored_record(wiring: "StoreWiring", cluster: str, operation: str) -> O
 
 
 def record_outcome(
-    wiring: "Wiring", operation: str, success: str, fields: dict[str, Any]
+    wiring: Wiring, operation: str, success: str, fields: dict[str, Any]
 ) -> AbstractContextManager[None]:
     """Record the outcome of work that this process does itself, and seal its audit trail, also after a failure."""
     return seal_outcome(wiring.settings.operations, wiring.journals, operation, success, fields)

@@ -24,19 +24,19 @@ def is_restore(operation: str) -> bool:
     return get_operation_kind(operation) == "restore"
 
 
-def is_operation_result(result: "RunbookResult") -> "TypeGuard[OperationResult]":
+def is_operation_result(result: RunbookResult) -> TypeGuard[OperationResult]:
     """Whether it is the result of a runbook that changes nodes. Comparing the name avoids loading the engine."""
     return type(result).__name__ == "OperationResult"
 
 
-def get_result_exit_code(result: "RunbookResult") -> int:
+def get_result_exit_code(result: RunbookResult) -> int:
     """Return the exit code of the outcome, or that of a missing approval."""
     if is_operation_result(result) and result.error and result.error.kind == NotApproved.kind:
         return NotApproved.exit_code
     return get_exit_code(result)
 
 
-def advise_after_failure(result: "OperationResult") -> Advice:
+def advise_after_failure(result: OperationResult) -> Advice:
     """Return the advice of the result's error. If that has none, choose a command by the outcome."""
     if result.error and result.error.next:
         return decode_advice(result.error.next)

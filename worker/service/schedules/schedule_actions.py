@@ -172,7 +172,7 @@ async def trigger_schedule(
 
 
 async def switch_schedule(
-    wiring: "Wiring",
+    wiring: Wiring,
     name: ScheduleName,
     switch: ScheduleSwitch,
     *,
@@ -207,7 +207,7 @@ async def switch_schedule(
 
 
 async def record_server_call(
-    wiring: "Wiring",
+    wiring: Wiring,
     ticket: Ticket,
     words: tuple[str, ...],
     call: Callable[[], Coroutine[Any, Any, str]],

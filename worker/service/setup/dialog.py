@@ -1,11 +1,10 @@
 """How the setup talks with the person who runs it: by questions, or by the flags to add when they run it again."""
 
 from collections.abc import Callable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from quorate.advice import Advice, advise
 
-T = TypeVar("T")
 REPEAT = advise("init …")  # stands for the command that was typed
 
 
@@ -24,7 +23,7 @@ class SetupDialog(Protocol):
 
     def ask_yes(self, question: str) -> bool: ...
 
-    def ask_value(self, question: str, parse: Callable[[str], T]) -> T:
+    def ask_value[T](self, question: str, parse: Callable[[str], T]) -> T:
         """Return the parsed answer. If `parse` raises BadInput, the question may be asked again."""
 
 

@@ -94,7 +94,7 @@ class HostKeyPins:
         node_with_file = replace(node, ssh=node.ssh.model_copy(update={"known_hosts": path}))
         try:
             self.wiring.hosts.reach(node_with_file)
-        except (HostKeyChanged, HostKeyUnknown):
+        except HostKeyChanged, HostKeyUnknown:
             return False
         except Unreachable as error:
             return isinstance(error, Denied)  # a refused user key; another one is tried later
@@ -138,5 +138,5 @@ def read_user_pins(path: str, name: str) -> PinnedKeys:
     """Read the user's pins for a name. A file that cannot be read pins nothing, as for ssh."""
     try:
         return find_pinned_keys(read_known_hosts(Path(path)), name)
-    except (OSError, BadInput):
+    except OSError, BadInput:
         return PinnedKeys()

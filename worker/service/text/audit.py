@@ -85,7 +85,7 @@ def format_action_time(record: dict[str, Any], outcome: dict[str, Any]) -> str:
         return format_seconds(
             (datetime.fromisoformat(outcome["time"]) - datetime.fromisoformat(record["time"])).total_seconds()
         )
-    except (KeyError, ValueError, TypeError):
+    except KeyError, ValueError, TypeError:
         return ""
 
 

@@ -28,7 +28,7 @@ NO_USABLE_BACKUP = "there is no usable backup"
 NO_DIFFERENCES = "none between the restored keys and the newest former data that could be read"
 
 
-def list_result_facts(result: "RunbookResult") -> list[Fact]:
+def list_result_facts(result: RunbookResult) -> list[Fact]:
     """Describe any result. It is recognized by its class name: an import would load every runbook."""
     parts: dict[str, tuple[Callable[[Any], Iterator[Fact]], ...]] = {
         "BackupResult": (list_backup_facts, list_findings_and_notes),
@@ -41,7 +41,7 @@ def list_result_facts(result: "RunbookResult") -> list[Fact]:
     return [fact for list_facts in parts[type(result).__name__] for fact in list_facts(result)]
 
 
-def summarize_operation(result: "OperationResult") -> Iterator[Fact]:
+def summarize_operation(result: OperationResult) -> Iterator[Fact]:
     """Yield what a person has to know at the end: what came back, what was lost, and what is left to do."""
     yield from count_written(result)
     if result.undeleted and (volumes := list(list_reserved_volumes(result.undeleted))):
@@ -61,7 +61,7 @@ def summarize_operation(result: "OperationResult") -> Iterator[Fact]:
     yield from (("finding", each) for each in result.findings)
 
 
-def summarize_differences(result: "OperationResult") -> Iterator[Fact]:
+def summarize_differences(result: OperationResult) -> Iterator[Fact]:
     """Count what a restore has removed, brought back and reverted, without routine records such as events."""
     from quorate.etcd.difference_text import describe_changed_kinds, is_routine
 
@@ -79,7 +79,7 @@ def summarize_differences(result: "OperationResult") -> Iterator[Fact]:
         yield "changed", f"{', '.join(f'{count} {verb}' for verb, count in counts.items() if count)}: {named}"
 
 
-def count_written(result: "OperationResult") -> Iterator[Fact]:
+def count_written(result: OperationResult) -> Iterator[Fact]:
     if done := result.reverted:
         yield "reverted", f"{len(done.items)} of {len(done.items) + len(done.left_alone)}"
         yield from (("kept", each.describe_with_command()) for each in done.kept)
@@ -91,7 +91,7 @@ def count_written(result: "OperationResult") -> Iterator[Fact]:
         yield "objects", f"{len(objects.created)} created{replaced}, {unchanged} left as they were"
 
 
-def list_reserved_volumes(objects: "UndeletedObjects") -> Iterator[Fact]:
+def list_reserved_volumes(objects: UndeletedObjects) -> Iterator[Fact]:
     from quorate.engine.undeletion import name_claim_data
 
     lost = {each.subject for each in objects.lost}
@@ -99,13 +99,13 @@ def list_reserved_volumes(objects: "UndeletedObjects") -> Iterator[Fact]:
     yield from (("volume", f"{each.volume} is reserved for {each.claim}") for each in bound)
 
 
-def describe_loss(result: "OperationResult") -> Iterator[Fact]:
+def describe_loss(result: OperationResult) -> Iterator[Fact]:
     if loss := result.loss:
         revisions = f"; revisions: at least {loss.revisions}" if loss.revisions else ""
         yield "lost", loss.estimate(loss.ended_before).describe() + revisions
 
 
-def list_operation_figures(result: "OperationResult") -> Iterator[Fact]:
+def list_operation_figures(result: OperationResult) -> Iterator[Fact]:
     yield from count_written(result)
     if result.undeleted:
         yield from list_reserved_volumes(result.undeleted)
@@ -130,7 +130,7 @@ def list_operation_figures(result: "OperationResult") -> Iterator[Fact]:
         yield "cluster id", f"{result.cluster_id} ({describe_previous_id(result)})"
 
 
-def list_differences(result: "OperationResult", subject_width: int = 0) -> Iterator[Fact]:
+def list_differences(result: OperationResult, subject_width: int = 0) -> Iterator[Fact]:
     """Yield what the restore removed, brought back and reverted, by kind; nothing if the restore ended earlier.
 
     The names of the kinds are aligned, up to `subject_width`.
@@ -149,7 +149,7 @@ def list_differences(result: "OperationResult", subject_width: int = 0) -> Itera
             yield "", routine
 
 
-def list_operation_remarks(result: "OperationResult") -> Iterator[Fact]:
+def list_operation_remarks(result: OperationResult) -> Iterator[Fact]:
     if result.differences is not None and result.outage_s is None:  # as after a lost quorum
         revision = result.compared_revision
         writes = f"after revision {revision}" if revision else "that only the lost members held"
@@ -162,7 +162,7 @@ def list_operation_remarks(result: "OperationResult") -> Iterator[Fact]:
     yield from describe_degraded_backup(result)
 
 
-def describe_degraded_backup(result: "OperationResult") -> Iterator[Fact]:
+def describe_degraded_backup(result: OperationResult) -> Iterator[Fact]:
     if not is_restore(result.operation) or result.next != str(advise("backup", result.snapshot.partition("/")[0])):
         return
     if is_member_data(result.snapshot):
@@ -171,7 +171,7 @@ def describe_degraded_backup(result: "OperationResult") -> Iterator[Fact]:
         yield "backup", "Take a new one: the copy that this restore has stored counts as degraded."
 
 
-def describe_previous_id(result: "OperationResult") -> str:
+def describe_previous_id(result: OperationResult) -> str:
     from quorate.backup.catalogue import UNKNOWN_CLUSTER_ID
 
     if result.previous_cluster_id in {"", UNKNOWN_CLUSTER_ID}:
@@ -193,25 +193,25 @@ def describe_comparison_gap(gap: str) -> str:
     return f"{reason} ({times[when]})" if when in times else gap
 
 
-def list_findings_and_notes(result: "BackupResult | PruneResult | VerifyResult | ProveResult") -> Iterator[Fact]:
+def list_findings_and_notes(result: BackupResult | PruneResult | VerifyResult | ProveResult) -> Iterator[Fact]:
     yield from (("finding", each) for each in result.findings)
     yield from (("note", each) for each in result.notes)
 
 
-def list_backup_facts(result: "BackupResult") -> Iterator[Fact]:
+def list_backup_facts(result: BackupResult) -> Iterator[Fact]:
     source = "a file" if get_operation_kind(result.operation) == "import" else result.member or "a member"
     sizes = f"{format_size(result.size_bytes)} from {source}, {format_size(result.stored_bytes)} stored"
     yield "revision", f"{result.revision}, {sizes}, took {format_seconds(result.duration_s)}"
     yield "sha256", result.sha256
 
 
-def list_prune_facts(result: "PruneResult") -> Iterator[Fact]:
+def list_prune_facts(result: PruneResult) -> Iterator[Fact]:
     yield "backups", f"{len(result.removed)} removed, {result.kept} kept, {format_size(result.freed_bytes)} freed"
     for each in result.strays:
         yield "stray", f"{each} removed: left by a dead attempt or an interrupted removal"
 
 
-def list_verify_facts(result: "VerifyResult") -> Iterator[Fact]:
+def list_verify_facts(result: VerifyResult) -> Iterator[Fact]:
     sound, quarantined = len(result.verified), len(result.quarantined)
     counts = f"{sound} sound, {quarantined} quarantined, {format_size(result.verified_bytes)} read"
     if not (sound or quarantined or result.findings):
@@ -221,7 +221,7 @@ def list_verify_facts(result: "VerifyResult") -> Iterator[Fact]:
     yield from (("log", f"proved between {each} and the backup before it") for each in result.log_proved)
 
 
-def list_proof_facts(result: "ProveResult") -> Iterator[Fact]:
+def list_proof_facts(result: ProveResult) -> Iterator[Fact]:
     from quorate.sandbox.wording import describe_proof_facts
 
     if not result.snapshot:
@@ -233,7 +233,7 @@ def list_proof_facts(result: "ProveResult") -> Iterator[Fact]:
         yield "newest backup", result.newest or NO_USABLE_BACKUP
 
 
-def list_drill_objectives(result: "DrillResult") -> Iterator[Fact]:
+def list_drill_objectives(result: DrillResult) -> Iterator[Fact]:
     """Compare the result with the objectives. A drill that failed, or was stopped, proves none."""
     from quorate.engine.recovery_times import DrillVerdict
 
@@ -248,14 +248,14 @@ def list_drill_objectives(result: "DrillResult") -> Iterator[Fact]:
         yield "RPO", f"{data_loss} of {format_optional_duration(result.rpo_objective_s)}"
 
 
-def list_probe_facts(result: "DrillResult") -> Iterator[Fact]:
+def list_probe_facts(result: DrillResult) -> Iterator[Fact]:
     if probe := result.probed:
         for each in probe.tries:
             gap = format_seconds(probe.compute_longest_outage_s(each.surface, each.verb))
             yield each.surface, f"{each.made} {each.verb}s, {each.failed} failed, longest gap {gap}"
 
 
-def list_drill_remarks(result: "DrillResult") -> Iterator[Fact]:
+def list_drill_remarks(result: DrillResult) -> Iterator[Fact]:
     yield from (("finding", each) for each in result.findings)
     yield from (("to do", each) for each in result.hints)
     yield from (("ran", each) for each in result.operations)

@@ -61,7 +61,7 @@ class ByteRates:
     samples: dict[str, list[tuple[float, int]]] = field(default_factory=dict)  # the time and the count of each change
     verbs: dict[str, str] = field(default_factory=dict)  # another one begins another transfer
 
-    def measure_activities(self, status: "OperationStatus") -> tuple[PlaceActivity, ...]:
+    def measure_activities(self, status: OperationStatus) -> tuple[PlaceActivity, ...]:
         activities, now = [], time.time()
         for each in status.activities:
             silent_s = max(0.0, now - each.heartbeat_at) if each.heartbeat_at else 0.0
@@ -90,26 +90,26 @@ class ByteRates:
         return (last_count - first_count) / (last_at - first_at) if last_at > first_at else 0.0
 
 
-def combine_states(steps: Sequence["StepRecord"]) -> str:
+def combine_states(steps: Sequence[StepRecord]) -> str:
     states = {step.state for step in steps}
     return next((state for state in ("failed", "running", "skipped", "done") if state in states), "pending")
 
 
-def get_step_title(progress: "OperationProgress", key: str) -> str:
+def get_step_title(progress: OperationProgress, key: str) -> str:
     """Return the title of a step as it is printed."""
     if key.startswith("undo-"):
         return reword_step_title(f"Undo: {progress.titles.get(key.removeprefix('undo-'), key)}")
     return reword_step_title(progress.titles.get(key, progress.title))
 
 
-def name_step_and_hosts(progress: "OperationProgress", key: str, hosts: Sequence[str]) -> str:
+def name_step_and_hosts(progress: OperationProgress, key: str, hosts: Sequence[str]) -> str:
     """Return a step's title with its hosts, unless it names them already or the step runs on no single host."""
     title, host_list = get_step_title(progress, key), ", ".join(hosts)
     is_named = title.endswith(f": {host_list}") or (host_list == "sandbox" and host_list in title.split())
     return title if is_named or host_list == "cluster" else f"{title} ({host_list})"
 
 
-def describe_slow_step(progress: "OperationProgress", slow: SlowStep) -> str:
+def describe_slow_step(progress: OperationProgress, slow: SlowStep) -> str:
     """Describe a step that makes no progress. The command of its advice follows the text."""
     title = name_step_and_hosts(progress, slow.step, slow.hosts)
     return f"{title}: not finished after {slow.limit_s:.0f} s. If it does not end, run:"

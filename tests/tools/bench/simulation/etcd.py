@@ -1,7 +1,5 @@
 """A real etcd cluster of three processes, which any number of inventory entries can share."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from contextlib import ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """Give each simulated cluster a first backup, as a copy of a real one. Taking a thousand would last too long."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Start and stop the parts of the simulated fleet, and its daemon."""
 
-from __future__ import annotations
-
 import io
 import os
 import resource

@@ -1,7 +1,5 @@
 """The inventory of the simulated fleet, with a client certificate and a `known_hosts` for each cluster."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Any

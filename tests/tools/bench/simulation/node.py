@@ -1,7 +1,5 @@
 """The node of a member: it runs each command once on this machine, and replays the answer afterwards."""
 
-from __future__ import annotations
-
 import os
 import re
 import secrets

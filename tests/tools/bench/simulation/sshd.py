@@ -1,7 +1,5 @@
 """One SSH server for all simulated nodes. The address that a client has dialled selects the node."""
 
-from __future__ import annotations
-
 import logging
 import socket
 import threading

@@ -15,8 +15,8 @@ class Field(NamedTuple):
     name: str
     type: JsonType
     meaning: str
-    holds: "JsonObject | None" = None  # a shared object, to which the meaning links
-    fields: "tuple[Field, ...]" = ()
+    holds: JsonObject | None = None  # a shared object, to which the meaning links
+    fields: tuple[Field, ...] = ()
 
 
 class JsonObject(NamedTuple):
@@ -25,7 +25,7 @@ class JsonObject(NamedTuple):
     heading: str  # `quorate keys new, rotate` names two commands
     fields: tuple[Field, ...] = ()
     introduction: str = ""
-    includes: "tuple[JsonObject, ...]" = ()  # objects whose fields it has too, to which the introduction links
+    includes: tuple[JsonObject, ...] = ()  # objects whose fields it has too, to which the introduction links
 
     @property
     def names(self) -> tuple[str, ...]:
