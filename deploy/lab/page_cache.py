@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from deploy.lab.spec import Lab, Node
 
 DATABASE = "/member/snap/db"
-PROCESS_MADVISE, MADV_PAGEOUT = 440, 21  # the same on all architectures, since Linux 5.10
+PIDFD_OPEN, PROCESS_MADVISE, MADV_PAGEOUT = 434, 440, 21  # the same on all architectures, since Linux 5.10
 CALL_BYTES = 1 << 30  # one call takes less than 2 GiB
 TRIES = 5
 LEFT_SHARE, LEFT_BYTES = 0.02, 1 << 20  # a member that takes writes reads some pages again at once
@@ -60,7 +60,9 @@ def find_mapping(pid: int, path: str) -> tuple[int, Path] | None:
 
 
 def reclaim_pages(pid: int, start: int, size_bytes: int) -> None:
-    libc, process = ctypes.CDLL(None, use_errno=True), os.pidfd_open(pid)
+    libc = ctypes.CDLL(None, use_errno=True)
+    if (process := libc.syscall(PIDFD_OPEN, pid, 0)) < 0:  # the Python of conda-forge lacks os.pidfd_open
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     try:
         for offset in range(0, size_bytes, CALL_BYTES):
             span = (ctypes.c_size_t * 2)(start + offset, min(CALL_BYTES, size_bytes - offset))

@@ -257,8 +257,10 @@ async def test_cancel_before_the_first_step_keeps_the_time_of_the_request(restor
 async def test_time_before_the_first_step_is_not_counted_as_running(restore, client, cancelled_by, expected):
     class Planning(OutboundInterceptor):
         async def query_workflow(self, query):
-            progress = await super().query_workflow(query)
-            return replace(progress, phase="planning", steps=(), cancelled_by=cancelled_by)
+            answer = await super().query_workflow(query)
+            if query.query == "plan":  # the page asks for it until the record has it
+                return answer
+            return replace(answer, phase="planning", steps=(), cancelled_by=cancelled_by)
 
     class Intercepting(Interceptor):
         intercept_client = Planning
