@@ -11,7 +11,7 @@ from activities.undelete.former_records import FormerRecords, Records
 from activities.undelete.revert_activities import Versions
 from quorate.advice import advise
 from quorate.continuous.authors import AuthorKind
-from quorate.continuous.bursts import BURST_GAP_S, find_common_prefix
+from quorate.continuous.bursts import BURST_GAP_S, find_plain_prefix
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.object_keys import decode_key, format_object_key, name_key, parse_object_key
 from quorate.continuous.versions import Version, VersionAction, list_versions
@@ -70,7 +70,7 @@ def read_change_query(wiring: Wiring, cluster: str, store: str, revision: int) -
     log = wiring.open_change_log(cluster, store)
     action = read_change(log, log.read_index(), revision)
     place, keys = action.burst.place, tuple(each.key for each in action.edits)
-    prefix = "" if place.prefix is None else find_common_prefix(keys)
+    prefix = "" if place.prefix is None else find_plain_prefix(keys)
     if place.prefix is not None and not prefix:
         raise BadInput(f"the keys of the entry {revision} have no common prefix: name each with --prefix")
     names = tuple(name_key(key, place.namespace) for key in keys)
