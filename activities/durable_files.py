@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from io import FileIO
 from pathlib import Path
 
+from activities.path_checks import path_exists
+
 PART_SUFFIX = ".part"
 PRIVATE_MODE = 0o600
 USUAL_MODE = 0o666  # the umask takes from it
@@ -155,9 +157,9 @@ def get_part_target(part: Path) -> Path:
 
 def make_private_directory(path: Path) -> None:
     """Create the directory, and every missing parent, with mode 0700. `mkdir` gives that only to the last one."""
-    if path.exists():
+    if path_exists(path):
         return
-    for each in reversed([each for each in (path, *path.parents) if not each.exists()]):
+    for each in reversed([each for each in (path, *path.parents) if not path_exists(each)]):
         each.mkdir(mode=0o700, exist_ok=True)
         sync_directory(each.parent)
 

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from activities.path_checks import is_regular_file, path_exists
 from activities.user_files import FILE_BYTES_MAX, read_user_file
 from quorate.errors import BadInput
 
@@ -17,7 +18,7 @@ def read_included(main: Path, pattern: str) -> dict[str, bytes]:
     contents, size_bytes = {}, 0
     try:
         for path in list_included(main, pattern):
-            if not path.is_file() and path.exists():  # reading a pipe could block for ever
+            if not is_regular_file(path) and path_exists(path):  # reading a pipe could block for ever
                 raise BadInput(f"{path} is not a file; for a directory, write a pattern such as clusters/*.yaml")
             contents[str(path)] = data = read_user_file(path)
             if (size_bytes := size_bytes + len(data)) > FILE_BYTES_MAX:
@@ -44,7 +45,7 @@ def match_parts(path: Path, parts: Sequence[str], *, is_required: bool = True) -
         return
     part, *rest = parts
     if not WILDCARD.search(part):
-        if is_required or (path / part).is_symlink() or (path / part).exists():
+        if is_required or (path / part).is_symlink() or path_exists(path / part):
             yield from match_parts(path / part, rest, is_required=is_required)
         return
     with os.scandir(path) as listing:

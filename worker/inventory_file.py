@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
+from activities.path_checks import is_regular_file
 from activities.user_files import read_user_file
 from quorate.advice import Advice, advise
 from quorate.errors import BadInput
@@ -101,7 +102,7 @@ def find_inventory_path(config_option: Path | None) -> Path:
     """Return the first that exists of --config, QUORATE_CONFIG, ./quorate.yaml and /etc/quorate/quorate.yaml."""
     given_path = config_option or (Path(value) if (value := os.environ.get("QUORATE_CONFIG")) else None)
     try:
-        path = given_path or next((Path(place) for place in CONFIG_PLACES if Path(place).is_file()), None)
+        path = given_path or next((Path(place) for place in CONFIG_PLACES if is_regular_file(Path(place))), None)
     except OSError as error:  # the next place could have the inventory of other clusters
         raise BadInput(
             f"cannot look for the inventory at {error.filename}: {error.strerror}. Run the command as root, or name "

@@ -4,6 +4,7 @@ import hashlib
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from activities.path_checks import is_regular_file
 from activities.user_files import read_user_file
 from quorate.errors import BadInput
 from quorate.text.encoding import decode_file_text
@@ -24,7 +25,7 @@ class WatchedFiles:
         from quorate.inventory.assembly import read_main_file  # loads YAML and all models
 
         try:
-            text = decode_file_text(read_user_file(self.main), "") if self.main.is_file() else ""
+            text = decode_file_text(read_user_file(self.main), "") if is_regular_file(self.main) else ""
             return replace(self, include=read_main_file(text, "")[1] if "include" in text else ())
         except OSError, BadInput:
             return self
@@ -40,7 +41,7 @@ class WatchedFiles:
         """Return the SHA-256 of a single file, or that of the hashes of several; "" if one cannot be read."""
         try:
             paths = self._list_paths()
-            if not all(path.is_file() for path in paths):
+            if not all(is_regular_file(path) for path in paths):
                 return ""
             hashes = [hashlib.sha256(read_user_file(path)).hexdigest() for path in paths]
         except OSError:
@@ -51,7 +52,7 @@ class WatchedFiles:
         """Read all files, the main one first; none if one of them cannot be read."""
         try:
             paths = self._list_paths()
-            are_files = all(path.is_file() for path in paths)
+            are_files = all(is_regular_file(path) for path in paths)
             return [decode_file_text(read_user_file(path), "") for path in paths] if are_files else []
         except OSError, BadInput:
             return []

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from activities.path_checks import is_directory
 from activities.user_files import read_user_file
 from quorate.advice import advise
 from quorate.errors import BadInput
@@ -15,7 +16,7 @@ def list_shipped_scenarios() -> dict[str, Path]:
     """List the included scenarios by name, either beside the sources or in the installed package."""
     package = Path(__file__).parent
     for root in (package / "pages" / "drills", package.parent / "runbooks" / "drills"):
-        if root.is_dir():
+        if is_directory(root):
             return {path.stem: path for path in sorted(root.glob(f"*{SCENARIO_SUFFIX}"))}
     raise BadInput("the scenarios are not installed with this Quorate; use the path of a scenario file")
 

@@ -7,6 +7,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryFile
 
+from activities.path_checks import is_regular_file
+
 
 def build_tls_context(authorities: str | Path | None = None, *, is_server: bool = False) -> ssl.SSLContext:
     """Build any TLS context of Quorate. Without `authorities`, a client trusts those of the system.
@@ -27,7 +29,7 @@ class WithOwnContext:
     ca_certs: str | None
 
     def connect(self) -> None:
-        if self.ca_certs and Path(self.ca_certs).is_file():
+        if self.ca_certs and is_regular_file(Path(self.ca_certs)):
             self.ssl_context, self.ca_certs = build_tls_context(Path(self.ca_certs)), None
         super().connect()  # type: ignore[misc]
 

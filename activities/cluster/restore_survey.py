@@ -25,6 +25,7 @@ from activities.continuous.fold_file import check_fold_room
 from activities.continuous.lease_survey import warn_of_leased_keys
 from activities.continuous.moment_search import find_latest_moment, read_moment_survey
 from activities.engine.services import DEFAULT_FOLD_DIRECTORY
+from activities.path_checks import is_regular_file
 from activities.streams.pipeline import run_both
 from quorate.advice import advise
 from quorate.backup.catalogue import (
@@ -396,7 +397,7 @@ class RestoreSurveyor(ClusterSurveyor):
                 self.releases.find_program(scratch.release, IMAGE_ETCD)
             except BadInput as error:
                 message = f"this data can be read only with the etcd of `etcd.programs`: {error}; nothing was changed"
-                is_archive = Path(scratch.release).is_file()  # `fetch-etcd` writes only into a directory
+                is_archive = is_regular_file(Path(scratch.release))  # `fetch-etcd` writes only into a directory
                 edit = advise("page", "restore-tool", comment="set `etcd.programs` to a complete release")
                 raise Refusal(message, next=edit if is_archive else advise_fetch(context.request.cluster)) from error
 

@@ -11,6 +11,7 @@ from temporalio import activity
 
 from activities.durable_files import make_private_directory, replace_file
 from activities.engine.store_watch import start_call
+from activities.path_checks import path_exists
 from quorate.advice import Advice
 from quorate.engine.operation_records import RecordFile
 from quorate.engine.record_layout import CLUSTER_FILE, get_record_directory
@@ -76,7 +77,7 @@ class RecordWriter:
         chain_files = sorted(path.name for path in (self.root / entry.operation / "audit").glob("*.jsonl"))
         names = (*(f"audit/{name}" for name in chain_files), entry.name)
         if self._copy_to_store(entry, names):
-            has_plan = (self.root / entry.operation / PLAN_FILE).exists()
+            has_plan = path_exists(self.root / entry.operation / PLAN_FILE)
             self._copy_to_other_store(entry, (*names, PLAN_FILE) if has_plan else names)
 
     def _write_locally(self, entry: RecordFile) -> None:

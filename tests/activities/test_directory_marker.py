@@ -97,6 +97,20 @@ def test_folder_that_cannot_be_listed_is_not_taken_for_empty(
             store.ls("prod/")
 
 
+def test_store_on_a_failing_disk_is_not_called_missing(store, monkeypatch):
+    def read_status(path, *others, **options):
+        if str(path).startswith(store.directory):
+            raise OSError(errno.EIO, os.strerror(errno.EIO))
+        return stat(path, *others, **options)
+
+    stat = os.stat
+    store.put("prod/a", (b"first",), print)
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "stat", read_status)
+        with pytest.raises(Unreachable, match="Input/output error"):
+            store.ls("prod/")
+
+
 def test_share_without_hard_links_takes_objects_and_overwrites_none(store, monkeypatch):
     def refuse_link(*_):
         raise PermissionError(errno.EPERM, "Operation not permitted")

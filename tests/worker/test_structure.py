@@ -57,6 +57,15 @@ def test_only_named_modules_write_files_without_the_durable_helper() -> None:
     assert writers == {"activities/durable_files.py", *OTHER_WRITERS}
 
 
+def test_no_module_takes_an_unreadable_path_for_a_missing_one() -> None:
+    assert {
+        str(path.relative_to(ROOT))
+        for package in ("quorate", "activities", "workflows", "worker")
+        for path in (ROOT / package).rglob("*.py")
+        if re.search(r"\.(exists|is_file|is_dir)\(\)", path.read_text())
+    } == {"worker/state/record_names.py"}, "use activities/path_checks.py"  # that one asks the entries of os.scandir
+
+
 def test_only_model_and_adapters_know_the_kind_of_a_store() -> None:
     found = [
         f"{path.relative_to(ROOT)}:{node.lineno}"

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from activities.path_checks import is_regular_file
 from quorate.advice import Advice
 from quorate.errors import BadInput, QuorateError
 from quorate.etcd.published_release import ReleaseSource
@@ -450,7 +451,7 @@ def build_identity_reference(identity: str) -> str:
 
 
 def build_file_reference(path: Path) -> str:
-    if not path.is_file():
+    if not is_regular_file(path):
         raise BadInput(f"{path} is not a file; nothing was done")
     return f"file:{path.resolve()}"
 

@@ -20,6 +20,7 @@ from temporalio.service import RPCError
 
 from activities.durable_files import link_file, make_private_directory, replace_file
 from activities.engine.chain_heads import collect_heads
+from activities.path_checks import is_directory, path_exists
 from quorate.audit import find_broken_records, is_chain_sealed
 from quorate.engine.record_files import OPERATION_BYTES_MAX, list_record_files
 from quorate.engine.record_layout import CLUSTER_FILE, OUTCOME_KEY, get_record_directory
@@ -108,7 +109,7 @@ class RecordExchange:
         if run.cluster not in settings.inventory.clusters or not is_operation_id(run.operation):
             return
         directory = settings.operations / run.operation
-        if not (run.changes_nodes or directory.is_dir()):
+        if not (run.changes_nodes or is_directory(directory)):
             return
         try:
             if await asyncio.to_thread(self.complete_record, run, directory):
@@ -121,7 +122,7 @@ class RecordExchange:
 
         Only a damaged file is replaced, and what it has is kept as `NAME.damaged`.
         """
-        if (directory / CLUSTER_FILE).exists() and not read_operation_cluster(directory):
+        if path_exists(directory / CLUSTER_FILE) and not read_operation_cluster(directory):
             replace_file(directory / CLUSTER_FILE, run.cluster.encode())
         record = read_local_record(directory.parent, directory.name)
         damaged_names = set(record.damaged_names if record else ())
@@ -141,7 +142,7 @@ class RecordExchange:
             if name in damaged_names:
                 with suppress(FileExistsError):
                     link_file(directory / name, directory / f"{name}.damaged")
-            if name in damaged_names or not (directory / name).exists():
+            if name in damaged_names or not path_exists(directory / name):
                 download_file(store, f"{prefix}{name}", directory / name)
         self.wiring.removed_members.note_operation(directory, self.operations.settings.inventory)
         return is_trail_complete(directory)

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from activities.durable_files import PRIVATE_MODE, replace_file, sync_directory
+from activities.path_checks import is_directory
 from quorate.backup.recovery_kit import list_secret_references
 from worker.inventory_file import Settings
 from worker.runtime.daemon_service import BOOT_UNIT_PREFIX, find_owning_unit
@@ -130,7 +131,7 @@ class BootUnit:
         return ""
 
     def _explain_obstacle(self, program: str) -> str:
-        if not (self.root / "run/systemd/system").is_dir():
+        if not is_directory(self.root / "run/systemd/system"):
             return "systemd does not run this machine"
         for path in (get_config_path(self.settings), self.settings.state, Path(program), Path(__file__)):
             if not PLAIN_PATH.fullmatch(str(path)):

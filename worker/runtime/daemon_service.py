@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from activities.path_checks import path_exists
 from worker.inventory_file import CONFIG_PLACES, STATE_DIR_LINE, HasState, Settings
 
 UNIT_FOLDERS = (Path("/etc/systemd/system"), Path("/run/systemd/system"), Path("/usr/lib/systemd/system"))
@@ -23,7 +24,7 @@ def may_start_daemon(settings: Settings) -> bool:
     With a Temporal server of the user, the daemon may belong on another machine. A state directory of another account
     belongs to that account's service, and a daemon of root would take its place.
     """
-    is_foreign = settings.state.exists() and settings.state.stat().st_uid != os.geteuid()
+    is_foreign = path_exists(settings.state) and settings.state.stat().st_uid != os.geteuid()
     return not (settings.inventory.temporal.address or is_foreign or find_owning_unit(settings))
 
 

@@ -5,6 +5,7 @@ import secrets
 from dataclasses import dataclass
 
 from activities.durable_files import replace_file
+from activities.path_checks import path_exists
 from quorate.schedule.temporal_names import ServerNames
 from worker.inventory_file import HasState, Settings
 from worker.runtime.daemon_status import read_status_file
@@ -43,7 +44,7 @@ def prepare_ownership(settings: Settings) -> NamespaceOwnership:
     """
     if recorded := read_recorded_ownership(settings):
         return recorded
-    had_daemon = (settings.state / SIGNING_KEY_FILE).exists()
+    had_daemon = path_exists(settings.state / SIGNING_KEY_FILE)
     ownership = NamespaceOwnership(
         secrets.token_hex(8), ServerNames("" if had_daemon else settings.inventory.id or "")
     )

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from activities.durable_files import replace_file
+from activities.path_checks import path_exists
 from quorate.errors import Failed, QuorateError
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ def seal_outcome(
         raise
     finally:
         directory = root / operation
-        if directory.exists():
+        if path_exists(directory):
             record = {**fields, **failure, "operation": operation, "outcome": outcome}
             replace_file(directory / "outcome.json", json.dumps(record).encode())
             journals.at(operation).seal()

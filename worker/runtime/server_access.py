@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 from activities.durable_files import make_private_directory, replace_file
+from activities.path_checks import path_exists
 from quorate.advice import Advice, advise
 from quorate.errors import BadInput, Refusal
 from worker import private_network
@@ -56,7 +57,7 @@ def explain_no_other_users(state: Path) -> str:
     """Say why no other account uses the loopback device of this process; "" if one may."""
     if is_in_container() and has_own_network():
         return "this container has a network of its own"
-    if (state / STATEMENT_FILE).exists() or os.environ.get(STATEMENT_VARIABLE) == "1":
+    if path_exists(state / STATEMENT_FILE) or os.environ.get(STATEMENT_VARIABLE) == "1":
         return "you have stated that this machine has no other users"
     return ""
 
@@ -80,7 +81,7 @@ def is_in_container(proc: Path = PROC) -> bool:
 
 def has_own_network(proc: Path = PROC) -> bool:
     """Linux shows the first of these settings in every network namespace, and the second only in that of the host."""
-    return (proc / "sys/net/core/somaxconn").exists() and not (proc / "sys/net/core/netdev_max_backlog").exists()
+    return path_exists(proc / "sys/net/core/somaxconn") and not path_exists(proc / "sys/net/core/netdev_max_backlog")
 
 
 def list_needed_settings(proc: Path = PROC) -> list[str]:

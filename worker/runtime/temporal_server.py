@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import IO
 
 from activities.durable_files import replace_file
+from activities.path_checks import path_exists
 from quorate.advice import Advice
 from quorate.errors import NoDaemon, Refusal, Unreachable
 from worker import private_network
@@ -144,7 +145,7 @@ def start_server(
     if has_oversized_wal(database):
         empty_wal(database)
     database_version = previous.version if previous else database.stem.removeprefix("temporal-")
-    if database_version != version and database.exists():
+    if database_version != version and path_exists(database):
         try_server(binary, version, database, database_version, is_private)
     port = previous.port if previous and reserve_port(previous.port, is_own=True) else find_free_port()
     with (state / "temporal.log").open("ab") as log:

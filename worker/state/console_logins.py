@@ -9,6 +9,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from activities.durable_files import PRIVATE_MODE, make_private_directory, rename_file, replace_file
+from activities.path_checks import path_exists
 
 KEY_BYTES = 32
 
@@ -68,7 +69,7 @@ class ConsoleLogins:
             self._write_grant(f"ended-{session.id}.json", session)
 
     def has_ended(self, session: LoginGrant) -> bool:
-        return (self.directory / f"ended-{session.id}.json").exists()
+        return path_exists(self.directory / f"ended-{session.id}.json")
 
     def write_file(self, name: str, data: bytes) -> Path:
         make_private_directory(self.directory)

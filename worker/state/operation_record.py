@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from pydantic import ValidationError
 
+from activities.path_checks import path_exists
 from quorate.engine.record_layout import CLUSTER_FILE, OUTCOME_KEY
 from quorate.operation_ids import parse_operation_time
 
@@ -79,7 +80,7 @@ def parse_turn(name: str) -> int:
 def read_operation_cluster(directory: Path) -> str:
     """Return the cluster of the operation; "" until its first file is recorded."""
     file = directory / CLUSTER_FILE
-    return file.read_text() if file.exists() else ""
+    return file.read_text() if path_exists(file) else ""
 
 
 def parse_start_time(operation: str) -> float:

@@ -5,6 +5,8 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+from activities.path_checks import is_directory
+
 SETTLED_S = 2.0  # a second change within the resolution of the file system leaves the directory's time as it is
 
 
@@ -26,7 +28,7 @@ class RecordNames:
     cache: tuple[float | None, frozenset[str]] = (None, frozenset())  # with the directory's time, once that is safe
 
     def read(self) -> frozenset[str]:
-        modified_at = self.root.stat().st_mtime if self.root.is_dir() else 0.0
+        modified_at = self.root.stat().st_mtime if is_directory(self.root) else 0.0
         listed_at, names = self.cache
         if modified_at != listed_at:
             is_settled = abs(time.time() - modified_at) > SETTLED_S

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from activities.durable_files import append_to_file, make_private_directory
+from activities.path_checks import path_exists
 from quorate.diagnosis.kept_data import RecordedNode, is_overdue, select_last_records
 from quorate.engine.runbook import Outcome
 from quorate.inventory.machines import OwnSsh
@@ -68,7 +69,7 @@ class RecordedNodes:
 
 
 def read_nodes(directory: Path) -> tuple[RecordedNode, ...]:
-    return read_planned_nodes(directory) if (directory / "plan.json").exists() else ()
+    return read_planned_nodes(directory) if path_exists(directory / "plan.json") else ()
 
 
 @cache

@@ -3,6 +3,7 @@
 import shutil
 from pathlib import Path
 
+from activities.path_checks import path_exists
 from quorate.advice import Advice
 
 FULL_BYTES = 1 << 20
@@ -11,7 +12,7 @@ LOW_BYTES = 256 << 20  # enough for a month of operations and the server's own f
 
 def get_free_bytes(state: Path) -> int:
     """Return the free space where the directory is, or will be."""
-    existing = next(each for each in (state, *state.parents) if each.exists())
+    existing = next(each for each in (state, *state.parents) if path_exists(each))
     return shutil.disk_usage(existing).free
 
 

@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from activities.durable_files import create_file, make_private_directory
+from activities.path_checks import path_exists
 from quorate.errors import Denied
 from quorate.ssh_signatures import SshSignature, format_signature
 
@@ -40,7 +41,7 @@ def generate_signing_key() -> Ed25519SigningKey:
 def find_public_key(path: Path, load_key: Callable[[], Ed25519SigningKey]) -> str:
     """Return the public key; "" if there is none. No key is created."""
     try:
-        return load_key().public_key if path.exists() else ""
+        return load_key().public_key if path_exists(path) else ""
     except Denied, OSError:
         return ""  # `doctor` names the cause; a restore must not depend on this key
 
@@ -48,7 +49,7 @@ def find_public_key(path: Path, load_key: Callable[[], Ed25519SigningKey]) -> st
 def load_signing_key(path: Path) -> Ed25519SigningKey:
     """Load the key, or create it if there is none. Denied if it cannot be read, written or trusted."""
     try:
-        text = path.read_bytes() if path.exists() else create_signing_key(path)
+        text = path.read_bytes() if path_exists(path) else create_signing_key(path)
         private = load_ssh_private_key(text, None)
     except (OSError, ValueError, TypeError) as error:
         raise Denied(f"the signing key for manifests, {path}, cannot be used: {error}") from error

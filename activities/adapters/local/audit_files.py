@@ -10,6 +10,7 @@ from typing import Any
 from weakref import WeakValueDictionary
 
 from activities.durable_files import USUAL_MODE, append_to_file, create_file, make_private_directory
+from activities.path_checks import path_exists
 from quorate.audit import GENESIS_HASH, AuditedAct, build_intent_record, canonical_json, chain_record
 from quorate.converge import ActRun
 from quorate.errors import Failed
@@ -75,7 +76,7 @@ class FileJournal:
     def _append(self, *records: dict[str, Any]) -> range:
         try:
             make_private_directory(self.directory)
-            if not self.seq and self.path.exists():
+            if not self.seq and path_exists(self.path):
                 self.seq, self.last = _read_chain_end(self.path)
             if not self.seq:
                 self._begin_chain()

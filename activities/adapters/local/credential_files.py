@@ -11,6 +11,7 @@ from activities.durable_files import (
     rename_file,
     replace_file_like,
 )
+from activities.path_checks import path_exists
 from activities.user_files import read_user_file
 from quorate.errors import Denied
 
@@ -42,7 +43,7 @@ class LocalCredentialFiles:
         try:
             for path in (Path(each).resolve() for each in paths):
                 remove_file(name_staged(path, operation))
-                if name_kept(path, operation).exists():
+                if path_exists(name_kept(path, operation)):
                     rename_file(name_kept(path, operation), path)
         except OSError as error:
             raise Denied(f"{error.filename}: {error.strerror}") from error
@@ -73,7 +74,7 @@ class LocalCredentialFiles:
 
     def is_replaced(self, path: str, operation: str) -> bool:
         real = Path(path).resolve()
-        return name_kept(real, operation).exists() and not name_staged(real, operation).exists()
+        return path_exists(name_kept(real, operation)) and not path_exists(name_staged(real, operation))
 
 
 def name_staged(path: Path, operation: str) -> Path:

@@ -12,6 +12,7 @@ from types import MappingProxyType
 from typing import Any
 
 from activities.durable_files import open_part
+from activities.path_checks import is_directory, is_regular_file
 from activities.user_files import read_user_file
 from quorate.errors import BadInput, Denied
 from quorate.etcd.members import get_minor_version
@@ -82,7 +83,7 @@ class LocalReleases:
         raise BadInput(f"{source} has no program `{name}`")
 
     def hash_archive(self, source: str) -> str:
-        if Path(source).is_dir():
+        if is_directory(Path(source)):
             return ""
         try:
             with Path(source).open("rb") as archive:
@@ -101,9 +102,11 @@ def read_programs(source: str, names: tuple[str, ...] = RELEASE_PROGRAMS) -> Ite
     """Yield one program after another. Nothing of an archive is written to a disk."""
     path = Path(source)
     try:
-        if path.is_dir():
+        if is_directory(path):
             yield from (
-                (name, read_user_file(path / name, PROGRAM_BYTES_MAX)) for name in names if (path / name).is_file()
+                (name, read_user_file(path / name, PROGRAM_BYTES_MAX))
+                for name in names
+                if is_regular_file(path / name)
             )
             return
         with ReleaseArchive.open(path) as archive:

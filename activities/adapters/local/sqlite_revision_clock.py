@@ -8,6 +8,7 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from activities.path_checks import path_exists
 from quorate.errors import Failed
 from quorate.etcd.revision_clock import (
     DENSE_SPAN_S,
@@ -50,21 +51,21 @@ class SqliteRevisionSamples:
 
     def since(self, cluster: str, at: float) -> tuple[RevisionSample, ...]:
         """Return samples, the oldest first."""
-        if not self.path.exists():
+        if not path_exists(self.path):
             return ()
         with self._open_transaction() as database:
             return read_samples(database, "cluster = ? AND heard >= ?", (cluster, at))
 
     def read_highest_revisions(self, cluster: str, since: float = 0.0) -> dict[str, int]:
         """Return the highest revision of each cluster id that the cluster has had since a time."""
-        if not self.path.exists():
+        if not path_exists(self.path):
             return {}
         with self._open_transaction() as database:
             query = "SELECT cluster_id, max(revision) FROM ticks WHERE cluster = ? AND heard >= ? GROUP BY 1"
             return {str(id_): int(revision) for id_, revision in database.execute(query, (cluster, since)) if id_}
 
     def last(self, cluster: str) -> RevisionSample | None:
-        if not self.path.exists():
+        if not path_exists(self.path):
             return None
         with self._open_transaction() as database:
             found = read_samples(
@@ -74,7 +75,7 @@ class SqliteRevisionSamples:
 
     def thin(self, cluster: str, now: float) -> None:
         """Delete expired samples. After the first time, read only those that have aged since, and the oldest."""
-        if not self.path.exists():
+        if not path_exists(self.path):
             return
         aged = (
             self.thinned_at.get(cluster, -math.inf) - DENSE_SPAN_S - SPARSE_EVERY_S,

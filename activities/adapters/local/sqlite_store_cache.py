@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
 
+from activities.path_checks import path_exists
 from quorate.backup.catalogue import select_manifests, select_newest_objects
 from quorate.errors import Failed
 from quorate.ports import CachedStore, RememberedManifest, StoredObject
@@ -46,7 +47,7 @@ class SqliteStoreCache:
     path: Path
 
     def recall(self, place: str, cluster: str, last: int = 0) -> CachedStore:
-        if not self.path.exists():
+        if not path_exists(self.path):
             return CachedStore()
         try:
             with self._read() as database:
@@ -56,7 +57,7 @@ class SqliteStoreCache:
             return CachedStore(said=f"{error}; it is rebuilt from the store")
 
     def writes(self, place: str, cluster: str) -> int:
-        if not self.path.exists():
+        if not path_exists(self.path):
             return 0
         with self._read() as database:
             row = database.execute(
@@ -126,7 +127,7 @@ class SqliteStoreCache:
             )
 
     def forget(self, place: str, cluster: str) -> None:
-        if not self.path.exists():
+        if not path_exists(self.path):
             return
         with self._open_for_writing() as database:
             database.execute("DELETE FROM manifests WHERE place = ? AND cluster = ?", (place, cluster))
@@ -162,7 +163,7 @@ class SqliteStoreCache:
     @contextmanager
     def _open_transaction(self, mode: str) -> Iterator[sqlite3.Connection]:
         try:
-            if mode != "ro" and not self.path.exists():
+            if mode != "ro" and not path_exists(self.path):
                 with suppress(FileExistsError):
                     os.close(os.open(self.path, os.O_CREAT | os.O_EXCL, 0o600))
             uri = f"{self.path.absolute().as_uri()}?mode={mode}"

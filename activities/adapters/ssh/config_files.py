@@ -13,6 +13,7 @@ from pathlib import Path
 
 import paramiko
 
+from activities.path_checks import is_regular_file
 from activities.user_files import read_user_file
 from quorate.errors import BadInput
 
@@ -110,7 +111,7 @@ def expand_home(path: str) -> str:
 def is_file(path: str | Path) -> bool:
     """Tell whether a file exists; one in a directory that this user cannot enter does not."""
     try:
-        return Path(path).is_file()
+        return is_regular_file(Path(path))
     except OSError:
         return False
 

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from activities.durable_files import lock_directory, replace_file, replace_file_like
+from activities.path_checks import path_exists
 from activities.user_files import read_user_file
 from quorate.errors import BadInput, Denied
 from quorate.text.encoding import decode_file_text
@@ -27,18 +28,18 @@ class LocalKnownHosts:
         try:
             with lock_directory(file.parent):
                 content = change(self.read(str(file))).encode(errors=KEEP_BYTES)
-                if file.exists():
+                if path_exists(file):
                     replace_file_like(kept, file.read_bytes(), model=file)
                     replace_file_like(file, content, model=file)
                 else:
                     replace_file(file, content)
         except OSError as error:
             raise Denied(f"{path} cannot be written and was not changed: {error}") from error
-        return str(kept) if kept.exists() else ""
+        return str(kept) if path_exists(kept) else ""
 
 
 def read_known_hosts(path: Path) -> str:
     """Return the text. A file in UTF-16, as PowerShell writes it, is decoded, and is UTF-8 after a change."""
-    data = read_user_file(path) if path.exists() else b""
+    data = read_user_file(path) if path_exists(path) else b""
     is_wide = b"\0" in data[:4]
     return decode_file_text(data, str(path)) if is_wide else data.decode(errors=KEEP_BYTES)

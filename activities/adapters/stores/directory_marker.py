@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from activities.durable_files import replace_file
+from activities.path_checks import is_directory, path_exists
 from quorate.advice import Advice
 from quorate.errors import Unreachable
 
@@ -37,12 +38,12 @@ class DirectoryMarker:
     def require_store(self) -> None:
         """Raise Unreachable if the store was known and is not there. Remember one that is there."""
         was_marked = self._read_note()
-        if self.marker.exists():
+        if path_exists(self.marker):
             if not was_marked:
                 self._write_note(marked=True)
         elif was_marked or (was_marked is not None and self._is_empty()):
             root, marker = shlex.quote(str(self.root)), shlex.quote(str(self.marker))
-            parent = shlex.quote(str(next(each for each in (self.root, *self.root.parents) if each.exists())))
+            parent = shlex.quote(str(next(each for each in (self.root, *self.root.parents) if path_exists(each))))
             problem = "is empty or missing" if self._is_empty() else f"has lost its file {MARKER_FILE}"
             raise Unreachable(
                 f"the store {self.root} was in use and now {problem}; its disk may not be mounted",
@@ -57,10 +58,10 @@ class DirectoryMarker:
 
     def mark_store(self) -> None:
         """Write the marker into a store that is about to be written to."""
-        if not self.marker.exists():
+        if not path_exists(self.marker):
             with suppress(OSError):  # the write that follows reports what is wrong, or needs no right at the root
                 replace_file(self.marker, MARKER_TEXT.encode())
-            self._write_note(marked=self.marker.exists())
+            self._write_note(marked=path_exists(self.marker))
 
     def note_earlier_use(self, has_cached_backups: Callable[[], bool]) -> None:
         """Remember a store that only an older version has used, which wrote no note."""
@@ -68,7 +69,7 @@ class DirectoryMarker:
             self._write_note(marked=False)
 
     def _is_empty(self) -> bool:
-        return not self.root.is_dir() or all(each.name == "lost+found" for each in self.root.iterdir())
+        return not is_directory(self.root) or all(each.name == "lost+found" for each in self.root.iterdir())
 
     def _read_note(self) -> bool | None:
         """Return whether the store had a marker; None if this machine does not know the store."""

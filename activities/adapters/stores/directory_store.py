@@ -13,6 +13,7 @@ from pathlib import Path
 
 from activities.adapters.stores.directory_marker import MARKER_FILE, DirectoryMarker
 from activities.durable_files import PART_SUFFIX, get_part_target, make_private_directory, open_part, sync_directory
+from activities.path_checks import is_regular_file
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, BadInput, Denied, Missing, NoSpace, QuorateError, Unreachable
 from quorate.incomplete_uploads import IncompleteUpload
@@ -123,7 +124,7 @@ class DirectoryStore:
     def describe_lock(self, key: str) -> str:
         """Return no lock: a directory has none."""
         path = self._path(key)
-        if not path.is_file():
+        if not is_regular_file(path):
             raise Missing(f"{path} does not exist")
         return ""
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from activities.adapters.stores.directory_marker import DirectoryMarker
 from activities.adapters.stores.directory_store import DirectoryStore, map_disk_errors
 from activities.adapters.stores.recent_secrets import RecentSecrets
+from activities.path_checks import is_directory
 from quorate.errors import Denied
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, SecretResolver
@@ -68,7 +69,7 @@ def open_for_trial(store: Store, objects: ObjectStore) -> Iterator[ObjectStore]:
         return
     path = Path(store.directory)
     parent = next(each for each in path.parents if os.access(each, os.F_OK))
-    if not parent.is_dir() or not os.access(parent, os.W_OK | os.X_OK):
+    if not is_directory(parent) or not os.access(parent, os.W_OK | os.X_OK):
         raise Denied(f"{path} cannot be created, because this account cannot write to {parent}")
     with map_disk_errors(f"directory {parent}"), TemporaryDirectory(prefix=".quorate-", dir=parent) as trial:
         yield DirectoryStore(trial)

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
+from activities.path_checks import is_directory
 from quorate.errors import QuorateError
 
 if TYPE_CHECKING:
@@ -43,9 +44,9 @@ def complete_members(ctx: typer.Context, incomplete: str) -> list[str]:
 def complete_operations(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete operation ids, the newest first."""
     settings = load_settings_or_none(ctx)
-    if not settings or not settings.operations.is_dir():
+    if not settings or not is_directory(settings.operations):
         return []
-    names = (path.name for path in settings.operations.iterdir() if path.is_dir())
+    names = (path.name for path in settings.operations.iterdir() if is_directory(path))
     return filter_by_prefix(incomplete, sorted(names, key=lambda name: name.rpartition("-")[2], reverse=True))[
         :SHOWN_MAX
     ]

@@ -13,6 +13,7 @@ import structlog
 
 from activities.durable_files import replace_file
 from activities.engine.audited import AuditedHosts
+from activities.path_checks import is_directory
 from activities.restore.left_out_fence import LeftOutFence, LeftOutNode, is_fenced
 from quorate.cluster.left_out_members import LeftOutMember
 from quorate.engine.record_layout import CLUSTER_FILE
@@ -102,7 +103,7 @@ class LeftOutWatch:
         hosts = AuditedHosts(self.wiring.hosts, self.wiring.journals.at, time)
         root = self.wiring.settings.operations
         return LeftOutFence(
-            hosts, self.wiring.short_timeout_etcds, time, lambda operation: (root / operation).is_dir()
+            hosts, self.wiring.short_timeout_etcds, time, lambda operation: is_directory(root / operation)
         )
 
     def _record_fence(self, operation: str, member: str, left_out: LeftOutMember) -> None:

@@ -16,6 +16,7 @@ import structlog
 from temporalio.exceptions import ApplicationError
 from temporalio.runtime import LoggingConfig, Runtime, TelemetryConfig
 
+from activities.path_checks import path_exists
 from quorate.text.control_characters import show_invisible, show_on_one_line
 
 REPEAT_S = 3600.0
@@ -129,5 +130,5 @@ def rotate_log(path: Path) -> None:
         temporary.unlink(missing_ok=True)
         raise
     for source, target in reversed(tuple(zip((temporary, *old_copies), old_copies, strict=False))):
-        if source.exists():
+        if path_exists(source):
             source.replace(target)

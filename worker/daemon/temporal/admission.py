@@ -8,6 +8,7 @@ import structlog
 from temporalio import activity
 from temporalio.common import RawValue
 
+from activities.path_checks import path_exists
 from quorate.admission.requests import AnyRequest, admit_adoption, admit_request, admit_restore, check_request_names
 from quorate.engine.operation import OperationRequest
 from quorate.errors import OtherInventory, Refusal
@@ -54,7 +55,7 @@ class AdmissionActivity:
                 raise Refusal(f"{request.operation} is not the id of a {kind}; nothing was started")
             if isinstance(request, OperationRequest) and request.adopted:
                 return self.admit_adoption(kind, request, settings)
-            if (settings.operations / request.operation).exists():
+            if path_exists(settings.operations / request.operation):
                 raise Refusal(f"an earlier operation has the id {request.operation}; nothing was started")
             if kind == "restore" and isinstance(request, OperationRequest):
                 return admit_restore(

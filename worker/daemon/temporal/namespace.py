@@ -17,6 +17,7 @@ import structlog
 from temporalio.api.common.v1 import Payload
 from temporalio.client import ScheduleActionStartWorkflow, ScheduleAlreadyRunningError, ScheduleDescription
 
+from activities.path_checks import path_exists
 from quorate.errors import Busy, Refusal
 from quorate.schedule.temporal_names import ServerNames, parse_schedule_cluster, parse_schedule_task
 from worker.daemon.temporal.schedules import keep_pause, pause_orphaned
@@ -135,7 +136,7 @@ async def rename_schedules(
     open_operations = [
         each.operation
         for each in await operations.list_unfinished_runs()
-        if not is_shared(settings) or (each.operation and (settings.operations / each.operation).exists())
+        if not is_shared(settings) or (each.operation and path_exists(settings.operations / each.operation))
     ]
     if open_operations:
         old_id = f"`id: {previous.names.inventory}`" if previous.names.inventory else "no `id`"

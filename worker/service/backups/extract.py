@@ -9,6 +9,7 @@ from typing import Any
 from activities.drill.sandbox_objects import NamespaceObjects
 from activities.drill.sandbox_session import SESSION_TITLES
 from activities.durable_files import create_file, make_private_directory, sync_directory
+from activities.path_checks import path_exists
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup.catalogue import BackupIndex
 from quorate.continuous.changes import Moment
@@ -100,7 +101,7 @@ def prepare_extraction(
     )
     suffix = f"revision-{request.moment.revision}" if request.moment else request.snapshot.partition("/")[2]
     directory = (directory or Path(f"{namespace}-{suffix}")).absolute()
-    if directory.exists():
+    if path_exists(directory):
         raise BadInput(f"{directory} already exists; nothing was read")
     return Extraction(request, store, namespace, selectors, directory)
 

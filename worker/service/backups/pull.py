@@ -10,6 +10,7 @@ from typing import Any
 
 from activities.cluster.bundle_reader import read_bundle
 from activities.durable_files import create_file, remove_parts
+from activities.path_checks import path_exists
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
@@ -88,7 +89,7 @@ def write_new_file(path: Path, pieces: Iterator[bytes]) -> None:
 
 
 def require_new_file(path: Path) -> None:
-    if path.exists():
+    if path_exists(path):
         raise BadInput(f"{path} already exists; nothing was written")
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import os
 
+from activities.path_checks import is_directory, path_exists
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.errors import QuorateError
 from quorate.text.quantities import format_size
@@ -98,14 +99,14 @@ def check_server_access(settings: Settings) -> DoctorCheck:
 
 def can_daemon_be_private(settings: Settings) -> bool:
     """Tell whether the daemon gets a namespace. Root gets one even where the account of the daemon does not."""
-    is_foreign = settings.state.exists() and settings.state.stat().st_uid != os.geteuid()
+    is_foreign = path_exists(settings.state) and settings.state.stat().st_uid != os.geteuid()
     return not (is_foreign and server_access.list_needed_settings()) and server_access.can_be_private()
 
 
 def check_state_directory(settings: Settings) -> DoctorCheck:
     """Check the state directory. No operation starts if it cannot be recorded."""
     directory = settings.state
-    if directory.is_dir() and is_open_to_others(directory.stat()):
+    if is_directory(directory) and is_open_to_others(directory.stat()):
         message = (
             "other accounts can list the state directory; Quorate has left its mode, because it has other files too"
         )

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from activities.durable_files import create_file
+from activities.path_checks import path_exists
 from activities.streams.compression import decompress_zstd
 from activities.user_files import read_open_file, read_user_file
 from activities.zip_files import IndexReader, open_zip
@@ -66,7 +67,7 @@ class ExportedKit:
 
 def export_kit(wiring: Wiring, target: Path, now: datetime) -> ExportedKit:
     """Write a new kit; never overwrite a file. If a store is unavailable, the kit has no restore tools."""
-    if target.exists():
+    if path_exists(target):
         raise BadInput(f"{target} already exists: nothing was written")
     contents, findings = collect_local_files(wiring)
     for name in list_distinct_readers(wiring):

@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from activities.path_checks import is_directory
 from quorate.advice import advise
 from quorate.engine.record_files import OPERATION_BYTES_MAX, list_record_files
 from quorate.engine.record_layout import get_record_directory
@@ -28,7 +29,7 @@ LATEST_OPERATION = "latest"
 def read_local_record(root: Path, operation: str) -> OperationRecord | None:
     """Read a record; None if there is none, or if the name leads out of the directory."""
     directory = root / operation
-    if "/" in operation or operation in {"", ".", ".."} or not directory.is_dir():
+    if "/" in operation or operation in {"", ".", ".."} or not is_directory(directory):
         return None
     paths = [*directory.glob("*.json"), *directory.glob("audit/*.jsonl")]
     files = {str(path.relative_to(directory)): path.read_text(errors="replace") for path in sorted(paths)}
@@ -97,7 +98,7 @@ def describe_damage(record: OperationRecord) -> str:
 
 def find_last_ended(root: Path, is_wanted: Callable[[dict[str, Any]], bool] = lambda _: True) -> str:
     """Return the newest closed operation whose outcome is wanted, else the newest of all."""
-    names = [path.name for path in root.iterdir() if path.is_dir()] if root.is_dir() else []
+    names = [path.name for path in root.iterdir() if is_directory(path)] if is_directory(root) else []
     if not names:
         raise BadInput("no operation is on record here", next=advise("operations ls"))
     newest_first = sorted(names, key=lambda name: name.rpartition("-")[2], reverse=True)

@@ -5,6 +5,7 @@ from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 
+from activities.path_checks import is_directory
 from quorate.backup.catalogue import Manifest
 from quorate.backup.manifest_signature import find_signature_problem
 from quorate.backup.member_data_id import is_member_data
@@ -79,7 +80,7 @@ def get_record_cluster(record: OperationRecord) -> str:
 def find_cluster_in_path(record: OperationRecord) -> str:
     """Return the cluster: a local record names it in a file, a stored one in its key."""
     directory = Path(record.location)
-    if directory.is_dir():
+    if is_directory(directory):
         return read_operation_cluster(directory)
     words = record.location.rstrip("/").split("/")
     return words[-3] if len(words) > 3 and words[-2] == "operations" else ""

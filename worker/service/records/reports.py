@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from activities.durable_files import replace_file
+from activities.path_checks import is_regular_file, path_exists
 from activities.user_files import read_user_file
 from quorate.advice import Advice, advise
 from quorate.errors import BadInput, Corrupt, QuorateError
@@ -47,7 +48,7 @@ def build_sealed_report(
 
 
 def require_new_report_file(file: Path) -> None:
-    if file.exists():
+    if path_exists(file):
         raise BadInput(f"{file} already exists; a report is written to a new file")
 
 
@@ -89,7 +90,7 @@ def read_fingerprint(key: str) -> str:
         return key
     try:
         path = Path(key)
-        return format_fingerprint(parse_public_key(read_user_file(path).decode() if path.is_file() else key))
+        return format_fingerprint(parse_public_key(read_user_file(path).decode() if is_regular_file(path) else key))
     except (ValueError, OSError) as error:
         cause = error.strerror if isinstance(error, OSError) else error  # not the value: it may be a private key
         raise BadInput(f"--key is no public key, file of one, or fingerprint: {cause}") from error
@@ -99,7 +100,7 @@ def find_key_owner(open_wiring: Callable[[], Wiring], key: str) -> str:
     """Return `own` for this installation's key, `trust` for one in the inventory, else ""."""
     try:
         wiring = open_wiring()
-        if (wiring.settings.state / SIGNING_KEY_FILE).is_file() and wiring.signing_key.public_key == key:
+        if is_regular_file(wiring.settings.state / SIGNING_KEY_FILE) and wiring.signing_key.public_key == key:
             return "own"
     except QuorateError:
         return ""

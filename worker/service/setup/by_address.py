@@ -7,6 +7,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from activities.adapters.stores.kinds import create_store
+from activities.path_checks import is_regular_file
 from quorate.discovery.addressed_cluster import draft_addressed_inventory
 from quorate.discovery.node_survey import CLIENT_PORT, NOT_ASKED, VisitedNode, bracket_ipv6
 from quorate.errors import BadInput
@@ -51,7 +52,7 @@ def read_etcd_access(options: Mapping[str, Path | None], environment: Mapping[st
     files = dict[str, str]()
     for option, variable in VARIABLE_BY_OPTION.items():
         if path := options[option] or environment.get(variable):
-            if not Path(path).is_file():
+            if not is_regular_file(Path(path)):
                 raise BadInput(
                     f"{path} ({f'--{option}' if options[option] else variable}) is not a file; nothing was done"
                 )

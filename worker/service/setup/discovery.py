@@ -10,6 +10,7 @@ from pathlib import Path
 
 from activities.adapters.stores.kinds import create_store
 from activities.cluster.discovery import format_node_reference
+from activities.path_checks import is_directory, path_exists
 from quorate.backup.catalogue import find_newest_backup
 from quorate.discovery.backup_settings import Protection
 from quorate.discovery.credential_files import (
@@ -100,15 +101,15 @@ class InitResult:
 
 def check_new_files(inventory_path: Path | None, fetch_pki: Path | None) -> None:
     """Check the paths before any question is asked. An existing file is never overwritten."""
-    if inventory_path and inventory_path.exists():
+    if inventory_path and path_exists(inventory_path):
         raise BadInput(
             f"{inventory_path} already exists, and init does not overwrite files; nothing was done",
             next=advise_repeat("--add", comment="to add a cluster to that inventory"),
         )
     for path in (fetch_pki / name for name in (*TLS_FILES, KUBECONFIG_FILE)) if fetch_pki else ():
-        if path.exists():
+        if path_exists(path):
             raise BadInput(f"{path} already exists, and init does not overwrite files; nothing was done")
-    if inventory_path and not inventory_path.parent.is_dir():
+    if inventory_path and not is_directory(inventory_path.parent):
         raise BadInput(f"{inventory_path.parent} is not a directory; nothing was done")
 
 
@@ -131,7 +132,9 @@ def create_inventory(
         )
         draft = draft_inventory(draft_input, nodes)
         content = format_content(draft, options)  # what an inventory cannot hold is refused before a key is made
-        is_lacking = lacks_kubeconfig(nodes) and not options.own_kubeconfig and not options.kubeconfig_copy.exists()
+        is_lacking = (
+            lacks_kubeconfig(nodes) and not options.own_kubeconfig and not path_exists(options.kubeconfig_copy)
+        )
         if is_lacking and dialog.may_ask and copy_own_kubeconfig(options, wiring, nodes, files, dialog):
             copy = DraftValue(draft_input.kubeconfig.value, "Copied from the current context of your kubeconfig.")
             draft_input, is_lacking = replace(draft_input, kubeconfig=copy), False
@@ -223,7 +226,7 @@ def record_init(wiring: InitWiring, options: InitOptions) -> Iterator[None]:
         outcome = "written"
     finally:
         wiring.hosts.close()
-        if wiring.record_directory.exists():
+        if path_exists(wiring.record_directory):
             record = {"operation": wiring.operation, "cluster": options.cluster.value, "outcome": outcome}
             create_readable_file(wiring.record_directory / "outcome.json", json.dumps(record).encode())
             wiring.journals.at(wiring.operation).seal()
@@ -293,7 +296,7 @@ def extend_inventory(
         cluster = follow_rules(cluster, defaults, demands_ca_keys=options.ca_keys is True)
     store = draft.get_only_entry("stores") if options.plan and options.plan.store.is_new else None
     content = add_cluster(existing, str(path), cluster, store, partial(read_included, path))
-    if content.cluster_file and Path(content.cluster_file[0]).exists():
+    if content.cluster_file and path_exists(Path(content.cluster_file[0])):
         raise BadInput(
             f"{content.cluster_file[0]} already exists, and init does not overwrite files; the cluster was not added",
             next=advise_repeat("--cluster", "NAME"),

@@ -11,6 +11,7 @@ from activities.adapters.downloads import DOWNLOAD_BYTES_MAX, download_file
 from activities.adapters.local.release_files import unpack_programs
 from activities.backup.tool_upload import RestoreToolUpload
 from activities.cluster.survey import get_running_version
+from activities.path_checks import is_regular_file, path_exists
 from activities.user_files import read_user_file
 from quorate.advice import advise
 from quorate.backup.restore_tools import NodeTool
@@ -126,7 +127,11 @@ class ReleaseFetch:
         if not (directory := entries[cluster].etcd.programs) or self.fields.get("programs"):
             return ""
         is_shared = sum(each.etcd.programs == directory for each in entries.values()) > 1
-        return "" if Path(directory).is_file() or (is_shared and Path(directory, "etcd").exists()) else directory
+        return (
+            ""
+            if is_regular_file(Path(directory)) or (is_shared and path_exists(Path(directory, "etcd")))
+            else directory
+        )
 
     def _unpack_programs(self, copy: str, directory: str) -> None:
         self.wiring.record_action(

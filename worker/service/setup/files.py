@@ -12,6 +12,7 @@ from activities.durable_files import (
     make_private_directory,
     replace_file_like,
 )
+from activities.path_checks import is_regular_file, path_exists
 from quorate.errors import BadInput
 from worker.service.setup.dialog import advise_repeat
 
@@ -26,9 +27,9 @@ class SecretFiles:
     def write(self, path: Path, content: bytes) -> None:
         """Create the file. A file that has this content already is kept, so that `init` can run again."""
         with map_file_errors(path):
-            if path.is_file() and path.read_bytes() == content:
+            if is_regular_file(path) and path.read_bytes() == content:
                 return
-            if path.exists():
+            if path_exists(path):
                 raise BadInput(
                     f"{path} exists with other content, and init does not overwrite files; no inventory was written",
                     next=advise_repeat(comment="after you moved that file away"),
@@ -93,7 +94,7 @@ def replace_inventory(path: Path, before: bytes, after: bytes) -> None:
 def append_line(path: Path, line: str) -> None:
     """Append a line, also if the last line of the file has no newline."""
     with map_file_errors(path):
-        content = path.read_bytes() if path.exists() else b""
+        content = path.read_bytes() if path_exists(path) else b""
         if b"\0" in content[:4]:
             raise BadInput(f"{path} is not UTF-8, so no key can be added: save it as UTF-8")
         separator = "\n" if content and not content.endswith(b"\n") else ""

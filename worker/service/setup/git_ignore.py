@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from activities.path_checks import path_exists
 from quorate.errors import BadInput
 from worker.service.setup.discovery import InitOptions
 from worker.service.setup.files import append_line
@@ -23,7 +24,7 @@ def add_to_git_ignore(folder: Path, paths: Iterable[Path]) -> None:
     file = folder / ".gitignore"
     names = (str(each.relative_to(folder)) for each in paths if folder in each.parents)
     with suppress(OSError, BadInput):  # this must not end an `init` that has written its files
-        present = file.read_text(errors="replace").splitlines() if file.exists() else []
+        present = file.read_text(errors="replace").splitlines() if path_exists(file) else []
         for line in ("/" + re.sub(r"([\\*?\[ ])", r"\\\1", name) for name in names):
             if line not in present:
                 append_line(file, line)

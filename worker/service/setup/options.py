@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
+from activities.path_checks import is_directory
 from activities.user_files import read_user_file
 from quorate.discovery.credential_files import DraftValue
 from quorate.discovery.inventory_addition import check_extensible
@@ -111,7 +112,7 @@ def choose_pki(flags: InitFlags, inventory_path: Path, name: str) -> Path:
 def choose_local_store(flags: InitFlags, folder: Path, dialog: SetupDialog) -> ChosenStore | None:
     """Choose the directory beside the inventory. None if that depends on whether the cluster is broken."""
     has_earlier_keys = bool(flags.age_keys or flags.trust)
-    if has_earlier_keys and not (folder / LOCAL_DIRECTORY).is_dir():
+    if has_earlier_keys and not is_directory(folder / LOCAL_DIRECTORY):
         raise BadInput("--age-key and --trust need --store; nothing was done")
     return build_local_store(folder) if dialog.may_ask or flags.release or has_earlier_keys else None
 

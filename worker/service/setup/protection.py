@@ -8,6 +8,7 @@ from pathlib import Path
 
 from pydantic import TypeAdapter, ValidationError
 
+from activities.path_checks import path_exists
 from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
 from quorate.backup.signers import describe_unlisted_signer
 from quorate.backup.untrusted_backups import UntrustedBackup, list_untrusted_backups
@@ -134,7 +135,7 @@ class ProtectionQuestions:
         newest = next((each for each in reversed(earlier.manifests) if each.encryption), None)
 
         def read_keys(words: tuple[str, ...]) -> tuple[AgeKey, ...]:
-            if NEW_KEY in words and default_path.exists():
+            if NEW_KEY in words and path_exists(default_path):
                 raise BadInput(
                     f"{default_path} exists, and init does not overwrite a key: move it away; nothing was done"
                 )
@@ -149,7 +150,7 @@ class ProtectionQuestions:
 
         if flag_values:
             return read_keys(tuple(dict.fromkeys(flag_values)))
-        if default_path.exists():
+        if path_exists(default_path):
             return read_keys((str(default_path),))
         if newest is None:
             return (make_age_key(default_path),)
