@@ -8,7 +8,7 @@ import pytest
 
 from deploy.lab.lab import node_exec, wreck
 from quorate.node.firewall.block_removed import BLOCK_RULES_FILE
-from tests.support.e2e.api_servers import UNIT_FILE, is_api_server_ready
+from tests.support.e2e.api_servers import UNIT_FILE, is_api_server_ready, restart_api_servers, run_on_all_nodes
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers, run_on_node
 from tests.support.waiting import wait_until
 
@@ -102,6 +102,9 @@ def on_or_failed(quorate: QuorateCli, number: int) -> bool:
 def test_skipped_join_fences_blocks_and_unlists_its_node_until_it_is_replaced(whole: QuorateCli) -> None:
     lab, (broken, _, survivor) = whole.lab, whole.lab.nodes
     drop_in = "/etc/systemd/system/etcd.service.d/broken.conf"
+    servers = ",".join(node.client_url for node in lab.nodes)  # an earlier `--without` has shortened the lists
+    run_on_all_nodes(whole, f"sed -i 's|--etcd-servers=[^ ]*|--etcd-servers={servers}|' {UNIT_FILE}")
+    restart_api_servers(whole)
     wreck(lab, "quorum-loss")
     run_on_node(lab, f"printf '[Service]\\nExecStartPre=/bin/false\\n' | install -D /dev/stdin {drop_in}")
     run_on_node(lab, "systemctl daemon-reload")
