@@ -1,8 +1,8 @@
 """The newest release runs on a real cluster, is upgraded in the middle of its operations, and is then put back."""
 
 import json
+import shutil
 import subprocess
-import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -54,7 +54,8 @@ def released_program(tmp_path_factory):
     if sources.returncode:
         pytest.skip("this clone lacks the history")
     subprocess.run(["tar", "x"], input=sources.stdout, cwd=folder, check=True)
-    subprocess.run([sys.executable, "-m", "venv", ".venv"], cwd=folder, check=True)
+    python = shutil.which("python3.11") or pytest.skip("the release is tested with Python 3.11, which is missing")
+    subprocess.run([python, "-m", "venv", ".venv"], cwd=folder, check=True)
     subprocess.run([".venv/bin/pip", "install", "--quiet", ".[server]"], cwd=folder, check=True)
     return folder / ".venv/bin/quorate"
 
