@@ -32,7 +32,7 @@ def test_installer_gives_a_quorate_that_finds_its_server(
         **{name: value for name, value in os.environ.items() if name not in {"PYTHONPATH", "VIRTUAL_ENV"}},
         **dict.fromkeys(("PIPX_BIN_DIR", "UV_TOOL_BIN_DIR", "PIPX_MAN_DIR"), str(programs)),
         **dict.fromkeys(("PIPX_HOME", "UV_TOOL_DIR"), str(tmp_path / "environments")),
-        "PATH": f"{programs}:{tmp_path}/installer/bin:/usr/bin:/bin",
+        "PATH": f"{programs}:{tmp_path}/installer/bin:/usr/bin:/bin:{sys.base_prefix}/bin",
         "QUORATE_CONFIG": str(config),
         "UV_PYTHON_DOWNLOADS": "never",
     }
