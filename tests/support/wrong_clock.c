@@ -1,5 +1,7 @@
 /* The time of day, off by QUORATE_TEST_CLOCK_OFF_S seconds; every other clock is right. */
 #define _GNU_SOURCE
+#include <dlfcn.h>
+#include <semaphore.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
@@ -30,4 +32,10 @@ time_t time(time_t *into) {
   clock_gettime(CLOCK_REALTIME, &now);
   if (into) *into = now.tv_sec;
   return now.tv_sec;
+}
+
+/* Some builds of Python wait for a lock until a time of day, which the kernel compares with the right clock. */
+int sem_timedwait(sem_t *semaphore, const struct timespec *until) {
+  auto wait = (typeof(sem_timedwait) *)dlsym(RTLD_NEXT, "sem_timedwait");
+  return wait(semaphore, &(struct timespec){until->tv_sec - off(), until->tv_nsec});
 }
