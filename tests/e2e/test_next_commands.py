@@ -13,7 +13,7 @@ from tests.support.e2e.advised_recovery import (
     follow_advice_to_its_end,
     prepare_incident,
 )
-from tests.support.e2e.inventory_edits import write_fields
+from tests.support.e2e.inventory_edits import temporary_cluster_fields
 from tests.support.e2e.next_commands import (
     format_session,
 )
@@ -53,12 +53,10 @@ def test_next_lines_recover_etcd_cluster(incident: Incident, kinds: tuple[str, .
 
 def test_next_lines_replace_differing_member_after_backup(incident: Incident) -> None:
     """Its etcd serves what is damaged, and notices nothing."""
-    incident.product.down()
-    write_fields(incident.product, {"clusters": {incident.product.cluster: {"backup": {"compare_mib": 1024}}}})
-    incident.product.up()
-    wreck(incident.product.lab, "corrupt")
-    incident.product.json("backup", incident.product.cluster, exit_code=3)
-    trail = follow_advice_to_its_end(incident.product)
+    with temporary_cluster_fields(incident.product, backup={"compare_mib": 1024}):
+        wreck(incident.product.lab, "corrupt")
+        incident.product.json("backup", incident.product.cluster, exit_code=3)
+        trail = follow_advice_to_its_end(incident.product)
     assert (trail[-1].command, trail[-1].exit_code) == ("quorate", 0), format_session(trail)
     assert digest(incident.product.lab) == incident.live, format_session(trail)
 
