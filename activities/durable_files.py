@@ -139,7 +139,7 @@ def link_file(source: Path, target: Path) -> None:
 
 def remove_file(path: Path) -> None:
     """Remove a file if it exists. A read-only file system refuses even to unlink a missing one."""
-    if os.path.lexists(path):
+    if path_exists(path):
         path.unlink(missing_ok=True)
         sync_directory(path.parent)
 

@@ -81,6 +81,17 @@ def test_leftovers_of_a_killed_writer_are_removed_only_for_its_file(tmp_path):
         assert (own.path.exists(), other.path.exists()) == (False, True)
 
 
+def test_file_in_a_closed_directory_is_not_called_removed(tmp_path, monkeypatch):
+    def refuse(*_, **__):
+        raise PermissionError(errno.EACCES, "Permission denied")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "stat", refuse)
+        patch.setattr(os, "lstat", refuse)
+        with pytest.raises(PermissionError):
+            remove_file(tmp_path / "key")
+
+
 def test_error_names_the_file_and_not_its_hidden_part(tmp_path):
     with pytest.raises(FileNotFoundError, match="missing/file'"):
         replace_file(tmp_path / "missing/file", b"")

@@ -42,7 +42,7 @@ def open_unparsed_settings(config: Path | None) -> UnparsedSettings | None:
     from worker.state.state_directory import enter_state_directory
 
     path = find_inventory_path(config)
-    if not os.path.isfile(path) or not (settings := read_unparsed_settings(path)):  # noqa: PTH113 - Path's can raise
+    if not os.path.isfile(path) or not (settings := read_unparsed_settings(path)):  # noqa: PTH113 - it must not raise
         return None  # a pipe can be read only once
     enter_state_directory(settings.state, settings.path)
     return settings
