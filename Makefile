@@ -27,6 +27,7 @@ ON ?= kubeadm
 SEQUENCE ?=
 NEXT_ETCD ?=
 LINK ?=
+DISKS ?=
 BIN := .venv/bin
 WITH_LINK = $(if $(LINK),--link $(LINK))
 WITH_RESULT = $(if $(RECORD),--record-result)
@@ -96,9 +97,9 @@ year: setup  ## 18 operations and faults in a row, three incidents and four faul
 soak: setup  ## scheduled runs back to back through one daemon, then a year of records: RUNS=2000 RECORD=
 	@$(BIN)/python -m tests.tools.soak $(if $(filter file,$(origin RUNS)),,--runs $(RUNS)) $(WITH_RESULT)
 
-lab-up: setup  ## a real cluster: LAB=demo MEMBERS=3 ETCD=3.6 CONTROL_PLANE=systemd (or static-pods, external, none) SHAPE=plain (or kubeadm, hardened, uutils, debian, centos, moved, kubespray, cfssl, k3s) SANDBOX= SPARES=0 NEXT_ETCD= VARIANT= (virtual-ip, containerd-2, moved, sqlite) LINK= (region, far, edge)
+lab-up: setup  ## a real cluster: LAB=demo MEMBERS=3 ETCD=3.6 CONTROL_PLANE=systemd (or static-pods, external, none) SHAPE=plain (or kubeadm, hardened, uutils, debian, centos, moved, kubespray, cfssl, k3s) SANDBOX= SPARES=0 NEXT_ETCD= VARIANT= (virtual-ip, containerd-2, moved, sqlite) LINK= (region, far, edge) DISKS= (xfs, ext4)
 	@$(BIN)/python -m deploy.lab up $(LAB) --members $(MEMBERS) --etcd $(ETCD) --shape $(SHAPE) --spares $(SPARES) $(if $(VARIANT),--variant $(VARIANT)) \
-		$(if $(CONTROL_PLANE),--control-plane $(CONTROL_PLANE)) $(if $(SANDBOX),--sandbox) $(if $(NEXT_ETCD),--next-etcd $(NEXT_ETCD)) $(WITH_LINK)
+		$(if $(CONTROL_PLANE),--control-plane $(CONTROL_PLANE)) $(if $(SANDBOX),--sandbox) $(if $(NEXT_ETCD),--next-etcd $(NEXT_ETCD)) $(if $(DISKS),--disks $(DISKS)) $(WITH_LINK)
 
 lab-down: setup  ## remove it: LAB=demo
 	@$(BIN)/python -m deploy.lab down $(LAB)

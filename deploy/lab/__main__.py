@@ -10,7 +10,7 @@ from docker.errors import DockerException
 from deploy.lab import lab as labs
 from deploy.lab.load import PREFIX, SEED, get_records_prefix
 from deploy.lab.page_cache import evict_member_database
-from deploy.lab.spec import CONTROL_PLANES, ETCD, LINKS, MEMBERS, SHAPES, VARIANTS
+from deploy.lab.spec import CONTROL_PLANES, ETCD, FILE_SYSTEMS, LINKS, MEMBERS, SHAPES, VARIANTS
 from deploy.lab.wreck import KINDS
 
 
@@ -51,6 +51,7 @@ def add_options(verb: str, one: argparse.ArgumentParser) -> None:
         one.add_argument("--variant", choices=VARIANTS, default="", help="another usual installation of the shape")
         one.add_argument("--control-plane", choices=CONTROL_PLANES, help="what fits the shape when left out")
         one.add_argument("--link", choices=LINKS, default="", help="a delay and a rate between Quorate and the lab")
+        one.add_argument("--disks", choices=FILE_SYSTEMS, default="", help="loop disks, for power-cut")
         one.add_argument("--sandbox", action="store_true", help="one more machine, where backups are proved")
         one.add_argument("--spares", type=int, default=0, choices=range(7), help="machines that may become members")
         one.add_argument("--data-tmpfs-mib", type=int, help="bound the data filesystem, for fill-disk")
@@ -89,6 +90,7 @@ def up(asked: argparse.Namespace) -> None:
         asked.next_etcd,
         variant=asked.variant,
         link=asked.link,
+        disks=asked.disks,
     )
     labs.up(spec, say)
 

@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING
 
 from docker.errors import APIError, DockerException, NotFound
 
-from deploy.lab import addresses, age, engine, image, k3s_files, kubeadm, machine, parts, pod_images, s3
+from deploy.lab import addresses, age, engine, image, k3s_files, kubeadm, machine, parts, pod_images, power, s3
 from deploy.lab.cache import lock_cache
 from deploy.lab.checks import has_ssh_banner
 from deploy.lab.digest import Digest, digest
+from deploy.lab.disks import find_disk_problem, remove_disks
 from deploy.lab.distributions import find_distribution
 from deploy.lab.errors import LabError
 from deploy.lab.kubeconfig import format_kubeconfig
@@ -79,6 +80,8 @@ def up(spec: LabSpec, say: Say = ignore_progress) -> Lab:
         if lab := find_healthy_lab(spec):
             say(f"lab: {spec.name} is up already")
             return add_link(lab)
+        if spec.disks and (problem := find_disk_problem(spec.disks, say)):
+            raise LabError(problem)
         client = engine.connect_engine(say)
         node_image = make_image_and_programs(spec, client, say)
         began = time.monotonic()
@@ -118,7 +121,8 @@ def describe_shape(spec: LabSpec) -> str:
     beside = ", a sandbox" if spec.sandbox else ""
     like = "" if spec.shape == "plain" else f" of shape {spec.shape}"
     link = f", link: {spec.link}" if spec.link else ""
-    return f"{spec.members} x etcd {spec.etcd}{like}, control plane: {spec.control_plane}{bound}{beside}{link}"
+    more = bound + beside + link + (f", on disks of {spec.disks}" if spec.disks else "")
+    return f"{spec.members} x etcd {spec.etcd}{like}, control plane: {spec.control_plane}{more}"
 
 
 def find_healthy_lab(spec: LabSpec) -> Lab | None:
@@ -147,6 +151,8 @@ def assemble_lab(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
     distribution = find_distribution(spec)
     host_keys = [ssh_key() for _ in machines]
     write_known_hosts(spec.folder / "ssh", {node.address: key for node, key in zip(machines, host_keys, strict=True)})
+    if spec.disks:
+        power.create_node_disks(spec, machines, client, node_image)
 
     def boot(number: int) -> None:
         node, host_key = machines[number - 1], host_keys[number - 1]
@@ -162,7 +168,7 @@ def assemble_lab(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
             files = node_files(spec, number, nodes, trust, host_key)
         else:
             files = outside_files(spec, number, nodes, node, trust, host_key)
-        machine.build_container(spec, node, node_image, files, programs).start()
+        machine.build_container(spec, node, node_image, files, programs, power.list_node_mounts(spec, node)).start()
 
     try:
         with ThreadPoolExecutor() as pool:
@@ -173,6 +179,9 @@ def assemble_lab(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
         distribution.set_up(lab)
     await_ready(lab, READY_S, new=True)
     lab = finish_kubeadm(lab) if spec.control_plane == "static-pods" else lab
+    if spec.disks:
+        lab = power.move_quorate_to_disk(lab)
+        power.sync_disks(lab)
     lab.save()
     return lab
 
@@ -197,7 +206,7 @@ def add_blank_machine(lab: Lab, number: int) -> Node:
     own, files = find_distribution(spec), list_identity_files(spec, trust, host_key)
     files += own.list_blank_files(spec) if own else kubeadm.blank_files()
     programs = own.list_programs(spec) if own else parts.node_programs(spec)
-    machine.build_container(spec, node, get_container(lab, lab.nodes[0]).attrs["Image"], files, programs).start()
+    machine.build_container(spec, node, get_container(lab, lab.nodes[0]).attrs["Image"], files, programs, {}).start()
     if not poll_until(lambda: has_ssh_banner(node.address), READY_S, 0.5):
         raise LabError(f"{node.name} has not booted after {READY_S} s")
     if not own:
@@ -286,7 +295,7 @@ def write_admin(spec: LabSpec, api_nodes: tuple[Node, ...], trust: Trust) -> str
 
 
 def down(name: str, say: Say = ignore_progress) -> None:
-    """Nothing of it is left: machines, network, store, files."""
+    """Nothing of it is left: machines, network, store, disks, files."""
     check_name(name)
     with lock_cache(f"lab-{name}"):
         found = engine.is_installed() and remove_machines(name, engine.connect_engine(say))
@@ -304,6 +313,8 @@ def remove_machines(name: str, client: DockerClient) -> bool:
     folder = HOME / name
     stop_link(folder)
     s3.stop_store(folder / "s3")
+    power.end_quorate(folder)
+    remove_disks(folder)
     there = folder.exists()
     shutil.rmtree(folder, ignore_errors=True)
     return bool(containers or networks or there)

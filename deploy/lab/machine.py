@@ -15,7 +15,7 @@ from testcontainers.core.network import Network
 from deploy.lab.spec import LABEL
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
     from ipaddress import IPv4Network
     from pathlib import Path
 
@@ -69,7 +69,12 @@ def network_name(lab: str) -> str:
 
 
 def build_container(
-    spec: LabSpec, node: Node, image: str, files: Iterable[NodeFile], programs: Iterable[Path]
+    spec: LabSpec,
+    node: Node,
+    image: str,
+    files: Iterable[NodeFile],
+    programs: Iterable[Path],
+    mounts: Mapping[Path, str],
 ) -> DockerContainer:
     """Not privileged: systemd boots with two capabilities and no seccomp profile."""
     lan = network_name(spec.name)
@@ -85,6 +90,8 @@ def build_container(
     container.tmpfs = list_tmpfs_mounts(spec)
     for folder in programs:
         container.with_volume_mapping(str(folder), f"/opt/{folder.parent.name}", "ro")
+    for folder, path in mounts.items():
+        container.with_volume_mapping(str(folder), path, "rw")
     return container.with_copy_into_container(pack_files(files), "/node.tar", 0o600)
 
 

@@ -34,6 +34,8 @@ VARIANTS = {
     "moved": ("k3s",),
     "sqlite": ("k3s",),
 }  # with the shapes or control planes
+FILE_SYSTEMS = ("xfs", "ext4")  # of loop disks
+QUORATE_DISK = "quorate.disk"  # no lab can have this name
 NAME = re.compile(r"[a-z][a-z0-9-]{0,19}")
 LABEL = "quorate-lab"
 
@@ -72,6 +74,7 @@ class LabSpec:
     encrypts_secrets: bool = False  # for kubeadm; K3s always does
     variant: str = ""  # another usual installation of the shape
     link: str = ""  # one of LINKS; without one, the lab is as near as loopback
+    disks: str = ""  # one of FILE_SYSTEMS, for machines that can lose their power
 
     def __post_init__(self) -> None:
         check_name(self.name)
@@ -82,6 +85,7 @@ class LabSpec:
             (self.control_plane, CONTROL_PLANES, "control plane"),
             (self.shape, tuple(SHAPES), "shape"),
             (self.link or "far", tuple(LINKS), "the link"),
+            (self.disks or "xfs", FILE_SYSTEMS, "the disks"),
         ):
             if value not in allowed:
                 raise LabError(f"{what} may be {', '.join(map(str, allowed))}; not {value}")
@@ -91,8 +95,7 @@ class LabSpec:
             )
         if self.control_plane == "static-pods" and self.etcd == "3.4":
             raise LabError("static pods need etcd 3.5 or later: kubeadm asks /livez of it, which 3.4 does not answer")
-        if (self.shape == "moved" or self.control_plane == "distribution") and self.data_tmpfs_mib is not None:
-            raise LabError(f"a lab of shape {self.shape} has its data outside the filesystem that can be bounded")
+        self._check_data_mount()
         if self.shape in {"k0s", "rke2"} and (self.etcd != "3.6" or self.spares):
             raise LabError(f"a lab of shape {self.shape} has etcd 3.6 and no spare machines")
         if self.variant and not {self.shape, self.control_plane}.intersection(VARIANTS.get(self.variant, ())):
@@ -101,6 +104,13 @@ class LabSpec:
             raise LabError("K3s on SQLite has one server: set MEMBERS=1")
         if self.shape == "k3s" and (self.etcd, self.next_etcd) != ("3.6", None):
             raise LabError("K3s has etcd 3.6 in its program: a lab of shape k3s takes no other etcd")
+
+    def _check_data_mount(self) -> None:
+        is_elsewhere = self.shape == "moved" or self.control_plane == "distribution"
+        if is_elsewhere and self.data_tmpfs_mib is not None:
+            raise LabError(f"a lab of shape {self.shape} has its data outside the filesystem that can be bounded")
+        if self.disks and (is_elsewhere or self.data_tmpfs_mib is not None):
+            raise LabError("loop disks do not go with a distribution, the shape moved or a bounded filesystem")
 
     @property
     def outside(self) -> int:
@@ -203,7 +213,9 @@ class Lab:
 
     @property
     def folder(self) -> Path:
-        return Path(self.config).parent
+        """Where the lab's own files are. The inventory is there too, or on a disk two levels below."""
+        folder = Path(self.config).parent
+        return folder.parents[1] if folder.name == QUORATE_DISK else folder
 
     @property
     def name(self) -> str:

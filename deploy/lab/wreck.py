@@ -7,6 +7,7 @@ from deploy.lab.checks import etcd_healthy
 from deploy.lab.errors import LabError
 from deploy.lab.leaf_certificates import leaf_certificates, sign_again
 from deploy.lab.node_access import get_container, node_exec, read_node_file, run_checked
+from deploy.lab.power import cut_nodes, cut_quorate
 from deploy.lab.process import poll_until
 from deploy.lab.supervised import get_supervisor
 
@@ -115,7 +116,7 @@ def from_here(lab: Lab, node: Node) -> tuple[Node, ...]:
 
 
 def stop_node(lab: Lab, node: Node) -> str:
-    """As when the power goes."""
+    """Kill the machine. Its page cache survives."""
     get_container(lab, node).kill()
     return f"{node.name}: the machine is off"
 
@@ -128,6 +129,24 @@ def start_node(lab: Lab, node: Node) -> str:
 def reboot_node(lab: Lab, node: Node) -> str:
     get_container(lab, node).restart(timeout=REBOOT_S)
     return f"{node.name}: rebooted; address, host key and files are the same"
+
+
+def cut_power(lab: Lab, node: Node) -> str:
+    cut_nodes(lab, [node])
+    start_node(lab, node)
+    return f"{node.name}: lost its power and all that was not synced, and boots again"
+
+
+def cut_all_power(lab: Lab, _: Node) -> str:
+    cut_nodes(lab, lab.nodes)
+    for node in lab.nodes:
+        start_node(lab, node)
+    return "every node lost its power and all that was not synced, and boots again"
+
+
+def cut_quorate_power(lab: Lab, _: Node) -> str:
+    cut_quorate(lab)
+    return "Quorate's machine lost its power and all that was not synced; `quorate up --detach` starts the daemon"
 
 
 def cut_network(lab: Lab, node: Node) -> str:
@@ -233,6 +252,9 @@ KINDS: dict[str, Callable[[Lab, Node], str]] = {
     "stop-node": stop_node,
     "start-node": start_node,
     "reboot": reboot_node,
+    "power-cut": cut_power,
+    "power-cut-all": cut_all_power,
+    "power-cut-quorate": cut_quorate_power,
     "cut": cut_network,
     "heal": heal_network,
     "stop-kubelet": stop_kubelet,

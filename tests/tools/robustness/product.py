@@ -36,7 +36,7 @@ class Product:
 
     @property
     def state(self) -> Path:
-        return self.lab.folder / "state"
+        return Path(self.lab.config).with_name("state")
 
     def run(self, *words: str) -> subprocess.CompletedProcess[str]:
         argv = [str(PROGRAM), "--config", self.lab.config, *words]
