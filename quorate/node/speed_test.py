@@ -2,12 +2,14 @@
 
 import math
 import re
+import shlex
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from quorate.etcd.latencies import parse_latencies
 from quorate.node.data.free_space import RESERVE_BYTES, WAL_BYTES
+from quorate.node.programs.transient_unit import ENV_PROGRAM, OUTPUT_TO_FILE
 from quorate.remote.command import Command
 from quorate.remote.node_output import contain_bad_output
 
@@ -15,14 +17,17 @@ SCRATCH_BYTES = 2 * WAL_BYTES + RESERVE_BYTES
 LOSSES_MAX = 3  # after so many connections without an answer no further one is tried
 
 # systemd ends the unit and removes the directory, whatever happens to the connection. It would replace the `$` of
-# a script in its arguments, so the script goes to the unit's standard input.
-_IN_UNIT = r"""
+# a script in its arguments, so the script is in a file. That file and the output are in memory.
+_IN_UNIT = rf"""
 p=$(readlink -m -- "$1"); mountpoint -q -- "$p" || p=$(dirname "$p")
 while [ ! -d "$p" ]; do p=$(dirname "$p"); done
-d="${p%/}/.quorate-speed-test-$$"
-printf '%s\n' "$4" | systemd-run --quiet --wait --pipe --collect --unit="quorate-speed-test-$$" \
-  --property=PrivateNetwork=yes --property=RuntimeMaxSec=$(($2 + 60)) \
-  --property="ExecStopPost=/bin/rm -rf \"$d\"" bash -s "$d" "$2" "$3" 2>&1 | cat
+d="${{p%/}}/.quorate-speed-test-$$"
+t=$(mktemp -d /run/quorate-speed-test.XXXXXXXX) || exit; trap 'rm -rf "$t"' EXIT; trap 'exit 1' HUP PIPE TERM
+printf '%s\n' "$4" >"$t/script"
+systemd-run --quiet --wait --collect --unit="quorate-speed-test-$$" \
+  --property=PrivateNetwork=yes --property=RuntimeMaxSec=$(($2 + 60)) --property="ExecStopPost=/bin/rm -rf \"$d\"" \
+  {ENV_PROGRAM} {shlex.join(OUTPUT_TO_FILE)} "$t/output" bash "$t/script" "$d" "$2" "$3" 2>&1
+cat "$t/output" 2>&1; true
 """
 _WRITES = r"""
 export LC_ALL=C; d=$1 url=http://127.0.0.1:22379; mkdir -m 0700 "$d" || exit

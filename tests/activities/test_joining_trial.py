@@ -16,6 +16,7 @@ from quorate.node.facts.effective_flags import parse_config_file
 from quorate.node.join.member_join import JoiningEtcd, MemberJoin, list_join_flags
 from quorate.node.join.member_join_trial import MemberJoinTrial
 from quorate.node.programs.temporary_etcd import CLIENT_PORT, PEER_PORT
+from quorate.node.programs.transient_unit import ENV_PROGRAM
 from quorate.remote.command import Command
 from tests.support.etcd_processes import (
     MINORS,
@@ -58,8 +59,9 @@ def run_of(made: MemberJoinTrial, acts: tuple[Command, ...]) -> list[str]:
     """What systemd would run, on ports that are free here."""
     ports = {str(CLIENT_PORT): str(find_free_port()), str(PEER_PORT): str(find_free_port())}
     argv = acts[1].argv
-    words = (*argv[: argv.index("systemd-run")], *argv[argv.index(made.binary) :])
+    words = (*argv[: argv.index("systemd-run")], *argv[argv.index(ENV_PROGRAM) :])
     shutil.rmtree(made.directory, ignore_errors=True)
+    Path(made.directory).mkdir(0o700, parents=True)
     return [on_free(word, ports) for word in words]
 
 

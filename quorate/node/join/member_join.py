@@ -23,6 +23,7 @@ from quorate.node.programs.temporary_etcd import (
     is_login_unknown,
     list_client_tls_flags,
 )
+from quorate.node.programs.transient_unit import build_unit_start
 from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import get_parent
@@ -162,9 +163,8 @@ class MemberJoin:
         log = self.data.wal_part()
         where = (f"--data-dir={self.data.part}", *((f"--wal-dir={log}",) if log else ()))
         properties = ("--property=Type=notify", "--property=TimeoutStartSec=infinity")
-        run = ("systemd-run", "--quiet", "--no-block", f"--unit={self.unit}", *properties)
-        user = (f"--uid={self.joiner.user}",) if self.joiner.user else ()
-        return Command((*run, *user, self.joiner.binary, *where, *self.joiner.flags), given=(self.data.part,))
+        run = build_unit_start("--no-block", f"--unit={self.unit}", *properties, user=self.joiner.user)
+        return Command((*run, self.joiner.binary, *where, *self.joiner.flags), given=(self.data.part,))
 
 
 def build_joining_etcd(

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from quorate.node.data.directory_swap import DirectoryOwnership
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.programs.temporary_etcd import PEER_PORT
+from quorate.node.programs.transient_unit import OUTPUT_TO_FILE, build_unit_start
 from quorate.remote.command import Command
 
 TRIAL_S = 50
@@ -13,10 +14,7 @@ MEMBERSHIP_FLAGS = ("initial-cluster", "initial-cluster-state", "initial-adverti
 # Its errors must reach us: etcd 3.4 logs straight to the journal by default, and any version may log to a file.
 LOG_FLAGS = ("log-output", "log-outputs", "enable-log-rotation")
 # An etcd that is missing from the other members' list ends with this error; any other error comes before it.
-_ASK = (
-    'said=$("$0" "$@" 2>&1); case "$said" in *"error validating peerURLs"*) exit 0;; esac; '
-    'printf "%s\\n" "$said" | tail -n 40; exit 1'
-)
+_ASK = '"$@"; grep -qs "error validating peerURLs" "$0" || { tail -n 40 "$0"; exit 1; }'
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +48,7 @@ class MemberJoinTrial:
         connection keeps Quorate from stopping it.
         """
         limits = (f"--property=TimeoutStartSec={TRIAL_S}", f"--property=RuntimeMaxSec={TRIAL_S}")
-        run = ("systemd-run", "--quiet", f"--unit={self.unit}", "--property=Type=notify", *limits, *self._as_user())
+        run = build_unit_start(f"--unit={self.unit}", "--property=Type=notify", *limits, user=self.user)
         return (
             self._empty(),
             Command((*run, *self._argv(f"--initial-cluster={self._name}={self.peer}"))),
@@ -66,9 +64,10 @@ class MemberJoinTrial:
         theirs = next((word for word in self.flags if word.startswith("--initial-cluster=")), "--initial-cluster=")
         others = (each for each in theirs.partition("=")[2].split(",") if not each.startswith(f"{self._name}="))
         cluster = f"--initial-cluster={','.join((*others, f'{self._name}={self.peer}'))}"
-        run = ("systemd-run", "--quiet", "--wait", "--pipe", "--collect", f"--property=RuntimeMaxSec={TRIAL_S}")
-        argv = (*run, *self._as_user(), *self._argv(cluster, "--initial-cluster-state=existing"))
-        return self._empty(), Command(("sh", "-c", _ASK, *argv))
+        run = build_unit_start("--wait", "--collect", f"--property=RuntimeMaxSec={TRIAL_S}", user=self.user)
+        output = f"{self.directory}/output"
+        argv = (*run, *OUTPUT_TO_FILE, output, *self._argv(cluster, "--initial-cluster-state=existing"))
+        return self._empty(), Command(("sh", "-c", _ASK, output, *argv))
 
     def end(self, seen: NodeState) -> tuple[Command, ...]:
         """Remove everything that the trial has left."""
@@ -88,9 +87,6 @@ class MemberJoinTrial:
     @property
     def _name(self) -> str:
         return next((word for word in self.flags if word.startswith("--name=")), "--name=default").partition("=")[2]
-
-    def _as_user(self) -> tuple[str, ...]:
-        return (f"--uid={self.user}",) if self.user else ()
 
     def _argv(self, *membership: str) -> Iterator[str]:
         """Build the command line with `membership` in place of the member's own membership flags."""
