@@ -44,6 +44,9 @@ with workflow.unsafe.imports_passed_through():
     from workflows.uncancellable import is_abandoned
 
 ADOPT_KEY, ADOPT_TITLE = "adopt", encode_step_title("Take over the claims on the nodes")
+RESTART_KEY, RESTART_TITLE = "restart", "Start what does not run"
+REFUSED_UNDO_REASON = "an undo that a node refuses is held"
+RESTART_REASON = "a retry first starts what has stopped"
 UNDO_CHOICES = (HoldChoice.RETRY, HoldChoice.ABORT)
 
 
@@ -162,6 +165,7 @@ class PlanExecution:
         choice = await self.wait_for_choice(step, errors, choices, note)
         self.is_taken_over = False
         if choice is HoldChoice.RETRY and not adopted.undoing:
+            await self.restart_processes(plan, step)
             return await self.run_steps(plan, plan.list_steps_from(step))
         self.error = errors[-1]
         return (
@@ -238,7 +242,20 @@ class PlanExecution:
             if (choice := await self.wait_for_choice(step, errors, choices, note)) is not HoldChoice.RETRY:
                 self.error = errors[0]
                 return choice
+            if verb == step.verb:
+                await self.restart_processes(plan, step)
         return None
+
+    async def restart_processes(self, plan: Plan, step: Step) -> None:
+        """Repeat the starts before a step. One that fails is only shown: the step may not need that process."""
+        if not (plan.list_restarts(step, self.turn, self.actor) and workflow.patched(RESTART_REASON)):
+            return
+        await self.decision_log.write_decisions()
+        self.turn += 1
+        self.title = self.unplanned_titles[RESTART_KEY] = RESTART_TITLE
+        start = Step(step.key, RESTART_TITLE, "nodes.start")
+        for tasks in plan.list_restarts(step, self.turn, self.actor):
+            await asyncio.gather(*(self.run_at_place(each, start.verb, RESTART_KEY, start) for each in tasks))
 
     async def run_everywhere(self, plan: Plan, step: Step, verb: str) -> list[OperationError]:
         """Run a step, and those beside it. Their errors count when their own turn has come."""
@@ -291,8 +308,9 @@ class PlanExecution:
             )
         except ActivityError as error:
             failure = build_operation_error(place, error)
-            # The node belongs to another operation: there is nothing to undo.
+            # A node of another operation needs no release. Any other undo that it refuses has not happened.
             is_foreign = verb != step.verb and failure.kind == Busy.kind
+            is_foreign = is_foreign and (verb == "nodes.release" or not workflow.patched(REFUSED_UNDO_REASON))
             self.show_step(
                 StepRecord(key, place, "done" if is_foreign else "failed", started, workflow.time() - started)
             )

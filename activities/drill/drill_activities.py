@@ -32,6 +32,7 @@ from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.ports import EtcdClient, EtcdClients, RevisionSamples
 from quorate.remote.command import Command, Ticket
+from quorate.remote.guard import parse_claim_holder
 from quorate.remote.sudo_log import build_sudo_log_refusal
 from quorate.restore.mount_gate import describe_missing_mounts
 from quorate.restore.node_plans import build_supervised_process, list_url_ports
@@ -297,7 +298,7 @@ class DrillActivities:
 
 def read_claim_owner(seen: NodeState, claims: Iterable[str]) -> str:
     """Return which operation, or which drill that could not lift its fault, has claimed the node."""
-    return next((text.split()[0] for file in claims if (text := seen.texts.get(file, "").strip())), "")
+    return next(filter(None, (parse_claim_holder(seen.texts.get(file, "")) for file in claims)), "")
 
 
 def build_claim_ticket(task: FaultInput) -> Ticket:

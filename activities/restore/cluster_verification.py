@@ -1,5 +1,6 @@
 """Compare the staged data of all nodes, and verify a restored cluster."""
 
+import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
@@ -12,14 +13,23 @@ from activities.cluster.queries import PARALLEL, try_asking
 from activities.cluster.tunnels import Tunnels, tunnel_or_connect
 from activities.engine.audited import AuditedEtcds
 from activities.engine.services import Services
-from activities.restore.node_activities import build_node_ticket
+from activities.restore.node_activities import NodeActivities, build_node_ticket
 from activities.streams.pipeline import run_both
 from quorate.advice import advise
-from quorate.converge import Receipt, require_success
+from quorate.converge import ActRun, Receipt, require_success
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import EtcdVerification, StagedData
-from quorate.errors import Corrupt, DidNotConverge, Failed, NoAnswer, QuorateError, Refusal, Unreachable
+from quorate.errors import (
+    CommandFailed,
+    Corrupt,
+    DidNotConverge,
+    Failed,
+    NoAnswer,
+    QuorateError,
+    Refusal,
+    Unreachable,
+)
 from quorate.etcd.consistency_checks import (
     find_content_mismatch,
     find_hash_mismatch,
@@ -37,6 +47,7 @@ from quorate.remote.command import Ticket
 from quorate.restore.canary_writes import find_overtaken_mark
 
 POLL_S = 0.1
+RECONNECT_S = 5.0  # longer than an election
 SILENT_S = 120.0  # the time of the step `verify`, if the revision need not be advanced
 
 
@@ -68,9 +79,30 @@ class ClusterActivities:
     def verify(self, task: ClusterStepInput) -> Receipt:
         """Verify the cluster's identity, its keys, a write through every member, and one hash of all members."""
         started, began = self.services.clock.time(), self.services.clock.monotonic()
-        with self._all(task) as etcds:
-            facts = ClusterVerification(task, etcds, self, began + task.patience_s).verify().encode()
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+        end, silent_since, ran = began + task.patience_s, math.inf, tuple[ActRun, ...]()
+        while True:
+            try:
+                with self._all(task) as etcds:
+                    facts = ClusterVerification(task, etcds, self, end).verify().encode()
+                return Receipt(ran, started, self.services.clock.monotonic() - began, facts)
+            except Unreachable:
+                silent_since = min(silent_since, now := self.services.clock.monotonic())
+                if now >= min(end, silent_since + SILENT_S):
+                    raise
+            ran += self._start_stopped_members(task)
+            self.services.clock.sleep(POLL_S)
+
+    def _start_stopped_members(self, task: ClusterStepInput) -> tuple[ActRun, ...]:
+        """Repeat the start, which does nothing where etcd runs. Its error names the node and the reason."""
+        nodes, starts = NodeActivities(self.services), {each.share.node.name: each for each in task.starts}
+
+        def start_member(name: str) -> Receipt:
+            try:
+                return nodes.start(starts[name])
+            except (CommandFailed, DidNotConverge, Refusal) as error:
+                raise DidNotConverge(f"{name}: etcd has stopped, and does not start again: {error}") from error
+
+        return tuple(act for receipt in run_for_each(starts, start_member).values() for act in receipt.ran)
 
     def _read_digest(self, ticket: Ticket, node_plan: NodePlan) -> str:
         data = node_plan.get_data_dir(ticket.operation)
@@ -122,11 +154,8 @@ class ClusterVerification:
 
     @property
     def deadline(self) -> float:
-        """When a silent etcd counts as failed.
-
-        This is before the end of the step, if the step has time for many writes.
-        """
-        return min(self.end, self.members.services.clock.monotonic() + SILENT_S)
+        """When a silent etcd ends this round of checks. After a reboot, its tunnel would stay dead."""
+        return min(self.end, self.members.services.clock.monotonic() + RECONNECT_S)
 
     @property
     def canary(self) -> str:

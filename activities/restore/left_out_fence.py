@@ -138,7 +138,8 @@ def list_processes(out: LeftOutNode, seen: NodeState) -> tuple[SupervisedProcess
 
 def is_fenced(out: LeftOutNode, seen: NodeState) -> bool:
     """Tell whether all processes are stopped and cannot start, and the restore has released the node."""
-    return seen.holder != out.left.operation and all(each.frozen(seen) for each in list_processes(out, seen))
+    is_released = seen.holder != out.left.operation and seen.void_claim is None
+    return is_released and all(each.frozen(seen) for each in list_processes(out, seen))
 
 
 def is_later(operation: str, than: str) -> bool:

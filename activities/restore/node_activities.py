@@ -34,6 +34,7 @@ from quorate.node.join.member_join_trial import MemberJoinTrial
 from quorate.node.programs.etcd_release import ReleaseProgram, build_flag_trial
 from quorate.node.programs.restore_tool import IMAGE_ETCD, UploadedTool
 from quorate.node.supervision.log_errors import find_exit_reason
+from quorate.node.supervision.supervised_processes import NodeServices
 from quorate.node.supervision.systemd import merge_acts
 from quorate.operation_ids import parse_operation_time
 from quorate.ports import RemoteNode
@@ -278,7 +279,7 @@ class NodeActivities:
             return cleared or merge_acts([task.operation_files.write(seen), data.swap(seen, waited_s)])
 
         self._require_silent_ports(task)
-        return self._durably(task, data.look() | task.operation_files.look(), swap, data.folders)
+        return self._rename_data(task, task.operation_files.look(), swap)
 
     @define_activity("nodes.put_back")
     def put_back(self, task: NodeStepInput) -> Receipt:
@@ -286,7 +287,18 @@ class NodeActivities:
             task.data_dir.require_own_names(seen, has_started=not task.frees_staged_data)
             return task.data_dir.put_back(seen, waited_s)
 
-        return self._durably(task, task.data_dir.look(), put_back, task.data_dir.folders)
+        return self._rename_data(task, Probe(), put_back)
+
+    def _rename_data(self, task: NodeStepInput, look: Probe, decide: Decide[NodeState, Command]) -> Receipt:
+        """Rename no data under an etcd that runs. Somebody may have lifted the fence since it was laid."""
+        etcd = NodeServices((task.share.etcd,))
+
+        def rename(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+            renames = decide(seen, waited_s)
+            is_running = renames and not task.share.etcd.seen(seen).gone
+            return (etcd.fence(seen, waited_s) if is_running else ()) or renames
+
+        return self._durably(task, look | task.data_dir.look() | etcd.look(), rename, task.data_dir.folders)
 
     @define_activity("nodes.count_writes")
     def count_writes(self, task: NodeStepInput) -> Receipt:

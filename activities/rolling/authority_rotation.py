@@ -28,7 +28,8 @@ from quorate.node.tls.authority_files import (
 )
 from quorate.node.tls.leaf_files import CLIENT, PEER, PEER_CLIENT, SERVER
 from quorate.node.tls.leaf_renewal import LeafRenewal, RenewedPair
-from quorate.remote.command import Command, build_write_commands, get_reference_path
+from quorate.remote.command import Command, get_reference_path
+from quorate.remote.disk_sync import build_write_command
 
 NEW_CERTIFICATE = "authority.crt"  # in the operation's directory on every node
 
@@ -99,7 +100,7 @@ class AuthorityActivities:
         for node_plan in task.shares:
             cluster.run_commands(
                 node_plan.member,
-                *build_write_commands(f"{cluster.get_home(node_plan.member)}/{NEW_CERTIFICATE}", pem),
+                build_write_command(f"{cluster.get_home(node_plan.member)}/{NEW_CERTIFICATE}", pem),
             )
         for holder in holders:
             path = holder.key if holder.member else get_reference_path(holder.key)

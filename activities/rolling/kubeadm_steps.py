@@ -24,7 +24,8 @@ from quorate.node.join.kubeadm_join import (
 )
 from quorate.node.join.kubeadm_settings import JoinSettings
 from quorate.node.supervision.log_errors import build_error_query, choose_cause_line, find_exit_reason
-from quorate.remote.command import Command, build_write_commands
+from quorate.remote.command import Command
+from quorate.remote.disk_sync import build_write_command
 from quorate.rolling.api_servers import get_host
 
 
@@ -81,7 +82,7 @@ def invite_node(cluster: RollingCluster, join: KubeadmJoin) -> str:
     """Let a present node make the secrets for a join, and return the new node's configuration."""
     present, node_plan = cluster.task.members[-1], cluster.task.get_node_plan()
     config, path = cluster.read_output(present, CONFIG_QUERY), f"{cluster.get_home(present)}/kubeadm.yaml"
-    cluster.run_commands(present, *build_write_commands(path, config))
+    cluster.run_commands(present, build_write_command(path, config))
     cluster.run_commands(node_plan.member, *join.begin([each.unit for each in (node_plan.etcd, *node_plan.control)]))
     invitation, settings = cluster.read_output(present, join.invite(path)), cluster.task.detail.join or JoinSettings()
     return format_join_config(

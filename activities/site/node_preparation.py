@@ -22,8 +22,8 @@ from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.missing_files import build_checksum_command, parse_checksums
 from quorate.node.supervision.supervised_processes import NodeServices
 from quorate.ports import CredentialFiles
-from quorate.remote.command import Command, Ticket, build_rename_command, get_reference_path
-from quorate.remote.disk_sync import build_file_sync
+from quorate.remote.command import Command, Ticket, get_reference_path
+from quorate.remote.disk_sync import build_rename_command
 from quorate.site import node_files
 from quorate.site.bundle_contents import BundledNode
 from quorate.site.certificates import Authorities
@@ -80,7 +80,7 @@ class NodePreparationActivities:
 
         def decide(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             if moves := [build_rename_command(*pair) for pair in pairs if seen.has(*pair) == (True, False)]:
-                return (*moves, build_file_sync(*move.endpoint_pods))
+                return tuple(moves)
             is_awaited = dials and "open" not in seen.dials.values() and waited_s < task.patience_s / 2
             return Wait(f"{move.endpoint_url} does not answer yet", 1.0) if is_awaited else ()
 

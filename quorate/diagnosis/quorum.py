@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from quorate.advice import advise
+from quorate.advice import Advice, advise
 from quorate.cluster import history, late_answers, unreadable_members
 from quorate.cluster.founders import list_lone_servers
 from quorate.cluster.outage_causes import advise_rotation
@@ -23,7 +23,10 @@ from quorate.diagnosis.without_ssh import is_majority_leaderless, report_missing
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row, get_member_list
 from quorate.node.controllers.controller_hold import HOLD_FILE_NAME
+from quorate.node.data.data_directory import NodeClaim
 from quorate.node.supervision.process_kind import FROZEN_STATE
+from quorate.remote.command import format_root_shell, quote_script
+from quorate.remote.guard import format_void_claim_removal, parse_claim_holder
 from quorate.remote.mounts import NOT_MOUNTED
 from quorate.runbooks.freeze import are_controllers_held, is_awaiting_data, list_held_servers
 
@@ -172,6 +175,21 @@ def diagnose_claimed(case: DiagnosisContext) -> Iterator[Finding]:
         message = f"{len(closed)} of {case.seen.voters} members run with the restored data, and serve no client yet"
         evidence = f"the firewall of {case.claim} keeps clients away from {', '.join(closed)} until its step `admit`"
         yield Finding("not-admitted", "FAIL", message, evidence, advise("watch", case.claim))
+
+
+def diagnose_void_claims(case: DiagnosisContext) -> Iterator[Finding]:
+    path = NodeClaim(case.settings.lock_dir, case.name, "").file
+    for name, node in case.seen.reachable.items():
+        if node.void_claim is None:
+            continue
+        holder = parse_claim_holder(node.void_claim)
+        defect = f"is that of {holder}, which has finished" if holder else "is damaged"
+        evidence = (
+            f"a power cut can leave {path} so; the node counts as unclaimed, and the next claim replaces the file"
+        )
+        script = quote_script(format_void_claim_removal(path, node.void_claim))
+        advice = Advice(f"{format_root_shell(case.settings, name)} {script}")
+        yield Finding("void-claim", "WARN", f"{name}: the claim on its node {defect}", evidence, advice)
 
 
 def mark_claim_running(claimed: Finding, case: DiagnosisContext) -> Finding:

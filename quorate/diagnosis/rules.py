@@ -249,6 +249,7 @@ FINDING_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
     quorum.diagnose_impostor,
     quorum.diagnose_mixed_cluster_ids,
     quorum.diagnose_claimed,
+    quorum.diagnose_void_claims,
     quorum.diagnose_frozen,
     quorum.diagnose_quorum_lost,
     quorum.diagnose_member_lost,

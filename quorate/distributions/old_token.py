@@ -10,7 +10,8 @@ from quorate.remote.command import Command
 BUNDLE_SOURCE = "the bundle of the backup"
 RELOAD = Command(("systemctl", "daemon-reload"))
 _KEEP = """umask 077; [ ! -e "$0" ] || exit 0
-readlink -ez -- "$@" | tar -cPf "$0.part" --null -T - && sync -d "$0.part" && mv "$0.part" "$0" """
+readlink -ez -- "$@" | tar -cPf "$0.part" --null -T - && sync -d "$0.part" && mv "$0.part" "$0" &&
+sync -d "${0%/*}" """
 _PUT_BACK = r"""[ -e "$0" ] || exit 0
 tar -xPpf "$0" && tar --quoting-style=literal -tPf "$0" | xargs -r -d '\n' sync -f"""
 _WRITE = """umask 077; f=$(readlink -m -- "$0"); [ ! -e "$f" ] || cp -a "$f" "$f.part" || exit

@@ -105,10 +105,7 @@ class LeftoverRemoval:
     def remove(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         if foreign := [path for path in self.paths if not self._is_ours(path)]:
             raise Refusal(f"will not remove {', '.join(foreign)}: these names are not from Quorate")
-        there = [path for path in self.paths if path in seen.paths]
-        folders = dict.fromkeys(str(PurePosixPath(path).parent) for path in there)
-        acts = tuple(Command(("rm", "-rf", path), given=(path,)) for path in there)
-        return (*acts, Command(("sync", "-d", *folders))) if acts else ()
+        return tuple(Command(("rm", "-rf", path), given=(path,)) for path in self.paths if path in seen.paths)
 
     def _is_ours(self, path: str) -> bool:
         return bool(match_kept_file(path)) or any(parse_leftover_name(path, live) for live in self.lives)

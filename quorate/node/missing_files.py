@@ -84,7 +84,6 @@ class MissingFiles:
         return (
             build_file_sync(*map(self.second, arrived)),
             *links,
-            Command(("sync", "-d", *dict.fromkeys(map(get_parent, arrived)))),
             *self.reload(arrived),
         )
 
@@ -108,10 +107,7 @@ class MissingFiles:
     def settle(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Remove the second names; the files stay."""
         seconds = tuple(path for path in map(self.second, self.paths) if path in seen.paths)
-        return (
-            Command(("rm", "-f", *seconds)),
-            Command(("sync", "-d", *dict.fromkeys(map(get_parent, seconds)))),
-        ) * bool(seconds)
+        return (Command(("rm", "-f", *seconds)),) if seconds else ()
 
     def moved(self, seen: NodeState) -> tuple[str, ...]:
         """List the laid manifests that a start has moved into the kubelet's directory."""

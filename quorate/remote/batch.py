@@ -4,6 +4,7 @@ import shlex
 
 from quorate.converge import ActRun
 from quorate.remote.command import Command
+from quorate.remote.disk_sync import format_durable
 from quorate.remote.node_output import contain_bad_output
 
 SECTION_END = "\x1e"  # ends the output of each command; no program on a node prints it alone on a line
@@ -30,11 +31,8 @@ def build_batch_script(acts: tuple[Command, ...], look: str) -> str:
 
 def format_act(act: Command) -> str:
     """Give each command its own part of the standard input, so that the content of a file is never in an argv."""
-    if not act.stdin:
-        return f"{act} </dev/null"
-    # GNU's `install` removes an existing target. That of uutils fails instead, if it reads from a pipe.
-    removal = f"rm -f -- {shlex.quote(act.argv[-1])}; " if act.argv[0] == "install" else ""
-    return f"{removal}head -c {len(act.stdin.encode())} | {act}"
+    line = f"{{ {format_durable(act)}; }}"
+    return f"head -c {len(act.stdin.encode())} | {line}" if act.stdin else f"{line} </dev/null"
 
 
 def format_preconditions(act: Command) -> str:

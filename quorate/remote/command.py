@@ -2,7 +2,6 @@
 
 import shlex
 from dataclasses import dataclass
-from pathlib import PurePosixPath
 
 from quorate.errors import Denied
 from quorate.inventory.machines import ApiServer, Member, Ssh
@@ -229,19 +228,3 @@ def quote_script(text: str) -> str:
     once = shlex.quote(text)
     plain = once.startswith("'") and not set(text) & set("'\"$`\\!")
     return f'sh -c "{once}"' if plain else f"sh -c {shlex.quote(once)}"
-
-
-def build_write_commands(path: str, text: str, given: tuple[str, ...] = ()) -> tuple[Command, ...]:
-    """Write a small file for root alone, atomically; without `given` it replaces an existing file."""
-    part = f"{path}.part"
-    return (
-        Command(("install", "-m", "0600", "/dev/stdin", part), stdin=text),
-        Command(("sync", "-d", part)),
-        Command(("mv", "-T", part, path), given=(part, *given)),
-        Command(("sync", "-d", str(PurePosixPath(path).parent))),
-    )
-
-
-def build_rename_command(source: str, target: str) -> Command:
-    """Build a rename that cannot overwrite anything: its preconditions forbid an existing target."""
-    return Command(("mv", "-T", source, target), given=(source, f"!{target}"))

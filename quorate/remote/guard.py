@@ -2,35 +2,46 @@
 
 An attempt that Temporal has given up may still run. Only on the node, under its lock, can it be kept from acting
 after its successor.
+
+A claim begins with the operation, its turn and its attempt. Any other file of that name is damaged. A claim that is
+damaged, or whose operation has finished, is void: the node counts as unclaimed, and the next claim replaces it.
 """
 
+import re
 import shlex
 
 from quorate.advice import advise
 from quorate.errors import Busy, QuorateError, Refusal, Superseded, Unreachable
 from quorate.remote.command import Command, Ticket
+from quorate.remote.disk_sync import format_durable
 from quorate.remote.mounts import NOT_MOUNTED_PAGE, build_mount_script, parse_missing_mounts
 from quorate.remote.node_output import contain_bad_output
 
 GUARD_PREFIX = "quorate-guard: "
+_CLAIM = "^ *[^ ]+ +[0-9]+ +[0-9]+( |$)"  # for `re` and for `grep -E`; `held` in the guard tests the same
 
-# $1 directory, $2 operation, $3 turn, $4 attempt, $5 step and verb, $6 how: look, or do | send, $7 number of
-# preconditions. The step is written into the claim for an adoption, which knows only the nodes. A `send` would hold
-# the lock during the whole transfer, so it closes descriptor 9 once its target file is open. A late sender finds a
-# newer claim, or its file is removed with the others: it leaves nothing.
+# $1 directory, $2 operation, $3 turn, $4 attempt, $5 step and verb, $6 how: look, or do | send, $7 a finished
+# operation whose claim is released first, $8 number of preconditions. The step is written into the claim for an
+# adoption, which knows only the nodes. A `send` would hold the lock during the whole transfer, so it closes
+# descriptor 9 once its target file is open. A late sender finds a newer claim, or its file is removed with the rest.
 _GUARD = r"""
-d=$1 op=$2 turn=$3 attempt=$4 at=$5 how=$6 n=$7; shift 7; umask 022
+d=$1 op=$2 turn=$3 attempt=$4 at=$5 how=$6 finished=$7 n=$8; shift 8; umask 022
 no() { printf 'quorate-guard: %s\n' "$*"; exit 79; }
-[ -d "$d" ] || mkdir -p -m 0700 "$d" || exit 1
+held() { read -r c t a _ <"$1"; case $t,$a in *[!0-9,]* | ,* | *,) c=$op t=-1 a=0; return 1 ;; esac; }
+[ -d "$d" ] || { mkdir -p -m 0700 "$d" && sync -d "$d/.." "$d/../.."; } || exit 1
 exec 9>>"$d/lock"; flock -w 3 9 || no busy
+if [ -n "$finished" ] && [ -f "$d/claim" ] && held "$d/claim" && [ "$c" = "$finished" ]; then
+  mkdir -p -m 0700 "$d/$c" && mv -T "$d/claim" "$d/$c/released" && sync -d "$d/$c" "$d" || exit 1
+fi
 over= c=$op t=-1 a=0
-if [ -f "$d/claim" ]; then read -r c t a _ <"$d/claim"
-elif [ -f "$d/$op/released" ]; then read -r c t a _ <"$d/$op/released"; over=1; fi
+if [ -f "$d/claim" ] && held "$d/claim"; then :
+elif [ -f "$d/$op/released" ]; then held "$d/$op/released"; over=1; fi
 [ "$c" = "$op" ] || no claimed "$c"
 if [ "$t" -gt "$turn" ] || { [ "$t" -eq "$turn" ] && [ "$a" -gt "$attempt" ]; }; then no superseded "$t" "$a"; fi
 if [ "$how" = look ]; then
   if [ -z "$over" ] && [ "$t $a" != "$turn $attempt" ]; then
-    printf '%s %s %s %s\n' "$op" "$turn" "$attempt" "$at" >"$d/claim.new" && mv "$d/claim.new" "$d/claim" || exit 1
+    printf '%s %s %s %s\n' "$op" "$turn" "$attempt" "$at" >"$d/claim.new" && sync -d "$d/claim.new" &&
+      mv "$d/claim.new" "$d/claim" && sync -d "$d" || exit 1
   fi
 elif [ -n "$over" ] || [ "$t" -lt 0 ]; then no fell claim; fi
 while [ "$n" -gt 0 ]; do
@@ -45,14 +56,31 @@ done
 _MOUNT_GUARD = '\nm=$( {script} ); [ -z "$m" ] || {{ printf "{prefix}%s\\n" "$m" | head -n 1; exit 79; }}\n'
 
 
-def build_guarded_command(directory: str, ticket: Ticket, how: str, command: Command) -> str:
+def parse_claim_holder(text: str) -> str:
+    """Return the operation that the text of a claim names; "" if the claim is damaged."""
+    return text.split(maxsplit=1)[0] if re.match(_CLAIM, text) else ""
+
+
+def format_claim_test(path: str) -> str:
+    """Format a shell command that succeeds if this claim names an operation."""
+    return shlex.join(("grep", "-qsE", _CLAIM, path))
+
+
+def format_void_claim_removal(path: str, text: str) -> str:
+    """Format a script that removes a void claim, unless an operation has claimed the node meanwhile."""
+    holder = parse_claim_holder(text)
+    is_taken = f"! {shlex.join(('grep', '-qsF', holder, path))}" if holder else format_claim_test(path)
+    return f"{is_taken} || {{ {format_durable(Command(('rm', '-f', path)))}; }}"
+
+
+def build_guarded_command(directory: str, ticket: Ticket, how: str, command: Command, finished: str = "") -> str:
     """Build the whole remote command line, with every word quoted."""
     script = build_mount_script(ticket.directories)
     mounts = _MOUNT_GUARD.format(script=script, prefix=GUARD_PREFIX) if ticket.directories else ""
     words = (
         "sh", "-c", f'{_GUARD}{mounts}exec "$@"\n', "quorate", directory,
         ticket.holder or ticket.operation, str(ticket.turn), str(ticket.attempt),
-        f"{ticket.step} {ticket.verb}".strip(), how,
+        f"{ticket.step} {ticket.verb}".strip(), how, finished,
         str(len(command.given)), *command.given, *command.argv,
     )  # fmt: skip
     return shlex.join(words)
@@ -74,6 +102,13 @@ def parse_guard_refusal(output: str, node: str) -> QuorateError | None:
         case "busy":
             return Unreachable(f"{node}: an earlier command of this operation is still running there")
     return None
+
+
+def find_other_holder(output: str, exit_code: int) -> str:
+    """Return the operation because of whose claim the guard has refused, or ""."""
+    line = output.strip().splitlines()[-1] if is_guard_refusal(output, exit_code) else ""
+    what, _, holder = line.removeprefix(GUARD_PREFIX).partition(" ")
+    return holder if what == "claimed" else ""
 
 
 def is_guard_refusal(output: str, exit_code: int) -> bool:

@@ -32,11 +32,12 @@ if [ -n "$slice" ]; then
 fi
 [ -e "$home/alive" ] || { rm -f "$rules"; exit 0; }
 systemctl stop "$unit"; rm -rf "$home" "$rules"
-read -r holder _ <"$claim" && [ "$holder" = "$operation" ] && mv -T "$claim" "$released"
+read -r holder _ <"$claim" && [ "$holder" = "$operation" ] && mv -T "$claim" "$released" &&
+  sync -d "${released%/*}" "${claim%/*}"
 """
 # A boot ends the watch. systemd then removes what this file names. If /etc is read-only, the sandbox runs without it.
 BOOT_RULES = "/etc/tmpfiles.d/quorate-sandbox.conf"
-_WRITE_BOOT_RULES = 'rm -f "$0"; install -D -m 0644 /dev/stdin "$0" && sync -d "$0" || true'
+_WRITE_BOOT_RULES = 'rm -f "$0"; install -D -m 0644 /dev/stdin "$0" && sync -d "$0" "${0%/*}" || true'
 
 
 @dataclass(frozen=True, slots=True)

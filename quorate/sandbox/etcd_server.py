@@ -15,7 +15,9 @@ from quorate.node.data.data_directory import NodeClaim
 from quorate.node.data.free_space import compute_staging_bytes
 from quorate.node.data.incoming_file import IncomingFile
 from quorate.node.facts.probe import NodeState, Probe, UnitState
-from quorate.remote.command import NO_LOGIN, Command, Node, build_rename_command, format_root_ssh, quote_script
+from quorate.node.programs.transient_unit import build_unit_start
+from quorate.remote.command import NO_LOGIN, Command, Node, format_root_ssh, quote_script
+from quorate.remote.disk_sync import build_rename_command
 from quorate.remote.node_output import contain_bad_output
 from quorate.sandbox.member_limits import IN_SLICE, MemberLimits
 from quorate.sandbox.wording import name_sandbox
@@ -222,14 +224,8 @@ class SandboxTrial:
         """Build the prefix of a command that runs it as a transient unit."""
         limited = self.limits.unit_properties if self.limits else ()
         properties = (*SANDBOX_UNIT_PROPERTIES, *limited, f"ReadWritePaths={self.home}", *more)
-        return (
-            "systemd-run",
-            "--quiet",
-            "--no-block",
-            f"--unit={unit}",
-            UNIT_DESCRIPTION,
-            *(f"--property={each}" for each in properties),
-        )
+        options = (f"--property={each}" for each in properties)
+        return build_unit_start("--no-block", f"--unit={unit}", UNIT_DESCRIPTION, *options)
 
     def ask(self, revision: int) -> Command:
         """Build the request for the hash of all keys at a revision, sent from within the network namespace."""

@@ -10,6 +10,7 @@ from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, EtcdTarget, compute_quorum
 from quorate.node.data.free_space import MIB, compute_staging_bytes, format_mib
 from quorate.remote.command import Command, Node
+from quorate.remote.guard import parse_claim_holder
 from quorate.remote.node_output import contain_bad_output
 from quorate.sandbox.member_limits import MemberLimits, WriteLimit, find_write_limit
 
@@ -33,8 +34,8 @@ if pid=$(pidof -s kubelet); then
     sed -nE -e 's/^(eviction[A-Za-z]*):.*/\1/p' \
       -e 's/^ +"?((nodefs|imagefs)\.available)"?: *["'\'']?([0-9]+(\.[0-9]+)?%).*/\1=\3/p' "$4" 2>/dev/null)
 fi
-[ -f "$2" ] && read -r holder _ <"$2" && echo "member $holder"
-[ -f "$3" ] && read -r holder _ <"$3" && echo "sandbox $holder"
+[ -f "$2" ] && read -r claim <"$2" && echo "member $claim"
+[ -f "$3" ] && read -r claim <"$3" && echo "sandbox $claim"
 true
 """
 
@@ -140,8 +141,8 @@ def parse_node_room(output: str) -> NodeRoom:
         if "kubelet" in rows
         else 0.0,
         has_cgroups="cgroups" not in rows,
-        member_holder=rows.get("member", [""])[0],
-        sandbox_holder=rows.get("sandbox", [""])[0],
+        member_holder=parse_claim_holder(" ".join(rows.get("member", ()))),
+        sandbox_holder=parse_claim_holder(" ".join(rows.get("sandbox", ()))),
         write_limit=find_write_limit(
             cgroup_version=rows.get("throttle", [""])[0], filesystem=rows.get("filesystem", [""])[0]
         ),

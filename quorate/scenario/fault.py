@@ -16,8 +16,9 @@ from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.node.supervision.supervised_processes import NodeServices, SupervisedProcess
 from quorate.node.supervision.systemd import FENCE_DIRECTORY
-from quorate.remote.command import Command, Node, build_rename_command, format_root_ssh, quote_script
-from quorate.remote.disk_sync import build_file_sync, build_synced_removal, get_parent
+from quorate.remote.command import Command, Node, format_root_ssh, quote_script
+from quorate.remote.disk_sync import build_rename_command, format_durable, get_parent
+from quorate.remote.guard import format_claim_test, parse_claim_holder
 from quorate.remote.mounts import build_mount_script
 
 DRILL_OPERATION = "drill"  # cluster name in a drill's claim, so that it does not conflict with claims of operations
@@ -33,6 +34,10 @@ _UNHIDE = r"""mv -T "$2" "$1" 2>/dev/null || for k in "$1".before-*; do
   grep -qxF -- "$k" "$3"; [ $? != 1 ] || [ ! -e "$k" ] || rm -rf "$2" || exit
 done; rm -f "$3"; sync -d "${1%/*}/"
 """
+
+
+def format_removal(*paths: str) -> str:
+    return format_durable(Command(("rm", "-f", *paths)))
 
 
 def build_install_command(path: str, text: str) -> Command:
@@ -59,7 +64,7 @@ class RemovalTimer:
 
     @property
     def removal(self) -> str:
-        return f"systemctl stop {self.unit}; rm -f {shlex.join(self.files)}; systemctl daemon-reload"
+        return f"systemctl stop {self.unit}; {format_removal(*self.files)}; systemctl daemon-reload"
 
     def look(self) -> Probe:
         return Probe(units=(self.unit,), paths=self.files)
@@ -77,7 +82,6 @@ class RemovalTimer:
             *(build_install_command(path, text) for path, text in texts.items()),
             Command(("mkdir", "-p", get_parent(link))),
             Command(("ln", "-sf", timer, link)),
-            build_file_sync(*self.files),
             Command(("systemctl", "start", self.unit)),
         )
 
@@ -108,14 +112,17 @@ class StoppedProcess:
     @property
     def script(self) -> str:
         """The script that starts the process again, unless an operation claims the node: then its fence decides."""
-        return f"[ -e {shlex.quote(self.claim)} ] || {{ {self.process.build_revival_script()}; }}"
+        return f"{format_claim_test(self.claim)} || {{ {self.process.build_revival_script()}; }}"
 
     @property
     def back(self) -> RemovalTimer:
         return RemovalTimer(self.timer, self.after_s, self.script)
 
     def look(self) -> Probe:
-        return self.process.look() | self.back.look() | Probe(paths=(self.claim,))
+        return self.process.look() | self.back.look() | Probe(texts=(self.claim,))
+
+    def is_claimed(self, seen: NodeState) -> bool:
+        return bool(parse_claim_holder(seen.texts.get(self.claim, "")))
 
     def lay(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         if timer := self.back.set(seen):
@@ -124,7 +131,7 @@ class StoppedProcess:
 
     def lift(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         """Start the process, then remove the timer that would have started it."""
-        may_start = self.claim not in seen.paths and self.process.may_revive(seen)
+        may_start = not self.is_claimed(seen) and self.process.may_revive(seen)
         left = NodeServices((self.process,)).start(seen, waited_s) if may_start else ()
         if left and not isinstance(left, Wait):
             return left
@@ -167,12 +174,13 @@ class WipedMember:
     @property
     def script(self) -> str:
         """The script that puts the data back and starts the member. `mv -T` replaces only an empty directory."""
-        claim, live, aside = map(shlex.quote, (self.stopped.claim, self.live, self.aside))
-        files = shlex.join((self.earlier_swaps, *self.drop_ins))
+        live, aside = map(shlex.quote, (self.live, self.aside))
+        rename = format_durable(build_rename_command(self.aside, self.live))
+        removal = format_removal(self.earlier_swaps, *self.drop_ins)
         return (
-            f"[ -e {claim} ] || [ ! -e {aside} ] || mv -T {aside} {live}; "
+            f"{format_claim_test(self.stopped.claim)} || [ ! -e {aside} ] || {{ {rename}; }}; "
             f'[ -e {aside} ] || [ -z "$(ls -A {live})" ] || '
-            f"{{ rm -f {files}; systemctl daemon-reload; {self.stopped.script}; }}"
+            f"{{ {removal}; systemctl daemon-reload; {self.stopped.script}; }}"
         )
 
     @property
@@ -198,13 +206,13 @@ class WipedMember:
         Refusal while an operation claims the node, since it may still need the data, and if the origin of the live
         data is unknown.
         """
-        if self.stopped.claim in seen.paths:
+        if self.stopped.is_claimed(seen):
             raise Refusal(f"an operation has claimed the node, so {self.aside} stays until it has ended")
         match seen.has(self.live, self.aside, self.earlier_swaps):
             case (False, True, _):
-                return build_rename_command(self.aside, self.live), Command(("sync", "-d", get_parent(self.live)))
+                return (build_rename_command(self.aside, self.live),)
             case (True, True, True):
-                return (self._run(_UNHIDE, self.aside, f"!{self.stopped.claim}"),)
+                return (self._run(f"! {format_claim_test(self.stopped.claim)} || exit 0\n{_UNHIDE}", self.aside),)
             case (True, True, False):
                 raise Refusal(
                     f"nothing shows that an operation has made {self.live}, so the member's data stays in "
@@ -213,7 +221,7 @@ class WipedMember:
             case (False, False, _):
                 raise Refusal(f"neither {self.live} nor {self.aside} exists: is their disk mounted?")
         files = tuple(path for path in (self.earlier_swaps, *self.drop_ins) if path in seen.paths)
-        removal = (*build_synced_removal(*files), RELOAD_COMMAND) if files else ()
+        removal = (Command(("rm", "-f", *files)), RELOAD_COMMAND) if files else ()
         return self.stopped.lift(seen, waited_s) or removal
 
     def _bar_empty_start(self) -> Iterator[Command]:
@@ -221,7 +229,7 @@ class WipedMember:
         test = "PathExists" if self.stopped.process.distribution else "DirectoryNotEmpty"
         for path in self.drop_ins:
             text = f"[Unit]\nAssert{test}={self.live.replace('%', '%%')}\n"
-            yield from (build_install_command(path, text), build_file_sync(path), RELOAD_COMMAND)
+            yield from (build_install_command(path, text), RELOAD_COMMAND)
 
     def _run(self, script: str, *given: str) -> Command:
         return Command(("sh", "-c", script, "wipe", self.live, self.aside, self.earlier_swaps), given=given)
@@ -262,7 +270,7 @@ class HiddenFiles:
             '[ -e "$a" ] || [ -L "$a" ] || continue; '
             f'same || [ ! -e "$f" ] || {{ ln -f "$f" "${{a}}_other" || continue; '
             f'echo "{REPLACED_FILE_NOTE}$f"; }}; '
-            'if same && [ ! -L "$a" ]; then rm -f "$a"; else mv -fT "$a" "$f"; fi; done'
+            'if same && [ ! -L "$a" ]; then rm -f "$a"; else mv -fT "$a" "$f"; fi; sync -d "${f%/*}/"; done'
         )
 
     @property
@@ -275,7 +283,7 @@ class HiddenFiles:
 
         An operation may not have laid all its files yet.
         """
-        return f"[ -e {shlex.quote(self.stopped.claim)} ] || {{ {self.put_back}; }}; {self.stopped.script}"
+        return f"{format_claim_test(self.stopped.claim)} || {{ {self.put_back}; }}; {self.stopped.script}"
 
     @property
     def back(self) -> RemovalTimer:
@@ -299,7 +307,7 @@ class HiddenFiles:
 
         Refusal while an operation claims the node, since it may be about to lay the files.
         """
-        if self.stopped.claim in seen.paths:
+        if self.stopped.is_claimed(seen):
             raise Refusal(
                 f"an operation has claimed the node, so its files stay at {self.aside('*')} until it has ended"
             )
@@ -357,4 +365,4 @@ type AppliedFault = StoppedProcess | WipedMember | HiddenFiles | NetworkCut
 def format_manual_removal(node: Node, laid: AppliedFault) -> str:
     """Format the command with which a person lifts the fault."""
     claim = NodeClaim(node.lock_dir, DRILL_OPERATION, "").file
-    return f"{format_root_ssh(node)} {quote_script(f'{laid.script}; {laid.back.removal}; rm -f {claim}')}"
+    return f"{format_root_ssh(node)} {quote_script(f'{laid.script}; {laid.back.removal}; {format_removal(claim)}')}"

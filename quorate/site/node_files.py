@@ -90,7 +90,7 @@ def build_account_commands(template: BundledNode) -> Iterator[Command]:
 
 def build_kubelet_start() -> tuple[Command, ...]:
     """Let the kubelet read its files. Without them it has failed, and may have reached systemd's limit of starts."""
-    link = '[ ! -e "$0" ] || [ -e "$1" ] || ln -sfT "$0" "$1"'
+    link = '[ ! -e "$0" ] || [ -e "$1" ] || { ln -sfT "$0" "$1" && sync -d "${1%/*}"; }'
     return (
         Command(("sh", "-c", link, KUBELET_PAIR, KUBELET_PAIR_LINK)),
         Command(("sh", "-c", 'systemctl reset-failed "$0"; systemctl restart "$0"', KUBELET_UNIT)),
@@ -98,7 +98,7 @@ def build_kubelet_start() -> tuple[Command, ...]:
 
 
 def build_kubelet_stop() -> tuple[Command, ...]:
-    unlink = '[ "$(readlink "$1")" != "$0" ] || rm -f "$1"'
+    unlink = '[ "$(readlink "$1")" != "$0" ] || { rm -f "$1" && sync -d "${1%/*}"; }'
     return Command(("systemctl", "stop", KUBELET_UNIT)), Command(
         ("sh", "-c", unlink, KUBELET_PAIR, KUBELET_PAIR_LINK)
     )

@@ -19,8 +19,10 @@ from quorate.restore.canary_writes import CANARY_S
 from tests.fakes.etcd import FakeCluster, FakeEtcd
 from tests.fakes.machine import FakeHosts, Machine
 from tests.support.clock import ManualClock
+from tests.support.demo_cluster import LIVE
 from tests.support.demo_plans import plan
 from tests.support.journal import MemoryJournal
+from tests.support.restore_on_fakes import healthy_machine
 from tests.support.services import memory_services
 
 STATUS = '{"hash":1,"revision":41,"totalKey":20}'
@@ -56,11 +58,26 @@ def restored(keys: int = 20) -> FakeCluster:
 
 
 @dataclass
+class StoppedMembers:
+    machines: dict[str, Machine]
+
+    def __contains__(self, name: str) -> bool:
+        return self.machines[name].units["etcd.service"].state != "active"
+
+
+def swapped_machine(name: str) -> Machine:
+    machine = healthy_machine(name)
+    machine.directories.add(f"{LIVE}.before-restore-1")
+    machine.tables.add("inet quorate")
+    return machine
+
+
+@dataclass
 class RestoredCluster:
     cluster: FakeCluster = field(default_factory=restored)
     mark: int = MARK
     bump: int = 0
-    machines: dict[str, Machine] = field(default_factory=lambda: {name: Machine(name) for name in "abc"})
+    machines: dict[str, Machine] = field(default_factory=lambda: {name: swapped_machine(name) for name in "abc"})
     notes: MemoryJournal = field(default_factory=MemoryJournal)
     clock: ManualClock = field(default_factory=ManualClock)
     beats: list[str] = field(default_factory=list)
@@ -236,6 +253,27 @@ class TestMemberComparison:
         restored_cluster = RestoredCluster()
         restored_cluster.cluster.silent = {"a", "b", "c"}
         assert restored_cluster.compare()
+
+    def test_member_that_has_stopped_is_started_again(self) -> None:
+        restored_cluster = RestoredCluster(mark=0)
+        machine = restored_cluster.machines["b"]
+        machine.units["etcd.service"].state = "inactive"
+        machine.files["/var/lib/quorate/fence/etcd.service"] = ""
+        restored_cluster.cluster.silent = StoppedMembers(restored_cluster.machines)
+        began = restored_cluster.clock.monotonic()
+        assert restored_cluster.verify().facts["served_revision"] == "42"
+        assert restored_cluster.clock.monotonic() - began < 10
+        assert not machine.exists("/var/lib/quorate/fence/etcd.service")
+
+    def test_member_that_does_not_start_again_is_named_at_once(self) -> None:
+        restored_cluster = RestoredCluster(mark=0)
+        restored_cluster.machines["b"].units["etcd.service"].state = "failed"
+        restored_cluster.machines["b"].breaks = "systemctl start"
+        restored_cluster.cluster.silent = {"b"}
+        began = restored_cluster.clock.monotonic()
+        with pytest.raises(DidNotConverge, match=r"^b: etcd has stopped, and does not start again: .*it is broken"):
+            restored_cluster.verify()
+        assert restored_cluster.clock.monotonic() - began < 10
 
     def test_restored_cluster_without_leader_fails_verification(self) -> None:
         restored_cluster = RestoredCluster()

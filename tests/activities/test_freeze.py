@@ -48,11 +48,11 @@ def offline(tmp_path: Path) -> OperationsOnFakes:
 class TestFenceNote:
     note = FreezeNote("/var/lib/quorate", "demo", "freeze-2 etcd.service=active")
 
-    def test_freeze_note_replaces_earlier_one_by_rename(self) -> None:
+    def test_freeze_note_replaces_earlier_one(self) -> None:
         assert self.note.write(NodeState(texts={self.note.file: self.note.text}), 0) == ()
         for earlier in ({}, {self.note.file: "freeze-1 etcd.service=inactive"}):
             acts = self.note.write(NodeState(texts=earlier), 0)
-            assert [act.argv[0] for act in acts] == ["install", "sync", "mv", "sync"]  # type: ignore[union-attr]
+            assert [act.argv[0] for act in acts] == ["install"]  # type: ignore[union-attr]
 
     def test_second_freeze_keeps_unit_states_of_first_note(self) -> None:
         units = (

@@ -13,6 +13,7 @@ from quorate.errors import Busy, Superseded, Unreachable
 from quorate.node.data.free_space import build_receive_command
 from quorate.remote import guard
 from quorate.remote.command import Command, Ticket
+from quorate.runbooks.adopt import parse_claim
 from tests.support.waiting import wait_until
 
 
@@ -38,6 +39,48 @@ def test_look_claims_free_node_and_raises_claim(tmp_path: Path) -> None:
     for order in ((1, 1), (1, 2), (2, 1)):
         assert look(tmp_path, *order) == (0, "seen\n")
         assert (tmp_path / "claim").read_text() == f"op {order[0]} {order[1]} swap\n"
+
+
+DAMAGED_CLAIMS = ["", "\n", "\0" * 40, "restore-1", "restore-1 7", "restore-1 x 1 swap\n"]
+
+
+def is_claimed_for_scripts(home: Path) -> bool:
+    return not subprocess.run(["sh", "-c", guard.format_claim_test(f"{home}/claim")], check=False).returncode
+
+
+@pytest.mark.parametrize("text", DAMAGED_CLAIMS)
+def test_every_reader_takes_a_damaged_claim_for_none(tmp_path: Path, text: str) -> None:
+    (tmp_path / "claim").write_text(text)
+    assert (guard.parse_claim_holder(text), parse_claim(text), is_claimed_for_scripts(tmp_path)) == ("", None, False)
+    assert act(tmp_path, 1, 1) == (79, "quorate-guard: fell claim\n")
+    assert look(tmp_path, 1, 1) == (0, "seen\n")
+    whole = (tmp_path / "claim").read_text()
+    assert (guard.parse_claim_holder(whole), is_claimed_for_scripts(tmp_path)) == ("op", True)
+
+
+def test_operation_whose_released_claim_is_damaged_does_not_claim_the_node_again(tmp_path: Path) -> None:
+    (tmp_path / "op").mkdir()
+    (tmp_path / "op/released").touch()
+    assert (look(tmp_path, 3, 1)[0], act(tmp_path, 3, 1)[0], (tmp_path / "claim").exists()) == (0, 79, False)
+
+
+@pytest.mark.parametrize(("finished", "holder"), [("old", "op"), ("another", "old")])
+def test_look_releases_only_the_claim_of_the_finished_operation(tmp_path: Path, finished: str, holder: str) -> None:
+    look(tmp_path, 7, 1, operation="old")
+    refused = look(tmp_path, 1, 1)
+    assert guard.find_other_holder(refused[1], refused[0]) == "old"
+    line = guard.build_guarded_command(str(tmp_path), ticket(), "look", Command(("true",)), finished)
+    subprocess.run(["sh", "-c", line], capture_output=True, check=False)
+    assert guard.parse_claim_holder((tmp_path / "claim").read_text()) == holder
+    assert (tmp_path / "old/released").exists() == (holder == "op")
+
+
+@pytest.mark.parametrize("void", ["", "old 7 1 unbar"])
+@pytest.mark.parametrize("is_taken", [False, True])
+def test_advised_removal_of_a_void_claim_spares_a_new_one(tmp_path: Path, void: str, is_taken: bool) -> None:
+    (tmp_path / "claim").write_text("new 1 1 claim\n" if is_taken else void)
+    subprocess.run(["sh", "-c", guard.format_void_claim_removal(f"{tmp_path}/claim", void)], check=True)
+    assert (tmp_path / "claim").exists() == is_taken
 
 
 def test_guard_runs_no_command_on_unclaimed_node(tmp_path: Path) -> None:

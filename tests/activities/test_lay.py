@@ -96,10 +96,9 @@ class TestBundleRestoreSteps:
 
     def test_lay_links_synced_file_without_overwriting(self) -> None:
         seen = there(**{KEY: "1", f"{KEY}.quorate-lay-1": "2", f"{CRT}.quorate-lay-1": "3"})
-        synced, link, names = LACKING.place(seen, 0)  # type: ignore[misc]
+        synced, link = LACKING.place(seen, 0)  # type: ignore[misc]
         assert str(synced).startswith(f"sync -d {CRT}.quorate-lay-1 ")
         assert (str(link), link.given) == (f"ln -T {CRT}.quorate-lay-1 {CRT}", (f"{CRT}.quorate-lay-1", f"!{CRT}"))
-        assert str(names) == f"sync -d {PKI}"
 
     def test_lay_reloads_systemd_after_restoring_a_unit(self) -> None:
         unit = MissingFiles(((UNIT, UNIT),), (), "lay-1")
@@ -112,7 +111,7 @@ class TestBundleRestoreSteps:
 
     def test_lay_removes_temporary_names_and_keeps_files(self) -> None:
         seen = there(**{KEY: "1", f"{KEY}.quorate-lay-1": "1", CRT: "2"})
-        assert words(LACKING.settle(seen, 0)) == [f"rm -f {KEY}.quorate-lay-1", f"sync -d {PKI}"]
+        assert words(LACKING.settle(seen, 0)) == [f"rm -f {KEY}.quorate-lay-1"]
         assert LACKING.settle(there(**{KEY: "1", CRT: "2"}), 0) == ()
 
 

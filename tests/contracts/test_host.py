@@ -20,7 +20,8 @@ from quorate.node.facts.probe import Probe
 from quorate.node.supervision.supervised_processes import NodeServices
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.ports import RemoteNode, RemoteNodes
-from quorate.remote.command import Command, Node, Ticket, build_rename_command
+from quorate.remote.command import Command, Node, Ticket
+from quorate.remote.disk_sync import build_rename_command
 from tests.fakes.machine import FakeHosts, Machine, Unit
 from tests.support.data_directories import ignore_heartbeat
 from tests.support.demo_cluster import node as fake_node

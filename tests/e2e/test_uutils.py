@@ -7,7 +7,7 @@ import pytest
 from deploy.lab.lab import put_files
 from deploy.lab.machine import NodeFile
 from quorate.remote.batch import build_batch_script
-from quorate.remote.command import build_write_commands
+from quorate.remote.disk_sync import build_write_command
 from tests.support.e2e.labs import run_daemon_with_backup, run_lab
 from tests.support.e2e.power_cut import (
     list_lost_paths,
@@ -49,7 +49,7 @@ def test_doctor_passes_and_the_swap_is_on_the_disk_without_a_flush_of_the_machin
 
 
 def test_write_that_was_cut_off_can_be_repeated(cli):
-    script = build_batch_script((*build_write_commands("/run/a", "one"), *build_write_commands("/run/b", "two")), "")
+    script = build_batch_script((build_write_command("/run/a", "one"), build_write_command("/run/b", "two")), "")
     put_files(cli.lab, cli.lab.nodes[0], [NodeFile("/root/batch", script.encode())])
     run_on_node(cli.lab, "echo cut >/run/a.part; printf onetwo | sh /root/batch")
     assert run_on_node(cli.lab, "paste /run/a /run/b") == "one\ttwo"

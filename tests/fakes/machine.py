@@ -468,9 +468,8 @@ def shell(machine: Machine, argv: tuple[str, ...], stdin: str) -> int:
         machine.directories.add(argv[3].rpartition("/")[0])
         kept = re.search(r"head -c (\d+) <&3", script)
         machine.files[argv[3]] = (machine.files[argv[3]][: int(kept[1])] if kept else "") + stdin
-    if script.startswith('cp -a -- "$'):
-        source, target = argv[3:] if '"$0" "$1.part"' in script else argv[:2:-1]
-        machine.files[target] = machine.files[source]
+    if script.startswith("set -e; f=$1; p="):
+        replace_file(machine, argv)
     if "snapshot status" in script:
         digest = "%d 4096" if "cksum" in script else '{"hash":%d,"revision":41,"totalKey":20}'
         machine.files[argv[6]] = digest % crc32(machine.files[argv[5]].encode())
@@ -481,6 +480,13 @@ def shell(machine: Machine, argv: tuple[str, ...], stdin: str) -> int:
     if script.startswith("test "):
         return 0 if machine.files[argv[4]][-32:].encode("latin-1").hex() in script else 1
     return 0
+
+
+def replace_file(machine: Machine, argv: tuple[str, ...]) -> None:
+    if 'cp -a -- "$2" "$p"' in argv[2]:
+        machine.files[argv[4]] = machine.files[argv[5]]
+    if 'sed "$2" "$f"' in argv[2]:
+        edit(machine, ("sed", argv[5], argv[4]), "")
 
 
 def supervise(machine: Machine, script: str) -> int:

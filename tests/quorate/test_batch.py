@@ -9,7 +9,8 @@ import pytest
 from quorate.converge import ActRun
 from quorate.errors import CommandFailed
 from quorate.remote import batch
-from quorate.remote.command import Command, build_rename_command
+from quorate.remote.command import Command
+from quorate.remote.disk_sync import build_rename_command
 
 
 def ran(*acts: Command, look: str = "echo seen") -> tuple[tuple[ActRun, ...], str]:

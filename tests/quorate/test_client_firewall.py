@@ -36,7 +36,6 @@ def test_clients_are_admitted_before_firewall_files_are_removed() -> None:
     assert acts == [
         f"/usr/sbin/nft delete table {CLIENT_TABLE}",
         f"rm -f {ETCD.drop_in} {ETCD.rules}",
-        "sync -d /etc/systemd/system/etcd.service.d /var/lib/quorate/fence",
         "systemctl daemon-reload",
     ]
     assert ETCD.admit(NodeState(), 0) == ()

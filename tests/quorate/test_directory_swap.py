@@ -12,6 +12,7 @@ from quorate.node.data.data_directory import CACHE_WARM_UP_S, DataDir, NodeClaim
 from quorate.node.data.directory_swap import SELINUX_FILE, DirectoryOwnership
 from quorate.node.facts.probe import NodeState, PathState
 from quorate.remote.command import Ticket
+from quorate.remote.disk_sync import list_changed_paths
 from tests.fakes.machine import FakeHosts, Machine
 from tests.support.clock import ManualClock
 from tests.support.data_directories import (
@@ -232,7 +233,7 @@ def test_mounted_data_directory_is_never_renamed() -> None:
     machine = machine_with(ON_DISK, ON_DISK.live, ON_DISK.staged)
     run_attempt(machine, ON_DISK, ON_DISK.swap, 1)
     assert all(path.startswith(f"{DISK}/member") for path in machine.directories - {OPERATION_HOME, DISK})
-    assert machine.ran[-1] == f"sync -d {DISK}"
+    assert list_changed_paths(tuple(machine.ran[-1].split())) == (DISK,)
 
 
 def test_kept_data_is_never_discarded() -> None:

@@ -7,7 +7,16 @@ import pytest
 
 from quorate.converge import ActRun
 from quorate.node.supervision.static_pod import StaticPod
-from quorate.remote.disk_sync import add_early_sync, build_file_sync, list_missing_syncs
+from quorate.remote.batch import format_act
+from quorate.remote.command import Command
+from quorate.remote.disk_sync import (
+    add_early_sync,
+    build_file_sync,
+    build_rename_command,
+    build_write_command,
+    format_replacement,
+    list_missing_syncs,
+)
 from quorate.runbooks.restore import RESTORE_STEPS
 from tests.fakes.machine import Unit
 from tests.support.demo_cluster import LIVE
@@ -29,12 +38,64 @@ def test_file_sync_includes_two_parent_directories() -> None:
     assert build_file_sync("/a/b/c", "/a/b/d").argv == ("sync", "-d", "/a/b/c", "/a/b/d", "/a/b", "/a")
 
 
+def run_act(folder: Path, act: Command, *, sync_exit: int = 0, sent: str | None = None) -> tuple[int, list[str]]:
+    """Run an act in a real shell. Return its exit code, and the paths that were synced with what they held then."""
+    programs, log = folder / "bin", folder / "log"
+    programs.mkdir()
+    note = f'for p; do [ "$p" = -d ] || echo $p: $(if [ -d $p ]; then ls -A $p; else cat $p; fi) >>{log}; done'
+    (programs / "sync").write_text(f"#!/bin/sh\n{note}; exit {sync_exit}\n")
+    (programs / "sync").chmod(0o700)
+    log.touch()
+    (folder / "root/a").mkdir(parents=True)
+    (folder / "root/b").mkdir()
+    (folder / "root/a/old").write_text("old")
+    done = subprocess.run(
+        ("sh", "-c", format_act(act)),
+        input=(act.stdin if sent is None else sent).encode(),
+        cwd=folder / "root",
+        env={"PATH": f"{programs}:{os.environ['PATH']}"},
+        check=False,
+    )
+    return done.returncode, log.read_text().splitlines()
+
+
+CHANGES = [
+    (build_write_command("a/old", "new"), ["a/.old.quorate: new", "a: old"]),
+    (Command(("install", "-D", "-m", "0644", "a/old", "b/c/new")), ["b/c/.new.quorate: old", "b/c: new", "b: c"]),
+    (Command(("install", "-m", "0600", "/dev/null", "b/mark")), ["b/mark:", "b: mark"]),
+    (Command(("install", "-d", "-m", "0700", "b/c/d")), ["b/c/d:", "b/c: d", "b: c"]),
+    (Command(("mkdir", "-m", "0700", "b/c")), ["b/c:", "b: c"]),
+    (Command(("touch", "b/mark")), ["b/mark:", "b: mark"]),
+    (build_rename_command("a/old", "b/new"), ["a:", "b: new"]),
+    (Command(("ln", "-T", "a/old", "b/new")), ["b: new"]),
+    (Command(("cp", "-a", "a", "b/c")), ["b/c: old", "b/c/old: old", "b: c"]),
+    (Command(("rm", "-f", "a/old", "missing/file")), ["a:"]),
+    (Command(("rmdir", "b")), [".: a"]),
+    (Command(("sh", "-c", format_replacement('echo new >"$p"'), "x", "a/old")), ["a/.old.quorate: new", "a/: old"]),
+]
+
+
+@pytest.mark.parametrize(("act", "synced"), CHANGES)
+def test_content_and_then_its_name_are_on_the_disk_when_an_act_ends(tmp_path, act, synced) -> None:
+    assert run_act(tmp_path, act) == (0, synced)
+
+
+@pytest.mark.parametrize("act", [act for act, _ in CHANGES])
+def test_act_fails_if_its_sync_fails(tmp_path, act) -> None:
+    assert run_act(tmp_path, act, sync_exit=1)[0] == 1
+
+
+def test_file_whose_input_ends_early_does_not_replace_the_former_one(tmp_path) -> None:
+    assert run_act(tmp_path, build_write_command("a/old", "whole text"), sent="who")[0] == 1
+    assert (tmp_path / "root/a/old").read_text() == "old"
+
+
 @pytest.mark.parametrize(
     ("ran", "left"),
     [
         ((), ("sync", "-d", "/x", "/y")),
-        ((ActRun("mv -T /x/a /x/b", 0), ActRun("sync -d /x", 0)), ("sync", "-d", "/y")),
-        ((ActRun("sync -d /x /y", 0),), None),
+        ((ActRun("mv -T /x/a /x/b", 0), ActRun("mv -T /y/a /y/b", None)), ("sync", "-d", "/y")),
+        ((ActRun("mv -T /x/a /y/a", 0),), None),
     ],
 )
 def test_missing_syncs_are_those_not_done_in_same_attempt(
@@ -51,11 +112,7 @@ def test_next_attempt_syncs_rename_that_was_not_synced(tmp_path: Path, verb: str
         rehearsal.run(each, each.verb)
     if verb == step.undo:
         rehearsal.run(step, step.verb)
-    machine = rehearsal.machine
-    machine.breaks = f"sync -d {LIVE.rpartition('/')[0]}"
-    with pytest.raises(Exception, match="sync"):
-        rehearsal.run(step, verb)
-    machine.breaks = ""
+    rehearsal.run(step, verb)  # the next attempt cannot know whether this one was killed before its last sync
     assert rehearsal.run(step, verb) == [f"sync -d {LIVE.rpartition('/')[0]}"]
 
 
@@ -74,6 +131,18 @@ def test_next_attempt_syncs_manifest_that_was_put_back(tmp_path: Path, verb: str
     if verb == step.verb:  # etcd starts only on swapped data
         rehearsal.machine.directories.add(rehearsal.plan.build_step_inputs(step, 1, "ann")[0].data_dir.kept)
     assert rehearsal.run(step, verb) == ["sync -d /etc/kubernetes/manifests /etc/kubernetes"]
+
+
+@pytest.mark.parametrize("verb", ["nodes.swap", "nodes.put_back"])
+def test_etcd_whose_fence_is_gone_is_stopped_before_its_data_is_renamed(tmp_path: Path, verb: str) -> None:
+    rehearsal, swap = StepRunner(tmp_path), next(each for each in RESTORE_STEPS if each.key == "swap")
+    for each in RESTORE_STEPS[: RESTORE_STEPS.index(swap) + (verb == swap.undo)]:
+        rehearsal.run(each, each.verb)
+    del rehearsal.machine.files["/var/lib/quorate/fence/etcd.service"]
+    rehearsal.machine.units["etcd.service"].state = "active"
+    before_rename = " ".join(rehearsal.run(swap, verb)).partition("mv -T")[0]
+    assert "systemctl stop etcd.service" in before_rename
+    assert rehearsal.machine.exists("/var/lib/quorate/fence/etcd.service")
 
 
 class TestSyncTrace:

@@ -14,6 +14,7 @@ from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.node.supervision.static_pod import StaticPod
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.remote.command import Command, Node, format_root_ssh
+from quorate.remote.guard import format_claim_test
 from quorate.remote.mounts import FSTAB
 from quorate.scenario.fault import (
     DRILL_TABLE,
@@ -28,6 +29,7 @@ from tests.support.demo_cluster import SSH
 
 ETCD = SystemdUnit("etcd", "etcd.service", (2379,))
 CLAIM = "/var/lib/quorate/demo/claim"
+IS_CLAIMED = format_claim_test(CLAIM)
 STOP = StoppedProcess(ETCD, "quorate-drill-1-1", 75.0, CLAIM)
 CUT = NetworkCut((2380,), "quorate-drill-1-1", 75.0)
 NODE = Node("a", "10.0.0.1", SSH, "/var/lib/quorate", "drill")
@@ -46,6 +48,7 @@ def seen(*paths: str, etcd: str = "active", timer: bool = False, cut: bool = Fal
         listening=frozenset({2379} if etcd == "active" else ()),
         tables=frozenset({DRILL_TABLE} if cut else ()),
         paths={path: PathState("regular file", "root:root", "600", "1", 1) for path in paths},
+        texts={CLAIM: "restore-1 1 1"} if CLAIM in paths else {},
     )
 
 
@@ -57,11 +60,10 @@ def words(left: RemainingActs[Command]) -> list[str]:
 class TestLaying:
     def test_fault_first_starts_a_removal_timer_that_survives_a_reboot(self) -> None:
         for fault in (STOP, CUT):
-            script, _, timer, _, link, sync, start = fault.lay(seen(), 0)  # type: ignore[misc]
+            script, _, timer, _, link, start = fault.lay(seen(), 0)  # type: ignore[misc]
             assert script.stdin.splitlines() == [fault.script, fault.back.removal]
             assert "OnActiveSec=75\n" in timer.stdin
             assert link.argv[-1] == "/etc/systemd/system/timers.target.wants/quorate-drill-1-1.timer"
-            assert set(fault.back.files) < set(sync.argv)
             assert str(start) == "systemctl start quorate-drill-1-1.timer"
 
     def test_fault_is_applied_once_timer_runs(self) -> None:
@@ -85,7 +87,9 @@ class TestLaying:
         pod = replace(STOP, process=POD)
         there = replace(seen(MANIFEST, timer=True), units={**seen(timer=True).units, MANIFEST: UnitState(MANIFEST)})
         assert words(pod.lay(there, 0))[0] == f"mv -T {MANIFEST} {POD.parked}"
-        assert pod.script == f"[ -e {CLAIM} ] || {{ [ -e {MANIFEST} ] || mv -T {POD.parked} {MANIFEST}; }}"
+        assert pod.script.startswith(
+            f"{IS_CLAIMED} || {{ [ -e {MANIFEST} ] || {{ mv -T {POD.parked} {MANIFEST} && sync "
+        )
 
 
 class TestWiping:
@@ -97,10 +101,10 @@ class TestWiping:
         assert (
             words(self.WIPE.lay(seen(self.LIVE, timer=True), 0))[0] == "systemctl kill --signal=SIGKILL etcd.service"
         )
-        bar, sync, reload, _ = self.WIPE.lay(seen(self.LIVE, etcd="failed", timer=True), 0)  # type: ignore[misc]
+        bar, reload, _ = self.WIPE.lay(seen(self.LIVE, etcd="failed", timer=True), 0)  # type: ignore[misc]
         assert bar.argv[-1] == "/etc/systemd/system/etcd.service.d/03-quorate-wiped.conf"
         assert bar.stdin == f"[Unit]\nAssertDirectoryNotEmpty={self.LIVE}\n"
-        assert (bar.argv[-1] in sync.argv, str(reload)) == (True, "systemctl daemon-reload")
+        assert str(reload) == "systemctl daemon-reload"
         assert self.WIPE.lay(seen(self.WIPE.aside, etcd="failed", timer=True), 0) == ()
 
     def test_removed_wipe_fault_starts_the_member_and_then_removes_its_bar(self) -> None:
@@ -166,7 +170,7 @@ class TestHiddenData:
     @pytest.mark.parametrize("obstacle", ["", "claim", "other data", "missing mount"])
     def test_timer_starts_the_member_only_on_its_own_data(self, wipe: WipedMember, tmp_path: Path, obstacle: str):
         if obstacle == "claim":
-            Path(wipe.stopped.claim).touch()
+            Path(wipe.stopped.claim).write_text("restore-1 1 1\n")
         elif obstacle == "other data":
             self.fill(wipe, "of an etcd that started empty")
         (tmp_path / "fstab").write_text(f"/dev/sdb {tmp_path} ext4 nofail" * (obstacle == "missing mount"))
@@ -200,9 +204,9 @@ class TestHiding:
             self.HIDE.lift(seen(*self.HIDE.asides, CLAIM), 0)
 
     def test_hide_fault_timer_puts_files_back_on_unclaimed_node(self) -> None:
-        assert self.HIDE.script.startswith(f"[ -e {CLAIM} ] || {{ same() {{ ")
+        assert self.HIDE.script.startswith(f"{IS_CLAIMED} || {{ same() {{ ")
         assert f"for f in {self.KEY} {self.CRT}; do " in self.HIDE.script
-        assert self.HIDE.script.endswith(f"; [ -e {CLAIM} ] || {{ systemctl start etcd.service; }}")
+        assert self.HIDE.script.endswith(f"; {IS_CLAIMED} || {{ systemctl start etcd.service; }}")
 
     def test_removed_hide_fault_restores_original_files(self, tmp_path: Path) -> None:
         """The script itself, on files: laid again the same, laid again another, not laid, put back before."""
@@ -259,9 +263,13 @@ class TestLifting:
         ]
         assert CUT.lift(seen(), 0) == ()
 
+    def test_fault_removal_starts_the_process_despite_a_damaged_claim(self) -> None:
+        damaged = replace(seen(CLAIM, etcd="inactive"), texts={CLAIM: ""})
+        assert STOP.lift(damaged, 0) == STOP.lift(seen(etcd="inactive"), 0) != ()
+
     def test_fault_removal_starts_nothing_on_claimed_node(self) -> None:
         assert STOP.lift(seen(CLAIM, etcd="inactive"), 0) == ()
-        assert STOP.script == f"[ -e {CLAIM} ] || {{ systemctl start etcd.service; }}"
+        assert STOP.script == f"{IS_CLAIMED} || {{ systemctl start etcd.service; }}"
 
     def test_manual_fault_removal_command_is_complete(self) -> None:
         text = format_manual_removal(NODE, CUT)

@@ -100,8 +100,8 @@ def words(acts: object) -> list[str]:
 
 
 BOTH_FILES, LOADED = (BLOCK_RULES_FILE, ABSENT.drop_in), frozenset({BLOCK_TABLE})
-LAID = ["install", "systemd-run", "install", "sync", "xargs", "systemctl"]
-LIFTED = ["nft", "rm", "sync", "systemctl"]
+LAID = ["install", "systemd-run", "install", "xargs", "systemctl"]
+LIFTED = ["nft", "rm", "systemctl"]
 
 
 @pytest.mark.parametrize(
@@ -125,7 +125,7 @@ def test_unblocking_member_removes_rule_and_files() -> None:
 
 def test_undo_puts_back_block_rule_of_earlier_restore() -> None:
     earlier = seen(*BOTH_FILES, tables=LOADED, rules="old")
-    assert words(EXCLUSION.shut_out(earlier, 0)) == ["cp", "sync", "nft", *LAID]
+    assert words(EXCLUSION.shut_out(earlier, 0)) == ["install", "nft", *LAID]
     assert EXCLUSION.shut_out(seen(*BOTH_FILES, tables=LOADED, former="old"), 0) == ()
     assert words(EXCLUSION.let_in(seen(*BOTH_FILES, tables=LOADED, former="old"), 0)) == ["nft", "install", *LAID[2:]]
     assert EXCLUSION.let_in(seen(*BOTH_FILES, tables=LOADED, rules="old", former="old"), 0) == ()
@@ -133,7 +133,7 @@ def test_undo_puts_back_block_rule_of_earlier_restore() -> None:
 
 def test_block_rule_is_removed_when_all_are_members_again() -> None:
     nobody = replace(EXCLUSION, absent=replace(ABSENT, addresses=()))
-    assert words(nobody.shut_out(seen(*BOTH_FILES, tables=LOADED), 0)) == ["cp", "sync", *LIFTED]
+    assert words(nobody.shut_out(seen(*BOTH_FILES, tables=LOADED), 0)) == ["install", *LIFTED]
     assert nobody.shut_out(seen(loaded=False, former="now"), 0) == ()
     assert words(nobody.let_in(seen(loaded=False, former="now"), 0)) == ["install", *LAID[2:]]
 

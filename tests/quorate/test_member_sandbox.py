@@ -91,7 +91,7 @@ class TestChoice:
             choose_member(b=room, c=room)
 
     def test_answer_of_a_node_is_parsed_and_silence_means_nothing_free(self) -> None:
-        output = "disk 2 10 4096\nmemory 3\nkubelet runs\nsandbox browse-1\n"
+        output = "disk 2 10 4096\nmemory 3\nkubelet runs\nsandbox browse-1 1 1\n"
         assert parse_node_room(output) == NodeRoom(8192, 40960, 3072, eviction_percent=15, sandbox_holder="browse-1")
         assert parse_node_room("") == NodeRoom(0, 0, 0)
 

@@ -200,7 +200,7 @@ def test_replay_without_log_restores_database_by_tool() -> None:
     bare = DataReplay(TEMPORARY_ETCD, "op", "/t/etcdutl")
     acts = bare.start(here(STOPPED, LIVE), 0)
     assert isinstance(acts, tuple)
-    assert [act.argv[0] for act in acts] == ["rm", "sh", "/t/etcdutl", "chown", "mv"]
+    assert [act.argv[0] for act in acts] == ["rm", "sh", "/t/etcdutl", "chown", "sh", "mv"]
     assert acts[2].argv[3:5] == (f"{LIVE}/member/snap/db", "--skip-hash-check")
     assert bare.start(here(STOPPED, LIVE, COPY), 0) == DATA_REPLAY.start(here(STOPPED, LIVE, COPY), 0)
 

@@ -15,7 +15,7 @@ from quorate.node.programs.sample_restore import build_sample_restore
 from quorate.node.supervision.port_waits import build_listener_wait
 from quorate.node.supervision.supervised_processes import get_process
 from quorate.remote.batch import build_batch_script
-from quorate.remote.command import build_write_commands
+from quorate.remote.disk_sync import build_write_command
 from quorate.remote.login_shell import encode_line
 from quorate.remote.mounts import build_mount_script
 from quorate.remote.output_markers import OutputMarkers
@@ -52,7 +52,9 @@ def build_composed_scripts():
             mentions=(TextSearch(name, "a"),),
             etcd_configs=(("k3s.service", "/config"),),
         )
-        yield build_batch_script(build_write_commands("/a", "text", ("!/b",)), _build_survey_script(node("a"), probe))
+        yield build_batch_script(
+            (build_write_command("/a", "text", ("!/b",)),), _build_survey_script(node("a"), probe)
+        )
         stopped = StoppedProcess(get_process(name), "timer", 60, "/claim")
         yield from (WipedMember(stopped, "/data", "a").script, HiddenFiles(stopped, ("/a", "/b"), "a").script)
         yield get_process(name).build_log_query()

@@ -20,8 +20,8 @@ from quorate.node.supervision.systemd import SystemdUnit
 ETCD = StaticPod("etcd", "/etc/kubernetes/manifests/etcd.yaml", (2379,))
 FILE = PathState("regular file", "root:root", "600", "1", 2732)
 PARKED = "/etc/kubernetes/etcd.yaml.quorate-fenced"
-OUT = [f"mv -T {ETCD.manifest} {PARKED}", "sync -d /etc/kubernetes /etc/kubernetes/manifests"]
-BACK = [f"mv -T {PARKED} {ETCD.manifest}", "sync -d /etc/kubernetes/manifests /etc/kubernetes"]
+OUT = [f"mv -T {ETCD.manifest} {PARKED}"]
+BACK = [f"mv -T {PARKED} {ETCD.manifest}"]
 SELECTION = "--label io.kubernetes.pod.namespace=kube-system --label io.kubernetes.pod.name=etcd-kim --name '^etcd$'"
 STOP = "sh -c " + shlex.quote(
     f"crictl ps -q {SELECTION} | xargs -r crictl stop --timeout 2 || exit; "
@@ -81,12 +81,12 @@ class TestFence:
         with pytest.raises(Refusal, match="remove the wrong one"):
             ETCD.fence(node(away=True), 0)
 
-    def test_fence_syncs_moved_manifests_before_stopping_pods(self) -> None:
+    def test_fence_moves_each_manifest_before_it_stops_the_pod(self) -> None:
         other = replace(ETCD, manifest="/etc/kubernetes/manifests/kube-apiserver.yaml")
         units = {each.manifest: UnitState(each.manifest, "loaded", "active", pod="x-kim") for each in (ETCD, other)}
         both = replace(node(), paths={each.manifest: FILE for each in (ETCD, other)}, units=units)
         commands = [act.split()[0] for act in acts(NodeServices((ETCD, other)).fence(both, 0))]
-        assert commands == ["mv", "sync", "sh"] * 2
+        assert commands == ["mv", "sh"] * 2
 
     @pytest.mark.parametrize("pods", [(API, SCHEDULER), (SCHEDULER, API)])
     def test_api_server_stops_after_controllers(self, pods: tuple[StaticPod, ...]) -> None:
@@ -116,7 +116,7 @@ class TestStart:
     @pytest.mark.parametrize("pods", [(API, SCHEDULER), (SCHEDULER, API)])
     def test_controllers_start_after_wait_for_api_server(self, pods: tuple[StaticPod, ...]) -> None:
         starts = acts(NodeServices(pods).start(NodeState(paths={each.parked: FILE for each in pods}), 0))
-        assert [act for act in starts if not act.startswith("sync ")] == [
+        assert starts == [
             f"mv -T {API.parked} {API.manifest}",
             str(build_accept_wait(API.ports, PORT_WAIT_S)),
             f"mv -T {SCHEDULER.parked} {SCHEDULER.manifest}",
@@ -141,7 +141,7 @@ class TestStart:
         paths = {**seen.paths, unit.drop_in: FILE, unit.flag: FILE}
         both = replace(seen, units={**seen.units, "etcd.service": barred}, paths=paths)
         done = acts(NodeServices((ETCD, unit)).fence(both, 0))
-        assert [line.split()[0] for line in done] == ["sh", "sh", "mv", "sync", "sh"]
+        assert [line.split()[0] for line in done] == ["sh", "sh", "mv", "sh"]
 
 
 CONTAINER = {

@@ -82,7 +82,9 @@ def test_tools_from_image_and_store_are_removed_together(tmp_path: Path) -> None
     made.run(EQUIP_STEP, EQUIP_STEP.verb)
     made.machine.directories.add(f"{HOME}/image")  # as an operation that 0.4.0 has begun
     made.recording_hosts.looked = 0
-    assert made.run(UNEQUIP_STEP, UNEQUIP_STEP.verb) == [f"rm -rf {HOME}/tools {HOME}/image", f"rm -rf {PLACED}"]
+    assert made.run(UNEQUIP_STEP, UNEQUIP_STEP.verb) == [
+        f"rm -rf {paths} && sync -d {HOME}" for paths in (f"{HOME}/tools {HOME}/image", PLACED)
+    ]
     assert made.recording_hosts.looked == 1
 
 

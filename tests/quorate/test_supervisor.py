@@ -95,7 +95,6 @@ def test_bar_is_effective_only_after_systemd_reload(unit: UnitState) -> None:
 def test_bar_files_without_reload_can_be_removed() -> None:
     assert acts(ETCD.unbar(node(replace(BARRED, drop_ins=())), 0)) == [
         f"rm -f {ETCD.drop_in} {ETCD.flag}",
-        "sync -d /etc/systemd/system/etcd.service.d /var/lib/quorate/fence",
         "systemctl daemon-reload",
     ]
 

@@ -98,7 +98,7 @@ class TestNames:
         path = kept().path
         there = NodeState(paths={path: PathState("directory", "etcd:etcd", "700", "1", 1)})
         acts = LeftoverRemoval((LIVE,), (path,)).remove(there, 0)
-        assert [act.argv[:2] for act in acts] == [("rm", "-rf"), ("sync", "-d")]  # type: ignore[union-attr]
+        assert [act.argv[:2] for act in acts] == [("rm", "-rf")]  # type: ignore[union-attr]
         assert LeftoverRemoval((LIVE,), (path,)).remove(NodeState(), 0) == ()
         with pytest.raises(Refusal, match="not from Quorate"):
             LeftoverRemoval((LIVE,), (path, LIVE)).remove(there, 0)

@@ -6,6 +6,7 @@ hand.
 """
 
 import re
+import shlex
 import tempfile
 import time
 from collections.abc import Iterable
@@ -31,6 +32,7 @@ from quorate.node.firewall.block_removed import BlockedAddresses
 from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Node, Ticket
+from quorate.remote.disk_sync import list_changed_paths
 from quorate.restore.join_recovery import build_fence
 from quorate.runbooks import freeze, replace_member, thaw, tidy
 from quorate.runbooks.restore import (
@@ -172,10 +174,13 @@ class RecordingHost:
 
 
 def format_typed(act: Command) -> str:
-    """On one line, with what it reads from standard input in front."""
+    """On one line, with what it reads from standard input in front, and with its sync behind."""
+    typed = str(act).replace("\n", "; ")
+    if changed := list_changed_paths(act.argv):
+        typed += f" && sync -d {shlex.join(changed)}"
     if not act.stdin:
-        return str(act).replace("\n", "; ")
-    return "".join(("printf '%s\\n' ", " ".join(f"'{line}'" for line in act.stdin.splitlines()), f" | {act}"))
+        return typed
+    return "".join(("printf '%s\\n' ", " ".join(f"'{line}'" for line in act.stdin.splitlines()), f" | {typed}"))
 
 
 @dataclass

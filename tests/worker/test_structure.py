@@ -2,6 +2,7 @@
 
 import ast
 import re
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -55,6 +56,66 @@ def test_only_named_modules_write_files_without_the_durable_helper() -> None:
         if WRITING_CALL.search(path.read_text())
     }
     assert writers == {"activities/durable_files.py", *OTHER_WRITERS}
+
+
+SHELL_WRITER = re.compile(
+    r"(?:^|[\s;&|({])(?<!crictl )(?:(?:mv|rm|rmdir|ln|cp|mkdir|touch|tee|truncate) +[-\"$/]|install -[mDd]|sed -i)"
+    r"|\btar (?:-C \S+ )?-[cx]"
+    r"|(?:^|[ ;])>>? ?(?!/dev/|\$\()[\"$/]"
+)
+# The scripts of these modules change files on a node, and do not end with a sync of their own.
+OTHER_NODE_WRITERS = {
+    "activities/adapters/ssh/commands.py": "a temporary program",
+    "activities/adapters/stores/directory_marker.py": "advice",
+    "quorate/backup/bundle_script.py": "its function `flush` syncs",
+    "quorate/backup/recovery_kit.py": "advice",
+    "quorate/cluster/control_plane.py": "advice",
+    "quorate/node/data/data_directory.py": "staged data, which is synced before it gets its name",
+    "quorate/node/data/free_space.py": "a transfer, which is checked or synced before it is used",
+    "quorate/node/data/own_database.py": "staged data",
+    "quorate/node/data/staged_digest.py": "staged data",
+    "quorate/node/join/kubeadm_forecast.py": "a temporary file",
+    "quorate/node/join/kubeadm_join.py": "an archive, after which the next command syncs",
+    "quorate/node/missing_files.py": "an archive, whose files are synced before they get their names",
+    "quorate/node/programs/etcd_release.py": "a temporary copy",
+    "quorate/node/programs/restore_tool.py": "programs, which are synced before they get their name",
+    "quorate/node/programs/transient_unit.py": "a log",
+    "quorate/node/speed_test.py": "temporary files",
+    "quorate/node/supervision/distribution_unit.py": "staged data",
+    "quorate/node/supervision/static_pod.py": "advice",
+    "quorate/node/supervision/systemd.py": "the proof of a fence, which is made again",
+    "quorate/node/tls/leaf_renewal.py": "two renames, to which it appends the sync",
+    "quorate/restore/by_hand.py": "advice",
+    "quorate/sandbox/api_server.py": "the sandbox, which a boot empties",
+    "quorate/sandbox/etcd_server.py": "advice",
+    "quorate/site/volumes.py": "advice",
+}
+
+
+def list_shell_texts(node: ast.AST) -> Iterator[str]:
+    """List strings, and the command lines that `format_durable` does not know. A replacement syncs its own file."""
+    match node:
+        case ast.Expr(value=ast.Constant()) | ast.Call(func=ast.Name(id="format_replacement")):
+            return
+        case ast.Constant(value=str(text)):
+            yield text
+        case ast.JoinedStr():
+            yield "".join(each.value if isinstance(each, ast.Constant) else "$x" for each in node.values)
+        case ast.Tuple(elts=[ast.Constant(value="tar" | "sed" | "tee" | "truncate"), *_]):
+            yield " ".join(str(getattr(each, "value", "$x")) for each in node.elts)
+        case _:
+            yield from (text for child in ast.iter_child_nodes(node) for text in list_shell_texts(child))
+
+
+def test_only_named_modules_change_files_on_nodes_without_a_sync() -> None:
+    writers = {
+        str(path.relative_to(ROOT))
+        for package in ("quorate", "activities")
+        for path in (ROOT / package).rglob("*.py")
+        for text in list_shell_texts(ast.parse(path.read_text()))
+        if SHELL_WRITER.search(re.split(r"sync -[df]", text)[-1])
+    }
+    assert writers == {"quorate/remote/disk_sync.py", *OTHER_NODE_WRITERS}
 
 
 def test_no_module_takes_an_unreadable_path_for_a_missing_one() -> None:

@@ -223,6 +223,31 @@ async def test_failure_after_point_of_no_return_holds_until_retry(fakes: Restore
     assert restored(fakes)
 
 
+async def test_retry_starts_what_a_reboot_has_stopped_and_closes_no_port(fakes: RestoreOnFakes) -> None:
+    fakes.machines["b"].breaks = "systemctl start kube-apiserver.service ||"
+    async with fakes.worker():
+        handle = await fakes.begin()
+        assert (await wait_for_hold(handle)).step == "start-api"
+        fakes.machines["b"].breaks = ""
+        fakes.machines["c"].units["etcd.service"].state = "inactive"
+        await resolve_hold(handle, 1, HoldChoice.RETRY)
+        assert (await handle.result()).outcome == Outcome.RESTORED
+    assert {(each.units["etcd.service"].state, *each.tables) for each in fakes.machines.values()} == {("active",)}
+
+
+async def test_undo_that_a_node_refuses_is_held(fakes: RestoreOnFakes) -> None:
+    fakes.machines["b"].breaks = "systemctl start etcd.service ||"
+    async with fakes.worker():
+        handle = await fakes.begin()
+        await wait_for_hold(handle)
+        fakes.machines["c"].claim = ("restore-other", 1, 1)
+        await resolve_hold(handle, 1, HoldChoice.ROLLBACK)
+        hold = await wait_for_hold(handle, 2)
+        assert (hold.is_undoing, hold.reason) == (True, "c belongs to operation restore-other")
+        await resolve_hold(handle, 2, HoldChoice.ABORT)
+        assert (await handle.result()).outcome == Outcome.HELD
+
+
 async def test_hold_survives_worker_restart_and_is_in_workflow_memo(fakes: RestoreOnFakes) -> None:
     fakes.machines["c"].breaks = START_ETCD
     async with fakes.worker():

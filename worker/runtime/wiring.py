@@ -52,7 +52,7 @@ from worker.runtime.own_outcome import seal_outcome
 from worker.runtime.store_wiring import CLI_CHAIN, StoreWiring
 from worker.state.cluster_notes import ClusterNotes
 from worker.state.follower_states import read_follower_states
-from worker.state.left_out_records import LeftOutRecords
+from worker.state.left_out_records import LeftOutRecords, has_operation_finished
 from worker.state.passed_drills import list_drilled_clusters
 from worker.state.recent_restores import has_restored_id, read_failed_restores
 from worker.state.removed_members import RemovedMemberNotes
@@ -119,7 +119,8 @@ class Wiring(StoreWiring):
     @cached_property
     def hosts(self) -> SshHosts:
         hosts = build_ssh_hosts(self.secrets, lambda command: has_proxy_command(self.settings.inventory, command))
-        return replace(hosts, timeout_s=self.timeout_s, links=self.links)
+        has_finished = partial(has_operation_finished, self.settings.operations)
+        return replace(hosts, timeout_s=self.timeout_s, links=self.links, has_finished=has_finished)
 
     @cached_property
     def link_surveyor(self) -> LinkSurveyor:

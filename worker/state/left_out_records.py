@@ -15,7 +15,8 @@ from quorate.cluster.left_out_members import (
     find_left_out_members,
 )
 from quorate.engine.runbook import Outcome
-from worker.state.operation_record import parse_turn
+from quorate.runbooks import find_runbook
+from worker.state.operation_record import parse_turn, read_operation_cluster
 from worker.state.record_names import RecordNames
 
 LEFT_OUT_TEXT = re.compile(r'"without":\["|"first_member":\{')  # in a plan that may leave a member out
@@ -106,6 +107,14 @@ def read_membership_change(
 
 def read_outcome_name(directory: Path) -> str:
     return str(read_last_outcome(directory).get("outcome", ""))
+
+
+def has_operation_finished(root: Path, cluster: str, operation: str) -> bool:
+    """Tell whether an operation on this cluster is recorded as successful or undone. Both end with the release."""
+    runbook, directory = find_runbook(operation.rpartition("-")[0]), root / Path(operation).name
+    if runbook is None or read_outcome_name(directory) not in {runbook.success, Outcome.UNDONE}:
+        return False
+    return read_operation_cluster(directory) == cluster
 
 
 def read_last_outcome(directory: Path) -> dict[str, Any]:

@@ -61,6 +61,7 @@ class SshHosts(SshConnections):
 
     command_deadline_s: float = 900.0
     survey_s: float = SURVEY_S
+    has_finished: Callable[[str, str], bool] = lambda _cluster, _operation: False  # by this machine's records
     quotings: dict[tuple[str, Ssh], LineEncoder] = field(default_factory=dict)
 
     def survey(self, node: Node, look: Probe) -> NodeState:
@@ -68,7 +69,9 @@ class SshHosts(SshConnections):
         exit_code, output = self.answered(node, "survey", line, (), ignore_tick, self.survey_s)
         if exit_code:
             raise CommandFailed(f"{node.name}: the inspection exited {exit_code}: {get_output_tail(output)}")
-        return parse_node_state(node, output)
+        seen = parse_node_state(node, output)
+        is_void = seen.holder and self.has_finished(node.cluster, seen.holder)
+        return replace(seen, claim="", void_claim=seen.claim) if is_void else seen
 
     def at(self, node: Node, look: Probe, ticket: Ticket) -> RemoteNode:
         return SshHost(self, node, look, ticket)
@@ -286,10 +289,16 @@ class SshHost:
         return True
 
     def _run(self, how: str, command: Command, tick: Heartbeat, chunks: Iterable[bytes] = ()) -> tuple[int, str]:
-        directory = f"{self.node.lock_dir}/{self.node.cluster}"
-        line = guard.build_guarded_command(directory, self.ticket, how, command)
-        purpose = "bulk" if how == "send" else "commands"
-        return self.hosts.answered(self.node, purpose, line, chunks, tick, self.hosts.command_deadline_s)
+        """Run a command under the guard. A look also replaces the claim of an operation that has finished."""
+        hosts, node, purpose = self.hosts, self.node, "bulk" if how == "send" else "commands"
+
+        def run(finished: str) -> tuple[int, str]:
+            line = guard.build_guarded_command(f"{node.lock_dir}/{node.cluster}", self.ticket, how, command, finished)
+            return hosts.answered(node, purpose, line, chunks, tick, hosts.command_deadline_s)
+
+        exit_code, output = run("")
+        holder = guard.find_other_holder(output, exit_code) if how == "look" else ""
+        return run(holder) if holder and hosts.has_finished(node.cluster, holder) else (exit_code, output)
 
 
 def parse_node_state(node: Node, output: str) -> NodeState:

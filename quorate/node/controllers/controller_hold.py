@@ -17,7 +17,6 @@ from quorate.node.supervision.process_restart import ETCD_GRACE_S
 from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.node.supervision.systemd import FENCE_DIRECTORY
 from quorate.remote.command import Command
-from quorate.remote.disk_sync import build_synced_removal
 
 HOLD_FILE_NAME = "zz-quorate-hold.yaml"  # of several files, the last by name wins
 HELD_CONTROLLERS = ("kube-controller-manager", "kube-scheduler")
@@ -51,5 +50,5 @@ class ControllerHold:
                 seen, waited_s
             )
         path = seen.texts.get(self.marker, "")
-        removal = build_synced_removal(path) if path.endswith(f"/{HOLD_FILE_NAME}") else ()
-        return *removal, *self.process.build_restart_commands(), *build_synced_removal(self.marker)
+        removal = (Command(("rm", "-f", path)),) if path.endswith(f"/{HOLD_FILE_NAME}") else ()
+        return *removal, *self.process.build_restart_commands(), Command(("rm", "-f", self.marker))

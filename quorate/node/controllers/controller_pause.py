@@ -4,7 +4,6 @@ One script on the node ends the pause. Quorate runs it, or else a timer does, al
 """
 
 import re
-import shlex
 from dataclasses import dataclass, replace
 
 from quorate.converge import RemainingActs
@@ -15,6 +14,7 @@ from quorate.node.supervision.process_restart import ETCD_GRACE_S
 from quorate.node.supervision.supervised_processes import SupervisedProcess, get_etcd_process, get_process
 from quorate.node.supervision.systemd import FENCE_DIRECTORY
 from quorate.remote.command import Command
+from quorate.remote.disk_sync import format_durable
 
 CONTROLLER_MANAGER, PAUSE_SETTING = "kube-controller-manager", "disable-controller-manager"
 UNIT, UNIT_DIRECTORY = "quorate-resume", "/etc/systemd/system"
@@ -25,15 +25,16 @@ SERVER_TURN_S = 120  # for the restart of one server of K3s
 
 # systemd reads a new unit without a reload, but it may still have the timer of an earlier pause.
 _ARM = rf"""set -e; mkdir -p {FENCE_DIRECTORY} {UNIT_DIRECTORY}/timers.target.wants; cd {UNIT_DIRECTORY}
-printf '# due %s\n%s\n' $(($(date +%s) + $1)) "$2" >{SCRIPT}.part; mv -T {SCRIPT}.part {SCRIPT}
+printf '# due %s\n%s\n' $(($(date +%s) + $1)) "$2" >{SCRIPT}.part; sync -d {SCRIPT}.part; mv -T {SCRIPT}.part {SCRIPT}
 printf '[Service]\nType=oneshot\nExecStart=/bin/sh {SCRIPT}\n' >{UNIT}.service
 printf '[Timer]\nOnActiveSec=%s\nAccuracySec=1\n' "$1" >{UNIT}.timer
 ln -sf ../{UNIT}.timer timers.target.wants/
-sync -d {SCRIPT} {FENCE_DIRECTORY} {UNIT_FILES} . timers.target.wants
+sync -d {FENCE_DIRECTORY} {UNIT_FILES} . timers.target.wants
 if systemctl show -p NeedDaemonReload {UNIT}.timer | grep -q =yes; then systemctl daemon-reload; fi
 systemctl restart {UNIT}.timer
 """
-_DISARM = f"systemctl stop {UNIT}.timer; cd {UNIT_DIRECTORY} && rm -f {UNIT_FILES} {SCRIPT}"
+_REMOVAL = Command(("rm", "-f", *(f"{UNIT_DIRECTORY}/{each}" for each in UNIT_FILES.split()), SCRIPT))
+_DISARM = f"systemctl stop {UNIT}.timer; {format_durable(_REMOVAL)}"
 
 
 def find_resume_time(seen: NodeState) -> float:
@@ -72,8 +73,8 @@ class ControllerPause:
         revival = self.process.build_revival_script()
         if self.config_file:
             (restart,) = self.process.build_restart_commands()
-            directory = shlex.quote(f"{self.config_file}.d")
-            revival = f"rm -f {RESTART_MARKER} {shlex.quote(self.setting_file)}; sync -d {directory}; {restart}"
+            removal = Command(("rm", "-f", RESTART_MARKER, self.setting_file))
+            revival = f"{format_durable(removal)}; {restart}"
         return Command(("sh", "-c", _ARM, "arm", str(after_s), f"{{ {revival}; }} || exit\n{_DISARM}"))
 
     def pause(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:

@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from quorate.converge import RemainingActs
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.operation_ids import ULID_LETTERS
-from quorate.remote.command import Command, build_rename_command, build_write_commands
+from quorate.remote.command import Command
+from quorate.remote.disk_sync import build_rename_command, build_write_command
 from quorate.remote.node_output import contain_bad_output
 
 # By their names in the data. The paths are below the directory `server`.
@@ -51,7 +52,7 @@ class DifferingFiles:
 
     def build_list_commands(self, home: str) -> tuple[Command, ...]:
         """Write the list onto the node, where the later step and its undo find it, also after a takeover."""
-        return build_write_commands(f"{home}/{LIST_FILE}", json.dumps([self.server_dir, *self.names]))
+        return (build_write_command(f"{home}/{LIST_FILE}", json.dumps([self.server_dir, *self.names])),)
 
 
 @contain_bad_output

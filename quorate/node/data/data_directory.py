@@ -16,8 +16,14 @@ from quorate.node.data.free_space import (
 from quorate.node.data.incoming_file import IncomingFile
 from quorate.node.data.staged_digest import build_digest_command
 from quorate.node.facts.probe import NodeState, Probe
-from quorate.remote.command import Command, build_rename_command, build_write_commands
-from quorate.remote.disk_sync import add_early_sync, build_tree_sync, get_parent
+from quorate.remote.command import Command
+from quorate.remote.disk_sync import (
+    add_early_sync,
+    build_rename_command,
+    build_tree_sync,
+    build_write_command,
+    get_parent,
+)
 
 CACHE_WARM_UP_S = 10
 
@@ -47,22 +53,15 @@ class NodeClaim:
         return Probe(paths=(self.file, self.home, self.released))
 
     def hold(self, seen: NodeState, _waited_s: float) -> tuple[Command, ...]:
-        """Sync the first claim, which says that the node is taken.
+        """Create the operation's directory. The probe has written the claim."""
+        return () if self.home in seen.paths else (Command(("install", "-d", "-m", "0700", self.home)),)
 
-        A higher turn is not worth a sync at every probe.
-        """
-        (home,) = seen.has(self.home)
-        folders = (self.home, get_parent(self.home), self.lock_dir, get_parent(self.lock_dir))
-        begin = Command(("install", "-d", "-m", "0700", self.home))
-        return () if home else (begin, Command(("sync", "-d", self.file, *folders)))
-
-    def release(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+    def release(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         """Rename the claim. The renamed file refuses every attempt that is older than this one."""
-        claimed, home, released = seen.has(self.file, self.home, self.released)
+        claimed, released = seen.has(self.file, self.released)
         if not claimed or released:
             return ()
-        begin = () if home else (Command(("install", "-d", "-m", "0700", self.home)),)
-        return (*begin, build_rename_command(self.file, self.released))
+        return (*self.hold(seen, waited_s), build_rename_command(self.file, self.released))
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +76,7 @@ class OperationFiles:
 
     def write(self, seen: NodeState) -> tuple[Command, ...]:
         missing = [(path, text) for name, text in self.texts if (path := f"{self.home}/{name}") not in seen.paths]
-        return tuple(act for path, text in missing for act in build_write_commands(path, text, (f"!{path}",)))
+        return tuple(build_write_command(path, text, (f"!{path}",)) for path, text in missing)
 
 
 @dataclass(frozen=True, slots=True)
@@ -312,7 +311,6 @@ class DataDir:
             *extra_commands,
             build_tree_sync(self.part, self.home),
             *self.db.named(),
-            Command(("sync", "-d", *self.folders), given=(self.staged,)),
         )
 
     def _finish_wal(self, wal: DirectorySwap, looks: DirectoryOwnership, seen: NodeState) -> tuple[Command, ...]:

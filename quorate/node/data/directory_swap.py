@@ -4,8 +4,8 @@ from dataclasses import dataclass
 
 from quorate.errors import Refusal
 from quorate.node.facts.probe import NodeState
-from quorate.remote.command import Command, build_rename_command
-from quorate.remote.disk_sync import get_parent
+from quorate.remote.command import Command
+from quorate.remote.disk_sync import build_rename_command
 
 SELINUX_FILE = "/sys/fs/selinux/enforce"  # exists if SELinux is on, enforcing or not
 
@@ -55,10 +55,6 @@ class DirectorySwap:
     def names(self) -> tuple[str, ...]:
         return self.live, self.staged, self.kept, self.part
 
-    @property
-    def durable(self) -> Command:
-        return Command(("sync", "-d", get_parent(self.live)))
-
     def dressed(self, looks: DirectoryOwnership, seen: NodeState) -> tuple[Command, ...]:
         """Give the built data the owner, mode and SELinux label of the data that it replaces."""
         return (
@@ -86,11 +82,11 @@ class DirectorySwap:
         keep, place = build_rename_command(self.live, self.kept), build_rename_command(self.staged, self.live)
         match seen.has(self.live, self.staged, self.kept):
             case (True, True, False):
-                return keep, place, self.durable
+                return keep, place
             case (False, True, True):
-                return place, self.durable
+                return (place,)
             case (False, True, False):  # wiped: nothing to keep, so a marker file takes its place
-                return self._mark(), place, Command(("sync", "-d", self.kept, get_parent(self.live)))
+                return self._mark(), place
             case (True, False, True):
                 return ()
         raise Refusal(f"cannot swap {self.live}: {self._there(seen)}")
@@ -99,9 +95,7 @@ class DirectorySwap:
         """Do only the first half of a swap."""
         if self.kept in seen.paths:
             return ()
-        if self.live in seen.paths:
-            return build_rename_command(self.live, self.kept), self.durable
-        return self._mark(), Command(("sync", "-d", self.kept, get_parent(self.live)))
+        return (build_rename_command(self.live, self.kept) if self.live in seen.paths else self._mark(),)
 
     def clear_place(self, seen: NodeState) -> tuple[Command, ...]:
         """Remove the empty directory that a boot may have created after `set_aside`. With content, that fails."""
@@ -110,7 +104,7 @@ class DirectorySwap:
     def withdraw(self, seen: NodeState) -> tuple[Command, ...]:
         """Undo only the second half of a swap."""
         is_swapped = seen.has(self.live, self.staged, self.kept) == (True, False, True)
-        return (build_rename_command(self.live, self.staged), self.durable) if is_swapped else ()
+        return (build_rename_command(self.live, self.staged),) if is_swapped else ()
 
     def put_back(self, seen: NodeState) -> tuple[Command, ...]:
         """Undo a swap from wherever it stopped."""
@@ -121,9 +115,9 @@ class DirectorySwap:
             case (_, _, False):
                 return ()
             case (False, _, True):
-                return restore, self.durable
+                return (restore,)
             case (True, False, True):
-                return displace, restore, self.durable
+                return displace, restore
         raise Refusal(f"cannot put {self.kept} back: {self._there(seen)}")
 
     def _label(self, seen: NodeState) -> tuple[Command, ...]:

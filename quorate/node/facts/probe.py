@@ -13,6 +13,7 @@ from quorate.node.facts.flag_values import normalize_path
 from quorate.node.facts.processes import NodePrograms, PodManifest
 from quorate.node.facts.stored_tool import StoredTool
 from quorate.node.facts.unit_command import is_program, resolve_unit_command
+from quorate.remote.guard import parse_claim_holder
 from quorate.remote.mounts import MissingMount, parse_missing_mounts
 from quorate.remote.node_output import contain_bad_output
 
@@ -177,6 +178,7 @@ class NodeState:
     machine: str = ""
     boot: str = ""
     claim: str = ""  # "operation turn attempt step verb"
+    void_claim: str | None = None  # the text of a claim that is damaged, or whose operation has finished
     paths: dict[str, PathState] = field(default_factory=dict)
     units: dict[str, UnitState] = field(default_factory=dict)  # static pods by manifest; a kubelet only if it is down
     texts: dict[str, str] = field(default_factory=dict)
@@ -240,13 +242,15 @@ def parse_probe_output(output: str) -> NodeState:
     if not paths.pop(CONTROL_PATH, None) and STAT_MARK in lines:
         raise ValueError("`stat --printf` does not work")
     running = ProcessFlags.of(rows)
-    unsupervised = running.find_unsupervised()
+    unsupervised, claim = running.find_unsupervised(), only.get("claim", "")
+    is_claim_whole = bool(parse_claim_holder(claim))
     return NodeState(
         now=float(only.get("now", 0)),
         machine=only.get("machine", ""),
         boot=only.get("boot", ""),
         architecture=only.get("architecture", ""),
-        claim=only.get("claim", ""),
+        claim=claim if is_claim_whole else "",
+        void_claim=None if is_claim_whole else only.get("claim"),
         is_sudo_logged=bool(only.get("sudo-log")),
         has_set_aside="set-aside" in only,
         has_received="received" in only,

@@ -20,7 +20,6 @@ from quorate.node.firewall.client_firewall import NFT_PATH, build_rule_load, bui
 from quorate.node.supervision.supervised_processes import NodeServices, get_process
 from quorate.node.supervision.systemd import FENCE_DIRECTORY
 from quorate.remote.command import Command
-from quorate.remote.disk_sync import build_file_sync, build_synced_removal
 
 BLOCK_TABLE = "inet quorate-absent"
 BLOCK_RULES_FILE = f"{FENCE_DIRECTORY}/absent.nft"
@@ -96,7 +95,7 @@ class BlockRule:
             self._rules()
         ):
             return ()
-        kept = (Command(("cp", "-p", BLOCK_RULES_FILE, self.former)), build_file_sync(self.former))
+        kept = (Command(("install", "-m", "0644", BLOCK_RULES_FILE, self.former)),)
         return (
             *(() if self.former in seen.paths else kept),
             *(build_table_deletion(seen) if self.absent.addresses else ()),
@@ -108,7 +107,7 @@ class BlockRule:
             return build_table_deletion(seen)
         return (
             *build_table_deletion(seen),
-            *build_synced_removal(drop_in, BLOCK_RULES_FILE),
+            Command(("rm", "-f", drop_in, BLOCK_RULES_FILE)),
             Command(("systemctl", "daemon-reload")),
         )
 
@@ -120,7 +119,6 @@ class BlockRule:
                 ("install", "-D", "-m", "0644", "/dev/stdin", drop_in),
                 stdin=f"[Service]\nExecStartPre=+{build_rule_load(BLOCK_RULES_FILE)}\n",
             ),
-            build_file_sync(drop_in, BLOCK_RULES_FILE),
             build_rule_load(BLOCK_RULES_FILE),
             Command(("systemctl", "daemon-reload")),
         )

@@ -18,7 +18,6 @@ from quorate.inventory.distributions import find_unit_distribution
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.supervision.systemd import FENCE_DIRECTORY
 from quorate.remote.command import Command
-from quorate.remote.disk_sync import build_file_sync, build_synced_removal
 
 NFT_PATH = "/usr/sbin/nft"
 CLIENT_TABLE = "inet quorate"
@@ -61,11 +60,7 @@ class ClientFirewall:
         unit = seen.units.get(self.unit, UnitState(self.unit))
         shut = build_table_removal(seen, CLIENT_TABLE, PEER_TABLE, WITNESS_TABLE)
         lifted = not any(seen.has(self.rules, self.drop_in)) and self.drop_in not in unit.drop_ins
-        return (
-            shut
-            if lifted
-            else (*shut, *build_synced_removal(self.drop_in, self.rules), Command(("systemctl", "daemon-reload")))
-        )
+        return shut if lifted else (*shut, self._build_removal(), Command(("systemctl", "daemon-reload")))
 
     def admit_soon(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         """Admit the clients during an outage. The kubelet's unit is reloaded later, by `admit`.
@@ -74,7 +69,7 @@ class ClientFirewall:
         """
         if self.loaded_by_unit:
             return self.admit(seen, waited_s)
-        removal = build_synced_removal(self.drop_in, self.rules) if any(seen.has(self.rules, self.drop_in)) else ()
+        removal = (self._build_removal(),) if any(seen.has(self.rules, self.drop_in)) else ()
         return *build_table_removal(seen, CLIENT_TABLE, PEER_TABLE, WITNESS_TABLE), *removal
 
     def load(self, seen: NodeState) -> tuple[Command, ...]:
@@ -90,6 +85,9 @@ class ClientFirewall:
     def has_stayed_closed(self, seen: NodeState) -> bool:
         """Tell whether the rule was loaded whenever the unit ran, since the witness was added."""
         return WITNESS_TABLE in seen.tables and (CLIENT_TABLE in seen.tables or not self._runs(seen))
+
+    def _build_removal(self) -> Command:
+        return Command(("rm", "-f", self.drop_in, self.rules))
 
     def _runs(self, seen: NodeState) -> bool:
         """A unit gets its main process only after its drop-in has loaded the rule."""
@@ -133,7 +131,6 @@ class ClientFirewall:
             Command(("install", "-D", "-m", "0644", "/dev/stdin", self.rules), stdin=self.format_rules()),
             build_rule_trial(self.rules),
             Command(("install", "-D", "-m", "0644", "/dev/stdin", self.drop_in), stdin=text),
-            build_file_sync(self.drop_in, self.rules),
             Command(("systemctl", "daemon-reload")),
         )
 

@@ -7,7 +7,6 @@ with its old data would be used again if no firewall rule blocked it.
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
-from pathlib import PurePosixPath
 
 from quorate.converge import RemainingActs
 from quorate.inventory.machines import Member
@@ -17,6 +16,7 @@ from quorate.node.facts.file_listing import TextSearch
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.supervision.supervised_processes import get_process
 from quorate.remote.command import Command
+from quorate.remote.disk_sync import format_replacement
 
 ETCD_SERVERS_FLAG = "etcd-servers"
 API_SERVER_ROLE = "kube-apiserver"
@@ -45,6 +45,11 @@ def find_listed_urls(settings: Cluster, node: NodeState, gone: tuple[Member, ...
 
 def get_etcd_servers(unit: UnitState) -> tuple[str, ...]:
     return tuple(filter(None, parse_arguments(unit.written_argv).get(ETCD_SERVERS_FLAG, "").split(",")))
+
+
+RELOAD_COMMAND = Command(("systemctl", "daemon-reload"))
+_COPY = format_replacement('cp -a -- "$2" "$p"')
+_EDIT = format_replacement('cp -aL -- "$f" "$p"; sed "$2" "$f" >"$p"')  # `sed -i` renames a file that is not synced
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,36 +84,28 @@ class EtcdServersEdit:
         files = dict.fromkeys(each.where for each in left)
         kept = tuple(self._keep(file) for file in files if self.original(file) not in seen.paths)
         edits = tuple(self._edit(file, [each.text for each in left if each.where == file]) for file in files)
-        return (*kept, *edits, *self._reread())
+        return (*kept, *edits, RELOAD_COMMAND)
 
     def put_back(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Restore the original bytes by a rename."""
         there = [file for file in self.files if self.original(file) in seen.paths]
         acts = tuple(act for file in there for act in self._back(file))
-        return (*acts, *self._reread()) if acts else ()
+        return (*acts, RELOAD_COMMAND) if acts else ()
 
     def _keep(self, file: str) -> Command:
         original = self.original(file)
-        script = 'cp -a -- "$0" "$1.part" && sync -d "$1.part" && mv -T "$1.part" "$1"'
-        return Command(("sh", "-c", script, file, original), given=(file, f"!{original}"))
+        return Command(("sh", "-c", _COPY, "keep", original, file), given=(file, f"!{original}"))
 
     def _edit(self, file: str, texts: list[str]) -> Command:
         program = ";".join(edit for text in texts for edit in build_sed_edits(text))
-        return Command(("sed", "-i", program, file), given=(file, self.original(file)))
+        return Command(("sh", "-c", _EDIT, "edit", file, program), given=(file, self.original(file)))
 
     def _back(self, file: str) -> tuple[Command, ...]:
         original = self.original(file)
-        folder = str(PurePosixPath(file).parent)
-        script = 'cp -a -- "$1" "$0.quorate.part" && sync -d "$0.quorate.part" && mv -T "$0.quorate.part" "$0"'
         return (
-            Command(("sh", "-c", script, file, original), given=(original,)),
-            Command(("sync", "-d", folder)),
+            Command(("sh", "-c", _COPY, "put-back", file, original), given=(original,)),
             Command(("rm", "-f", original), given=(original,)),
         )
-
-    def _reread(self) -> tuple[Command, ...]:
-        folders = dict.fromkeys(str(PurePosixPath(file).parent) for file in self.files)
-        return Command(("sync", "-d", *self.files, *folders)), Command(("systemctl", "daemon-reload"))
 
 
 def build_sed_edits(text: str) -> Iterator[str]:

@@ -17,7 +17,8 @@ from quorate.node.facts.processes import KUBELET_KUBECONFIG
 from quorate.node.facts.static_pod_state import get_parked_path
 from quorate.node.join.kubeadm_settings import JoinSettings
 from quorate.node.supervision.supervised_processes import get_process
-from quorate.remote.command import Command, build_write_commands
+from quorate.remote.command import Command
+from quorate.remote.disk_sync import build_write_command, format_replacement
 
 POLL_S = 2.0
 KUBELET_PORT = 10250
@@ -37,20 +38,26 @@ _REVOKE = r"""ours=$("$@" get secrets --field-selector=type=bootstrap.kubernetes
 owner=$("$@" get secret kubeadm-certs --ignore-not-found --output='jsonpath={.metadata.ownerReferences[*].name}') &&
   "$@" delete secret --ignore-not-found kubeadm-certs $owner $ours"""
 # `kubeadm reset` empties directories in which people lay files before a join: a key, or the manifest of kube-vip.
-_LIST_FILES = 'find /etc/kubernetes /var/lib/kubelet -xdev -mindepth 1 -print0 >"$1" 2>/dev/null; sync -d "$1"'
+_LIST_FILES = format_replacement(
+    'find /etc/kubernetes /var/lib/kubelet -xdev -mindepth 1 -print0 >"$p" 2>/dev/null || true'
+)
 _PACK_FILES = (
     '[ ! -s "$1" ] || [ -e "$2" ] || { umask 077; '
     'tar -cPf "$2.part" --ignore-failed-read --no-recursion --null -T "$1"; '
-    '[ $? -le 1 ] && sync -d "$2.part" && mv "$2.part" "$2"; }'
+    '[ $? -le 1 ] && sync -d "$2.part" && mv "$2.part" "$2" && sync -d "${2%/*}"; }'
 )
-_PUT_ASIDE = 'for f; do [ ! -e "$f" ] || mv -f "$f" "$f.old" || exit; done'
+_PUT_ASIDE = 'for f; do [ ! -e "$f" ] || { mv -f "$f" "$f.old" && sync -d "${f%/*}"; } || exit; done'
 _UNPACK_FILES = '[ ! -e "$1" ] || tar -xpPf "$1"'
+# kubeadm and tar sync none of their files. The node serves no client, so whole file systems are synced.
+_SYNC_FILES = "for d in /etc/kubernetes /var/lib/kubelet; do [ ! -d $d ] || sync -f $d || exit; done"
 _INVITATION = re.compile(
     r"join (\S+) --token (\S+) --discovery-token-ca-cert-hash (\S+).*\s([0-9a-f]{64})\s*$", re.DOTALL
 )
 _START = (
     'systemd-run --quiet --no-block --unit="$1" --property=Type=oneshot --property=TimeoutStartSec=infinity '
-    '--property="ExecStartPost=/bin/touch $3" --property="ExecStopPost=/bin/rm -f $2" --setenv=PATH="$PATH" '
+    '--property="ExecStartPost=/bin/sync -f /etc/kubernetes /var/lib/kubelet" '
+    '--property="ExecStartPost=/bin/touch $3" --property="ExecStopPost=/bin/rm -f $2" '
+    '--property="ExecStopPost=/bin/sync -d ${3%/*}" --setenv=PATH="$PATH" '
     'kubeadm join --config "$2"'
 )
 
@@ -129,7 +136,7 @@ class KubeadmJoin:
     def start(self, config: str) -> tuple[Command, ...]:
         path = f"{self.home}/kubeadm-join.yaml"
         start = Command(("sh", "-c", _START, "join", self.unit, path, self.joined))
-        return (*build_write_commands(path, config), start)
+        return (build_write_command(path, config), start)
 
     def wait(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         if seen.units.get(self.unit, UnitState(self.unit)).state == "failed":
@@ -152,6 +159,7 @@ class KubeadmJoin:
             Command(("sh", "-c", _PACK_FILES, "pack", self.former_files, packed)),
             Command(("kubeadm", "reset", "--force", "--skip-phases=preflight,remove-etcd-member", *socket)),
             Command(("sh", "-c", _UNPACK_FILES, "unpack", packed)),
+            Command(("sh", "-c", _SYNC_FILES)),
             Command(("rm", "-rf", f"{data_dir}/member", self.joined, packed)),
         )
 

@@ -14,8 +14,8 @@ from quorate.errors import Refusal
 from quorate.node.data.data_directory import DataDir
 from quorate.node.data.directory_swap import DirectoryOwnership
 from quorate.node.facts.probe import NodeState, Probe
-from quorate.remote.command import Command, build_write_commands
-from quorate.remote.disk_sync import build_synced_removal, get_parent
+from quorate.remote.command import Command
+from quorate.remote.disk_sync import build_write_command, get_parent
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,18 +56,17 @@ class MemberRejoin:
         if self.tombstone in seen.paths:
             raise Refusal(f"the server would not start with {self.tombstone}: stop its unit, and remove that file")
         if seen.texts.get(path, "").split() != self.file.text.split():
-            return Command(("mkdir", "-p", get_parent(path))), *build_write_commands(path, self.file.text)
+            return Command(("mkdir", "-p", get_parent(path))), build_write_command(path, self.file.text)
         if any(seen.has(data.staged, data.kept)):
             return ()
         user, _, group = self.ownership.owner.partition(":")
-        return (
-            Command(("install", "-d", "-m", "0700", "-o", user, "-g", group, data.staged), given=(f"!{data.kept}",)),
-            Command(("sync", "-d", *data.folders)),
-        )
+        make = ("install", "-d", "-m", "0700", "-o", user, "-g", group, data.staged)
+        return (Command(make, given=(f"!{data.kept}",)),)
 
     def undo(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         return self.data.discard(seen, waited_s) or self.remove_file(seen, waited_s)
 
     def remove_file(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Remove the file, unless the server has no data and would then found a new cluster."""
-        return build_synced_removal(self.file.path) if all(seen.has(self.file.path, self.log_directory)) else ()
+        has_data = all(seen.has(self.file.path, self.log_directory))
+        return (Command(("rm", "-f", self.file.path)),) if has_data else ()

@@ -10,9 +10,10 @@ from quorate.node.data.data_directory import NodeClaim, RestoreCommand
 from quorate.node.data.directory_swap import DirectoryOwnership
 from quorate.node.facts.probe import NodeState
 from quorate.node.programs.restore_tool import IMAGE_PROGRAMS_DIRECTORY, NOEXEC_REASON, RestoreTool, build_image_argv
+from quorate.node.programs.transient_unit import OUTPUT_TO_FILE, build_unit_start
 from quorate.remote.batch import format_act
-from quorate.remote.command import Command, Ticket, build_rename_command, build_write_commands
-from quorate.remote.disk_sync import build_tree_sync
+from quorate.remote.command import Command, Ticket
+from quorate.remote.disk_sync import build_rename_command, build_tree_sync, build_write_command
 from quorate.remote.guard import build_guarded_command
 
 PEER_URL = "http://127.0.0.1:2380"
@@ -25,17 +26,21 @@ _SCRATCH = r"""p=$0; while [ ! -d "$p" ]; do p=$(dirname "$p"); done
 w=$(mktemp -d "$p/quorate-try.XXXXXXXX") || exit; trap 'rm -rf "$w"' EXIT; trap 'exit 1' HUP PIPE TERM"""
 _WRITE = f'''{_SCRATCH}
 cd "$w" && printf sample | sh -c "$1"'''
+_IN_UNIT = shlex.join((*build_unit_start("--wait", "--collect"), *OUTPUT_TO_FILE))
 # $0 parent directory, $1 how, $2 snapshot, $3 tool, then its arguments. A restore runs a copy from this file system.
+# It runs the tool from its shell, and an etcd from the same place as a unit, so the sample does both.
 _RESTORE = rf"""{_SCRATCH}
 cd "$w" && printf %s "$2" | base64 -d | gzip -d >snapshot || exit; tool=$3
 if [ "$1" = {COPIED} ]; then
-  cat -- "$3" >tool && chmod 0700 tool || exit; tool=./tool
+  cat -- "$3" >tool && chmod 0700 tool || exit; tool=$w/tool
   [ -x tool ] || {{ echo {shlex.quote(NOEXEC_REASON)} >&2; exit 1; }}
 fi
 shift 3
 "$tool" "$@" >log 2>&1 && "$tool" snapshot status data/member/snap/db >>log 2>&1 && sync -d data/member/snap/db ||
   {{ tail -n 3 log >&2; exit 1; }}
-"$tool" version"""
+[ -d /run/systemd/system ] || {{ "$tool" version; exit; }}
+{_IN_UNIT} "$w/log" "$tool" version && cat log ||
+  {{ echo "systemd does not start it: $(tail -n 1 log)" >&2; exit 1; }}"""
 
 
 def build_sample_restore(tool: RestoreTool, parent: str) -> Command:
@@ -65,7 +70,7 @@ def build_sample_writes(directory: str) -> Command:
     claim, ticket = NodeClaim(".", "sample", "rehearsal"), Ticket("rehearsal", 1, 1, "claim", "doctor")
     acts = (
         *claim.hold(NodeState(), 0.0),
-        *build_write_commands(f"{claim.home}/file", "sample"),
+        build_write_command(f"{claim.home}/file", "sample"),
         build_tree_sync(claim.home),
         build_rename_command(claim.file, claim.released),
     )

@@ -22,10 +22,11 @@ from quorate.node.facts.probe import DirectoryState, NodeState, Probe, UnitState
 from quorate.node.facts.tls_files import get_tls_setting
 from quorate.node.programs.etcd_release import parse_program_version
 from quorate.node.programs.restore_tool import IMAGE_ETCD, find_local_image, find_restore_tool
+from quorate.node.programs.transient_unit import build_unit_start
 from quorate.node.supervision.log_errors import FATAL_MESSAGES, find_last_end, format_log_line, reports_damage
 from quorate.node.supervision.supervised_processes import build_process_probe, get_etcd_process
 from quorate.remote.command import Command
-from quorate.remote.disk_sync import get_parent
+from quorate.remote.disk_sync import build_tree_sync, get_parent
 
 CLIENT_PORT, PEER_PORT = 12379, 12380
 # etcd has to listen for peers, and before 3.6 it serves all keys there. This is a socket in its working directory,
@@ -212,6 +213,7 @@ class DataReplay:
             build_copy_space_check(get_parent(self.part), db),
             Command(restore, given=(db, f"!{self.copy}")),
             Command(("chown", "-R", f"--reference={data}", self.part)),
+            build_tree_sync(self.part),
             Command(("mv", "-T", self.part, self.copy), given=(self.part, f"!{self.copy}")),
         )
 
@@ -221,10 +223,9 @@ class DataReplay:
         A large WAL on a slow disk takes long to replay.
         """
         properties = ("--property=Type=notify", "--property=TimeoutStartSec=infinity")
-        run = ("systemd-run", "--quiet", "--no-block", f"--unit={self.unit}", *properties)
-        user = (f"--uid={self.scratch.user}",) if self.scratch.user else ()
         in_copy = f"--property=WorkingDirectory={self.copy}"
-        return Command((*run, in_copy, *user, *self.scratch.argv(self.operation)), given=(self.copy,))
+        run = build_unit_start("--no-block", f"--unit={self.unit}", *properties, in_copy, user=self.scratch.user)
+        return Command((*run, *self.scratch.argv(self.operation)), given=(self.copy,))
 
 
 def build_temporary_etcd(settings: Cluster, member: Member, node: NodeState) -> TemporaryEtcd:

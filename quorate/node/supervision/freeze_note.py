@@ -7,7 +7,8 @@ from quorate.converge import RemainingActs
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.node.supervision.supervised_processes import SupervisedProcess
-from quorate.remote.command import Command, build_write_commands
+from quorate.remote.command import Command
+from quorate.remote.disk_sync import build_write_command
 from quorate.remote.node_output import contain_bad_output
 
 
@@ -33,7 +34,7 @@ class FreezeNote:
         """Write the line atomically; it replaces that of an earlier freeze."""
         if seen.texts.get(self.file, "").strip() == self.text:
             return ()
-        return build_write_commands(self.file, f"{self.text}\n")
+        return (build_write_command(self.file, f"{self.text}\n"),)
 
     def remove(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Remove the note once no process is frozen."""

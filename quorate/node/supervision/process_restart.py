@@ -9,25 +9,24 @@ from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.facts.processes import ETCD_PROGRAM
 from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.remote.command import Command
+from quorate.remote.disk_sync import format_replacement
 
 ETCD_GRACE_S = 30.0  # etcd waits up to 7 s for open streams
 
-# The temporary name begins with a dot, because a kubelet runs every other file beside a manifest.
-_PLACE = (
-    'set -e; f=$1; p="${f%/*}/.${f##*/}.quorate"; rm -f "$p"; FILL; sync -d "$p"; mv -T "$p" "$f"; sync -d "${f%/*}/"'
-)
-_WRITE = _PLACE.replace("FILL", 'cp -a "$2" "$p"; base64 -d >"$p"; [ "$(sha256sum <"$p" | cut -c1-64)" = "$3" ]')
-_INSTALL = _PLACE.replace("FILL", 'install -m 0755 "$2" "$p"') + '; restorecon "$f" 2>/dev/null || true'
+_WRITE = format_replacement('cp -a "$2" "$p"; base64 -d >"$p"; [ "$(sha256sum <"$p" | cut -c1-64)" = "$3" ]')
+_INSTALL = format_replacement('install -m 0755 "$2" "$p"') + '; restorecon "$f" 2>/dev/null || true'
 _KEEP = r"""set -e; k="$1/kept$2"; a="$1/added$2"
 if [ -e "$k" ] || [ -L "$k" ] || [ -e "$a" ]; then exit 0; fi
 mkdir -p "${k%/*}" "${a%/*}"
 if [ -e "$2" ]; then rm -f "$1/part"; cp -a "$2" "$1/part"; [ -L "$2" ] || sync -d "$1/part"; mv -T "$1/part" "$k"
 else : >"$a"; fi
 sync -d "${k%/*}" "${a%/*}" """
-_PUT_BACK = r"""set -e; [ -d "$1/kept" ] || exit 0
-find "$1/added" -type f -printf '/%P\n' | while read -r f; do rm -f "$f"; done
-find "$1/kept" ! -type d -printf '/%P\n' | while read -r f; do
-  p="${f%/*}/.${f##*/}.quorate"; rm -f "$p"; cp -a "$1/kept$f" "$p"; sync -d "$p"; mv -T "$p" "$f"; sync -d "${f%/*}/"
+_PUT_BACK = rf"""set -e; d=$1; [ -d "$d/kept" ] || exit 0
+find "$d/added" -type f -printf '/%P\n' | while read -r f; do
+  [ ! -d "${{f%/*}}/" ] || {{ rm -f "$f"; sync -d "${{f%/*}}/"; }}
+done
+find "$d/kept" ! -type d -printf '/%P\n' | while read -r f; do
+  set -- "$f"; {format_replacement('cp -a "$d/kept$f" "$p"')}
 done"""
 
 

@@ -39,8 +39,8 @@ from quorate.node.facts.static_pod_state import (
 from quorate.node.supervision.port_waits import build_accept_wait, build_listener_wait
 from quorate.node.supervision.process_kind import FROZEN_STATE, ProcessGroup, ProcessKind
 from quorate.node.supervision.systemd import merge_acts
-from quorate.remote.command import Command, build_rename_command, quote_script
-from quorate.remote.disk_sync import get_parent
+from quorate.remote.command import Command, quote_script
+from quorate.remote.disk_sync import build_rename_command, format_durable, get_parent
 
 POLL_S = 0.25
 # The pods whose absence is an outage, and the sign that each has started. An API server listens long before it
@@ -207,8 +207,8 @@ class StaticPod(ProcessKind):
         return (replace(self, grace_s=0.0) if kill else self).fence(seen, waited_s)
 
     def build_revival_script(self) -> str:
-        manifest = shlex.quote(self.manifest)
-        return f"[ -e {manifest} ] || mv -T {shlex.quote(self.parked)} {manifest}"
+        rename = format_durable(build_rename_command(self.parked, self.manifest))
+        return f"[ -e {shlex.quote(self.manifest)} ] || {{ {rename}; }}"
 
     def may_revive(self, _seen: NodeState, /) -> bool:
         """An interrupted pod looks like a frozen one, so a freeze is never known."""
@@ -279,9 +279,7 @@ class StaticPod(ProcessKind):
         return self._move(self.parked, self.manifest)
 
     def _move(self, source: str, target: str) -> tuple[Command, ...]:
-        return build_rename_command(source, target), Command(
-            ("sync", "-d", *dict.fromkeys((get_parent(target), get_parent(source))))
-        )
+        return (build_rename_command(source, target),)
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ from quorate.node.facts.probe import NodeState, Probe, UnitState, merge_probes
 from quorate.node.facts.processes import ETCD_PROGRAM
 from quorate.node.supervision.process_kind import FROZEN_STATE, ProcessGroup, ProcessKind
 from quorate.remote.command import Command
-from quorate.remote.disk_sync import SYNC_PROGRAM, build_file_sync, build_synced_removal
+from quorate.remote.disk_sync import SYNC_PROGRAM
 
 FENCE_DIRECTORY = "/var/lib/quorate/fence"
 START_POLL_S = 0.2  # a probe takes CPU time that etcd needs for its start
@@ -276,13 +276,12 @@ class SystemdUnit(ProcessKind):
         return (
             Command(("install", "-D", "-m", "0644", "/dev/stdin", self.drop_in), stdin=text),
             Command(("install", "-D", "-m", "0644", "/dev/null", self.flag)),
-            build_file_sync(self.drop_in, self.flag),
             Command(("systemctl", "daemon-reload")),
         )
 
     def _unbar(self, seen: NodeState) -> tuple[Command, ...]:
         return (
-            *build_synced_removal(self.drop_in, self.flag, *(path for path in self.laid(seen) if path != self.flag)),
+            Command(("rm", "-f", *dict.fromkeys((self.drop_in, self.flag, *self.laid(seen))))),
             Command(("systemctl", "daemon-reload")),
         )
 

@@ -17,6 +17,7 @@ from quorate.node.data.directory_swap import SELINUX_FILE
 from quorate.node.facts.probe import NodeState, Probe, merge_probes
 from quorate.operation_ids import ULID_LETTERS
 from quorate.remote.command import Command
+from quorate.remote.disk_sync import build_write_command
 from quorate.remote.node_output import contain_bad_output
 
 KEPT_PAIR_NAME = re.compile(
@@ -92,7 +93,7 @@ class RenewedPair:
         if self.staged(cert) in seen.paths or self.kept(cert) in seen.paths:
             return ()
         return (
-            Command(("install", "-m", "0600", "/dev/stdin", self.part(cert)), given=(cert,), stdin=pem),
+            build_write_command(self.part(cert), pem, (cert,)),
             *self._finish(cert, seen),
         )
 
@@ -135,7 +136,7 @@ class RenewedPair:
         words = tuple(word for pair in names.items() for word in pair)
         script = 'mv -T "$1" "$2"' + (' && mv -T "$3" "$4"' if len(names) > 1 else "")
         folders = dict.fromkeys(str(PurePosixPath(live).parent) for live in names.values())
-        return Command(("sh", "-c", script, "rename", *words), given=tuple(names)), Command(("sync", "-d", *folders))
+        return (Command(("sh", "-c", f"{script} && sync -d {shlex.join(folders)}", "rename", *words), tuple(names)),)
 
 
 @dataclass(frozen=True, slots=True)
