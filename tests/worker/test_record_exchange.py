@@ -1,19 +1,24 @@
 """What the daemon and the commands take from the copy of a record in the store."""
 
+import subprocess
 from pathlib import Path
 from typing import cast
 
 import pytest
 from temporalio.client import Client
 
+from quorate.engine.operation_records import encode_plan
 from quorate.errors import Corrupt
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.daemon_workers import scheduled_settings
+from tests.support.demo_plans import plan
 from worker.daemon.record_exchange import RecordExchange
 from worker.runtime.operations_client import OperationRun, OperationsClient
 from worker.runtime.wiring import Wiring
+from worker.service.health.overview import find_machine_findings
 from worker.service.records.record_lookup import find_record
 from worker.service.records.reports import build_sealed_report
+from worker.state.left_out_records import has_operation_finished
 
 RUN = OperationRun("restore-1", "demo", "restore", "ann", "", "", 0.0, "completed")
 OUTCOME = b'{"outcome": "restored"}'
@@ -57,6 +62,42 @@ def test_damaged_file_is_read_from_the_store_and_repaired_by_the_daemon(tmp_path
         "outcome.json.damaged": left,
         "plan.json": b"{}",
     }
+
+
+@pytest.mark.parametrize("left", [b"", b'{"outcome": "rest', b"\0" * 20])
+def test_damaged_record_is_a_finding_until_the_advised_command_repairs_it(tmp_path: Path, left: bytes) -> None:
+    stored = {"outcome.json": OUTCOME, "plan.json": encode_plan(plan("restore-1")).encode()}
+    wiring = build_wiring(tmp_path, stored=stored, local={"outcome.json": left, "plan.json": left, "cluster": b""})
+    (finding,) = find_machine_findings(wiring.settings)
+    assert (finding.id, str(finding.advice).split("  #")[0]) == ("damaged-file", "quorate operations show restore-1")
+    assert not has_operation_finished(wiring.settings.operations, "demo", "restore-1")
+    find_record(wiring, "restore-1")
+    assert find_machine_findings(wiring.settings) == ()
+    assert has_operation_finished(wiring.settings.operations, "demo", "restore-1")
+
+
+def test_damaged_note_is_a_finding_until_the_advised_command_renames_it(tmp_path: Path) -> None:
+    settings = build_wiring(tmp_path, stored={}, local={"plan.json": b"{}\n"}).settings
+    (settings.state / "removed-members.json").touch()
+    (finding,) = find_machine_findings(settings)
+    subprocess.run(["sh", "-c", str(finding.advice)], check=True)
+    assert find_machine_findings(settings) == ()
+
+
+@pytest.mark.parametrize(
+    ("cluster", "outcome", "has_finished"),
+    [
+        ("demo", "restored", True),
+        ("demo", "undone", True),
+        ("demo", "held", False),
+        ("demo", "refused", False),
+        ("sandbox", "restored", False),
+    ],
+)
+def test_claim_is_void_only_if_its_operation_has_released_that_cluster(tmp_path, cluster, outcome, has_finished):
+    local = {"outcome.json": b'{"outcome": "held"}', "outcome-1000.json": b'{"outcome": "%s"}' % outcome.encode()}
+    root = build_wiring(tmp_path, stored={}, local={**local, "cluster": b"demo"}).settings.operations
+    assert has_operation_finished(root, cluster, "restore-1") == has_finished
 
 
 def test_damaged_record_without_a_copy_gets_no_report(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ import asyncio
 import re
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -18,7 +18,7 @@ from temporalio.api.enums.v1 import EventType
 from temporalio.client import Client, WorkflowHistory
 from temporalio.service import RPCError
 
-from activities.durable_files import link_file, make_private_directory, replace_file
+from activities.durable_files import make_private_directory, replace_file
 from activities.engine.chain_heads import collect_heads
 from activities.path_checks import is_directory, path_exists
 from quorate.audit import find_broken_records, is_chain_sealed
@@ -31,6 +31,7 @@ from quorate.size_limits import limit_chunks
 from worker.runtime.operations_client import OperationRun, OperationsClient
 from worker.runtime.wiring import Wiring
 from worker.service.records.record_lookup import read_local_record
+from worker.state.damaged_files import repair_file
 from worker.state.operation_record import read_operation_cluster
 
 COMPLETED = EventType.EVENT_TYPE_ACTIVITY_TASK_COMPLETED
@@ -140,10 +141,10 @@ class RecordExchange:
                 upload_chain(store, f"{prefix}{name}", path)
         for name in stored_names:
             if name in damaged_names:
-                with suppress(FileExistsError):
-                    link_file(directory / name, directory / f"{name}.damaged")
-            if name in damaged_names or not path_exists(directory / name):
-                download_file(store, f"{prefix}{name}", directory / name)
+                repair_file(directory / name, read_stored_file(store, f"{prefix}{name}"))
+            elif not path_exists(directory / name):
+                make_private_directory((directory / name).parent)
+                replace_file(directory / name, read_stored_file(store, f"{prefix}{name}"))
         self.wiring.removed_members.note_operation(directory, self.operations.settings.inventory)
         return is_trail_complete(directory)
 
@@ -161,6 +162,5 @@ def upload_chain(store: ObjectStore, key: str, path: Path) -> None:
     log.info("an audit chain was added to the store", key=key)
 
 
-def download_file(store: ObjectStore, key: str, path: Path) -> None:
-    make_private_directory(path.parent)
-    replace_file(path, limit_chunks(store.get(key), OPERATION_BYTES_MAX, key, Corrupt))
+def read_stored_file(store: ObjectStore, key: str) -> bytes:
+    return b"".join(limit_chunks(store.get(key), OPERATION_BYTES_MAX, key, Corrupt))

@@ -18,6 +18,7 @@ from worker.service.health.cluster_summary import ClusterSummary
 from worker.service.health.fleet import NO_FILTER, Fleet, FleetFilter
 from worker.service.operations.open_operation import get_awaited_answer
 from worker.state import state_disk
+from worker.state.damaged_files import find_damaged_files
 
 if TYPE_CHECKING:
     from quorate.monitoring.obstacles import BackupObstacle
@@ -131,7 +132,8 @@ def add_daemon_findings(
 
 
 def find_machine_findings(settings: HasState) -> tuple[Finding, ...]:
-    return (*find_disk_findings(settings), *find_inventory_findings(settings))
+    damaged_files = find_damaged_files(settings.state, settings.state / "operations")
+    return (*find_disk_findings(settings), *find_inventory_findings(settings), *damaged_files)
 
 
 def find_disk_findings(settings: HasState) -> tuple[Finding, ...]:

@@ -3,7 +3,7 @@
 import json
 import time
 from collections.abc import Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -11,11 +11,12 @@ from typing import TYPE_CHECKING, Any
 from activities.path_checks import is_directory
 from quorate.advice import advise
 from quorate.engine.record_files import OPERATION_BYTES_MAX, list_record_files
-from quorate.engine.record_layout import get_record_directory
+from quorate.engine.record_layout import CLUSTER_FILE, get_record_directory
 from quorate.errors import BadInput, Corrupt, QuorateError
 from quorate.inventory.fields import format_setting_duration
 from quorate.size_limits import join_chunks
 from worker.runtime.own_outcome import seal_outcome
+from worker.state.damaged_files import is_cut, repair_file
 from worker.state.operation_record import OperationRecord, read_plan
 
 if TYPE_CHECKING:
@@ -44,7 +45,7 @@ def find_record(wiring: StoreWiring, operation: str) -> OperationRecord:
     if operation == LATEST_OPERATION:
         operation = find_last_ended(wiring.settings.operations)
     if record := read_local_record(wiring.settings.operations, operation):
-        return add_stored_files(wiring, record) if record.damaged_names else record
+        return repair_record(wiring, record)
     stored_record, failures = find_stored_record(wiring, operation)
     if stored_record:
         return stored_record
@@ -88,6 +89,18 @@ def add_stored_files(wiring: StoreWiring, record: OperationRecord) -> OperationR
     stored_files = stored_record.files if stored_record else {}
     copies = {name: stored_files[name] for name in record.damaged_names if name in stored_files}
     return replace(record, files=stored_files | record.files | copies)
+
+
+def repair_record(wiring: StoreWiring, local: OperationRecord) -> OperationRecord:
+    """Take the store's copy of each damaged file. It replaces that file, unless the state directory is read-only."""
+    record, directory = add_stored_files(wiring, local) if local.damaged_names else local, Path(local.location)
+    copies = {name: record.files[name] for name in local.damaged_names if name not in record.damaged_names}
+    if is_cut(directory / CLUSTER_FILE) and (plan := read_plan(record)):
+        copies[CLUSTER_FILE] = plan.chosen.cluster
+    with suppress(OSError):
+        for name, text in copies.items():
+            repair_file(directory / name, text.encode())
+    return record
 
 
 def describe_damage(record: OperationRecord) -> str:
