@@ -87,7 +87,7 @@ test-long: setup tools  ## the further examples: PART=2/8 runs an eighth, FILES=
 test-turn: setup tools  ## 10 minutes of the long tests, other ones with each commit or TURN=; none that would end after WITHIN_S=3600
 	@$(SUITE) --within-s $(WITHIN_S) $(if $(TURN),--turn $(TURN))
 
-robustness: setup  ## operations with a fault or two each, judged by the cluster alone: RUNS=20 SEED=1 LABS=1 ONLY= (machines, or one fault) AT= FAULTS=1 WITH=none (or systemd, k3s) LOST= SURVIVOR= LINK= RECORD=
+robustness: setup  ## operations with a fault or two each, judged by the cluster alone: RUNS=20 SEED=1 LABS=1 ONLY= (machines, power, or one fault) AT= FAULTS=1 WITH=none (or systemd, static-pods, k3s) LOST= SURVIVOR= LINK= RECORD=
 	@$(BIN)/python -m tests.tools.robustness --runs $(RUNS) --seed $(SEED) --labs $(LABS) --faults $(FAULTS) --control-plane $(WITH) \
 		$(if $(ONLY),--only $(ONLY)) $(if $(AT),--at $(AT)) $(if $(LOST),--lost) $(if $(SURVIVOR),--survivor) $(WITH_LINK) $(WITH_RESULT)
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.tools.robustness.__main__ import build_parser, draw_cases
+from tests.tools.robustness.__main__ import build_parser, draw_cases, needs_disks
 from tests.tools.robustness.acknowledged import hash_value, value_of
 from tests.tools.robustness.checker import BEFORE, FAILED, HELD, NEW, Verdict, judge_ending
 from tests.tools.robustness.fault_injection import Blow
@@ -578,7 +578,7 @@ def draw_asked(words: str) -> list:
 
 
 def test_robustness_series_restores_a_survivor_in_half_of_its_runs():
-    cases = [each for each in draw_asked("--runs 30") if each.survivor is not None]
+    cases = [each for each in draw_asked("--runs 30") if each.survivor is not None and not needs_disks(each)]
     assert Counter(each.strikes[0].fault.name for each in cases) == dict.fromkeys(SURVIVOR_FAULTS, 3)
     for case in cases:
         asked = build_parser().parse_args(case.command.split()[3:])

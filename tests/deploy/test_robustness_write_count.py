@@ -131,7 +131,7 @@ def test_error_of_one_lab_is_raised_after_the_runs_of_all() -> None:
 
 def test_usual_series_draws_faults_of_machines_too() -> None:
     cases = list(draw_cases(build_parser().parse_args([]), 1))
-    assert len({case.fault.name for case in cases if isinstance(case, MachineCase)}) == 4
+    assert len({case.fault.name for case in cases if isinstance(case, MachineCase) and not case.disks}) == 4
     assert cases[4] == draw_machine_case(5)
 
 

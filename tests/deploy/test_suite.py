@@ -237,6 +237,12 @@ def test_second_runs_in_more_than_three_files_fail_the_run(files, fails):
     assert bool(list_failures([BatchRun("labs", 1, 1, results=failed, second_results=repeated)])) == fails
 
 
+@pytest.mark.slow
+def test_summary_ends_with_the_reason_of_a_skipped_test(run_source):
+    run = run_source("import pytest\ndef test_cut(): pytest.skip('loop disks need root')\n", "lab")
+    assert format_summary([run], 1).splitlines()[-1] == "Skipped: lab/test_one.py::test_cut: loop disks need root"
+
+
 def test_summary_has_the_phases_and_the_ten_slowest_files():
     results = [Result(f"{number}.py::{test}", number) for number in range(12) for test in "ab"]
     lines = format_summary(

@@ -89,6 +89,7 @@ def test_file_that_is_ahead_of_the_cluster_is_imported_only_with_its_id_and_is_n
     assert "impostor" not in user.machine.cli.run("inspect", "prod").stdout
 
 
+@pytest.mark.long
 def test_read_only_store_restores_a_moment_and_a_member_and_gets_the_records_later(user, traffic, tmp_path):
     user.protect()
     user.wait_for_change_log(user.journal.write_keys())

@@ -34,6 +34,7 @@ class Result:
     failed: bool = False
     skipped: bool = False
     has_ended: bool = False  # not if it has ended its worker
+    skip_reason: str = ""
 
     @property
     def file(self) -> str:
@@ -50,6 +51,8 @@ class ResultLog:
         result.time_s += report.duration
         result.failed |= report.failed
         result.skipped |= report.skipped
+        if report.skipped and isinstance(report.longrepr, tuple):
+            result.skip_reason = report.longrepr[2].removeprefix("Skipped: ")
         result.has_ended = report.when == "teardown"
 
     def pytest_sessionfinish(self) -> None:

@@ -43,7 +43,7 @@ def format_summary(runs: Sequence[BatchRun], whole_time_s: float) -> str:
         "",
         *(["These lab tests needed a second run:", *repeated] if repeated else ["No lab test needed a second run."]),
         *(f"Failed in the second run: {each.test}" for run in runs for each in run.second_results if each.failed),
-        *(f"Skipped: {each.test}" for run in runs for each in run.results if each.skipped),
+        *(f"Skipped: {each.test}: {each.skip_reason}" for run in runs for each in run.results if each.skipped),
         *(f"FAILED: {failure}" for failure in list_failures(runs)),
     ]
     return "\n".join(lines)

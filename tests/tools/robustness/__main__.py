@@ -12,16 +12,19 @@ from typing import TYPE_CHECKING, NoReturn
 
 from docker.errors import DockerException
 
+from deploy.lab.disks import find_disk_problem
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import LabError, LabSpec, down, up
+from deploy.lab.power import sync_disks
 from deploy.lab.quorate_yaml import edit_cluster
-from deploy.lab.spec import LINKS
+from deploy.lab.spec import FILE_SYSTEMS, LINKS
 from deploy.lab.wreck import run_checked
 from tests.tools.bench.recording import list_options, record_outcome
 from tests.tools.robustness.faults import FAULTS, K3S_FAULTS, LOCKS, NEED_BACKUP
-from tests.tools.robustness.machine_cases import MACHINES, MachineCase, draw_machine_case
+from tests.tools.robustness.machine_cases import MACHINES, POWER, MachineCase, draw_machine_case
 from tests.tools.robustness.moments import COUNTED, OF_SHAPE
 from tests.tools.robustness.parallel_series import merge_series
+from tests.tools.robustness.power_cases import draw_power_case
 from tests.tools.robustness.product import Product, remove_lab
 from tests.tools.robustness.restore import World
 from tests.tools.robustness.run import run_case, run_on_machines
@@ -46,8 +49,10 @@ if TYPE_CHECKING:
 ROOM_MIB = 768
 LOCKS_MIB = 2
 MACHINES_EVERY = 5  # seeds; 5 has no common divisor with the 12 pairs of a fault and an operation
+POWER_SEED = 8  # the last digit
 SURVIVOR_SEEDS = (1, 3, 4, 7, 9)  # the last digits; halved, they give each of the five faults once
-MINUTES_PER_RUN, MINUTES_ON_LINK = 3, 10
+MINUTES_PER_RUN, MINUTES_PER_SLOW_RUN = 3, 10
+STATIC_PODS = "static-pods"
 
 
 def main() -> int:
@@ -55,20 +60,26 @@ def main() -> int:
     signal.signal(signal.SIGTERM, raise_interrupt)
     asked = parse_arguments(build_parser())
     drawn = list(draw_cases(asked, asked.seed))
-    substitutes = iter([] if asked.at else list(draw_cases(asked, asked.seed + asked.runs)))
-    minutes = asked.minutes or (MINUTES_ON_LINK if asked.link else MINUTES_PER_RUN) * len(drawn)
+    substitutes = [] if asked.at else list(draw_cases(asked, asked.seed + asked.runs))
+    omission = ""
+    if (cuts := sum(map(needs_disks, drawn))) and (problem := find_loop_problem()):
+        omission = f"{cuts} runs with power cuts did not run, because {problem}"
+        drawn = [case for case in drawn if not needs_disks(case)]
+        substitutes = [case for case in substitutes if not needs_disks(case)]
+    is_slow = asked.link or asked.control_plane == STATIC_PODS
+    minutes = asked.minutes or (MINUTES_PER_SLOW_RUN if is_slow else MINUTES_PER_RUN) * len(drawn)
     done: list[Ran] = []
     options = list_options(
         build_parser(), asked, ignored=("minutes", "record", "record_result", "lab", "labs", "keep")
     )
     try:
         with record_outcome("robustness", options, enabled=asked.record_result) as outcome:
-            for ran in run_on_labs(asked, drawn, substitutes, minutes):
+            for ran in run_on_labs(asked, drawn, iter(substitutes), minutes):
                 done.append(ran)
                 say("\n".join([format_run(ran), *list_errors(ran)]))
                 outcome.runs += ran.is_counted
                 outcome.failures += bool(ran.wrong)
-            if outcome.runs >= len(drawn):  # a series that has ended early replaces no record
+            if outcome.runs >= len(drawn) and not omission:  # a series that has ended early replaces no record
                 outcome.rows = count_ends(done)
     except (LabError, NoAnswerError, DockerException) as error:
         say(f"robustness: FAILED: {error}")
@@ -79,13 +90,24 @@ def main() -> int:
     finally:
         print_summary(done, asked.record)
         has_passed, verdict = judge_series(done, len(drawn))
-        say(f"robustness: {verdict}")
-    return 0 if has_passed else 1
+        say("\n".join(f"robustness: {line}" for line in (verdict, omission) if line))
+    return 0 if has_passed and drawn else 1
+
+
+def needs_disks(case: Case | MachineCase) -> bool:
+    return isinstance(case, MachineCase) and bool(case.disks)
+
+
+def find_loop_problem() -> str:
+    return next(filter(None, (find_disk_problem(each, say) for each in FILE_SYSTEMS)), "")
 
 
 def draw_cases(asked: argparse.Namespace, first_seed: int) -> Iterator[Case | MachineCase]:
     is_unrestricted = not (asked.only or asked.survivor or has_restore_options(asked))
     for seed in range(first_seed, first_seed + asked.runs):
+        if asked.only == POWER or (is_unrestricted and seed % 10 == POWER_SEED):
+            yield draw_power_case(seed, asked.control_plane, asked.link, survivor=asked.survivor)
+            continue
         if asked.only == MACHINES or (is_unrestricted and seed % MACHINES_EVERY == 0):
             yield draw_machine_case(seed, asked.link, survivor=asked.survivor)
             continue
@@ -119,10 +141,11 @@ def build_parser() -> argparse.ArgumentParser:
     top.add_argument("--seed", type=int, default=1, help="of the first run; the next has the next")
     top.add_argument(
         "--only",
-        choices=(MACHINES, *FAULTS),
+        choices=(MACHINES, POWER, *FAULTS),
         default="",
         metavar="FAULT",
         help=f"{MACHINES}: the four faults of machines, in restores, replacements and drills; "
+        f"{POWER}: cuts of the power of nodes and of Quorate's machine, in eight operations; "
         f"or one fault of a restore: {', '.join(FAULTS)}",
     )
     top.add_argument(
@@ -137,12 +160,19 @@ def build_parser() -> argparse.ArgumentParser:
         "--faults", type=int, choices=(1, 2), default=1, help="in one run; --only and --at name the first"
     )
     top.add_argument(
-        "--control-plane", choices=OF_SHAPE, default="none", help="with one its API servers are written to"
+        "--control-plane",
+        choices=(*OF_SHAPE, STATIC_PODS),
+        default="none",
+        help=f"its API servers are written to, unless the power is cut; {STATIC_PODS} has only power cuts",
     )
     source = top.add_mutually_exclusive_group()
     source.add_argument("--lost", action="store_true", help="a majority is killed and wiped before each restore")
     source.add_argument("--survivor", action="store_true", help="the same, and the data of the survivor is restored")
-    top.add_argument("--minutes", type=float, help="no run begins later; default: 3 for each run, or 10 on a link")
+    top.add_argument(
+        "--minutes",
+        type=float,
+        help="no run begins later; default: 3 for each run, or 10 on a link or with static pods",
+    )
     top.add_argument("--link", choices=LINKS, default="", help="between Quorate and the lab")
     top.add_argument("--record", type=Path, help="append to this file, and sum up everything in it")
     top.add_argument("--record-result", action="store_true", help="write the result into tests/tools/bench/results/")
@@ -155,9 +185,10 @@ def build_parser() -> argparse.ArgumentParser:
 def parse_arguments(top: argparse.ArgumentParser) -> argparse.Namespace:
     """Parse the arguments; a moment has to be one of its fault."""
     asked = top.parse_args()
-    if asked.only == MACHINES:
-        if has_restore_options(asked):
-            top.error(f"--only {MACHINES} takes none of --at, --faults, --control-plane and --lost")
+    if asked.control_plane == STATIC_PODS:
+        asked.only = asked.only or POWER
+    if asked.only in (MACHINES, POWER) or asked.control_plane == STATIC_PODS:
+        check_machine_options(top, asked)
         return asked
     if asked.control_plane == "k3s":
         asked.only = asked.only or K3S_FAULTS[0]
@@ -178,6 +209,16 @@ def parse_arguments(top: argparse.ArgumentParser) -> argparse.Namespace:
     if asked.at not in {"", "each", *there} and not COUNT.fullmatch(asked.at):
         top.error(f"--at {asked.at}: for {asked.only} there are each, {', '.join(there)}, {', '.join(COUNTED)}:N")
     return asked
+
+
+def check_machine_options(top: argparse.ArgumentParser, asked: argparse.Namespace) -> None:
+    if asked.only == POWER:
+        if asked.at or asked.lost or asked.faults > 1 or asked.control_plane == "k3s":
+            top.error(f"--only {POWER} takes none of --at, --faults, --lost and --control-plane k3s")
+    elif asked.control_plane == STATIC_PODS:
+        top.error(f"--control-plane {STATIC_PODS} takes only --only {POWER}")
+    elif has_restore_options(asked):
+        top.error(f"--only {MACHINES} takes none of --at, --faults, --control-plane and --lost")
 
 
 def run_on_labs(
@@ -240,9 +281,12 @@ def prepare_lab(name: str, case: Case | MachineCase) -> World:
     """Three members, a few MiB, the daemon."""
     down(name)
     if isinstance(case, MachineCase):
-        lab = up(LabSpec(name, 3, "3.6", "none", link=case.link), say)
+        lab = up(LabSpec(name, 3, "3.6", case.control_plane, link=case.link, disks=case.disks), say)
         with edit_cluster(lab) as cluster:
             cluster["backup"]["continuous"] = True
+            if case.disks and case.control_plane != STATIC_PODS:  # no node has the key, and a rotation needs it
+                pki = Path(lab.config).with_name("pki")
+                cluster["etcd"]["authority"] = {"cert": f"file:{pki}/ca.crt", "key": f"file:{pki}/ca.key"}
     elif case.control_plane == "k3s":
         lab = up(LabSpec(name, control_plane="distribution", shape="k3s", link=case.link), say)
     else:
@@ -250,6 +294,8 @@ def prepare_lab(name: str, case: Case | MachineCase) -> World:
         for node in lab.nodes if case.bounded else ():
             run_checked(lab, node, "sh", "-c", f"mkdir -p {LOCKS}; mount -t tmpfs -o size={LOCKS_MIB}m tmpfs {LOCKS}")
     allow_deleted_writes(lab)
+    if lab.spec.disks:
+        sync_disks(lab)  # the inventory was edited
     product = Product(lab)
     product.up()
     return World(lab, product, load_base_keys(lab))

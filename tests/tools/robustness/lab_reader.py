@@ -47,10 +47,11 @@ eval "$1"
 echo "unit $(systemctl show -p ActiveState --value $unit)"
 find /etc/systemd/system /run/systemd/system -name '0?-quorate-*' -printf 'bar %p\\n'
 find /var/lib/quorate/fence -type f -printf 'bar %p\\n' 2>/dev/null
+find /etc/kubernetes -maxdepth 1 -name '*.quorate-fenced' -printf 'bar %p\\n' 2>/dev/null
 systemctl show -p DropInPaths --value $unit | tr ' ' '\\n' | sed -n '/quorate/s/^/bar loaded /p'
 systemctl list-units --all --plain --no-legend 'quorate*' | sed 's/^/ours /; s/ *loaded .*//'
 nft list tables
-for p in /var/lib/quorate/*/claim; do [ -e "$p" ] && echo "claim $(cat "$p")"; done; true
+for p in /var/lib/quorate/*/claim; do [ -e "$p" ] && echo "claim $(grep -a . "$p" || echo an empty file)"; done; true
 ) || exit 1
 printf '%s\\n%s' "$(printf %s "$whole" | sha256sum | cut -c 1-64)" "$whole"
 """

@@ -5,17 +5,20 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from tests.tools.robustness.machine_faults import MACHINE_FAULTS, ROLLED_BACK
+from tests.tools.robustness.machine_faults import MACHINE_FAULTS, QUORATE_POWER_CUT, ROLLED_BACK
 from tests.tools.robustness.moments import STEPS, list_survivor_steps
 from tests.tools.robustness.seeded_cases import JITTER_S
 
 if TYPE_CHECKING:
     from tests.tools.robustness.machine_faults import MachineFault
 
-MACHINES = "machines"  # the word that selects these cases
+MACHINES, POWER = "machines", "power"  # the words that select these cases, and those of `power_cases`
 SHORT_DRILL = Path(__file__).with_name("short.yaml")
 RESTORE, REPLACEMENT, DRILL = OPERATIONS = ("restore", "replace-member", "drill")
+ROTATION, SET_FLAGS = "rotate-certificates", "set-flags"
+UNDO, ROLLBACK = "undo", "rollback"  # restores that meet an obstacle, before and at their point of no return
 APPROVAL = "approval"  # the restore of a drill waits for it
+HOLD, END = "hold", "end"  # moments that are no step
 REPLACEMENT_STEPS = (
     *("claim", "check", "bar", "fence", "weigh", "remove", "add", "join", "swap", "start", "promote", "verify"),
     *("unbar", "release"),
@@ -44,6 +47,14 @@ class MachineCase:
     is_prepared_late: bool  # after the backup, so that only the change log has more than the images
     link: str = ""
     survivor: int | None = None  # the node whose data is restored after the others were wiped
+    disks: str = ""  # the file system, if the power is cut
+    control_plane: str = "none"
+    is_at_place: bool = False  # if the step acts on a node, the fault strikes that one instead of `node`
+
+    @property
+    def kind(self) -> str:
+        """The command of the operation."""
+        return RESTORE if self.operation in (UNDO, ROLLBACK) else self.operation
 
     @property
     def name(self) -> str:
@@ -56,18 +67,23 @@ class MachineCase:
     @property
     def description(self) -> str:
         where = "all nodes" if self.node is None else f"node {self.node + 1}"
+        where = "the node of the step" if self.is_at_place else where
+        where = "its own machine" if self.fault == QUORATE_POWER_CUT else where
+        where += f" on {self.disks}" if self.disks else ""
         wiped = f", node {self.wiped_node + 1} is wiped" if self.operation == REPLACEMENT else ""
         return f"{self.name}  {self.moment}, {where}{wiped}{', going back' if self.goes_back else ''}"
 
     @property
     def lab_kind(self) -> str:
-        return MACHINES
+        return f"{POWER} {self.disks}" if self.disks else MACHINES
 
     @property
     def command(self) -> str:
         link = f" --link {self.link}" if self.link else ""
         source = "" if self.survivor is None else " --survivor"
-        return f"python -m tests.tools.robustness --seed {self.seed} --runs 1 --only {MACHINES}{source}{link}"
+        only = POWER if self.disks else MACHINES
+        shape = "" if self.control_plane == "none" else f" --control-plane {self.control_plane}"
+        return f"python -m tests.tools.robustness --seed {self.seed} --runs 1 --only {only}{shape}{source}{link}"
 
 
 def draw_machine_case(seed: int, link: str = "", *, survivor: bool = False) -> MachineCase:

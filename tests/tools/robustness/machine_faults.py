@@ -1,4 +1,4 @@
-"""The faults of machines that `make robustness` and `make year` share. Each acts only inside a lab's containers."""
+"""The faults of machines that `make robustness` and `make year` share. Each acts only on a lab's own machines."""
 
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -9,9 +9,11 @@ from typing import TYPE_CHECKING
 from deploy.lab.checks import has_ssh_banner
 from deploy.lab.errors import LabError
 from deploy.lab.machine import DATA_MOUNT
+from deploy.lab.power import cut_nodes, cut_quorate
 from deploy.lab.process import poll_until
 from deploy.lab.supervised import get_supervisor
 from deploy.lab.wreck import reboot_node, run_checked, start_node, stop_node
+from tests.tools.robustness.product import Product
 from tests.tools.robustness.write_count import NO_ROLLBACK, Rollback
 
 if TYPE_CHECKING:
@@ -93,6 +95,18 @@ def reboot_machines(machines: Machines) -> None:
     machines.wait_for_boot()
 
 
+def cut_power(machines: Machines) -> None:
+    cut_nodes(machines.lab, machines.nodes)
+    machines.run_on_each(start_node)
+    machines.wait_for_boot()
+
+
+def cut_quorate_power(machines: Machines) -> None:
+    """The boot of that machine starts the daemon, as its unit would."""
+    cut_quorate(machines.lab)
+    Product(machines.lab).up()
+
+
 def take_images(machines: Machines) -> None:
     """Copy what etcd and Quorate change on a node. All members stand still meanwhile, so the images fit together."""
     machines.imaged_at = time.monotonic()
@@ -145,3 +159,5 @@ MISSING_MOUNT = MachineFault(
     "missing-mount", build_script_action(UNMOUNT), build_script_action(ATTACH_DISK), build_script_action(MOUNT)
 )
 MACHINE_FAULTS = (REBOOT, FLUSHED_FIREWALL, ROLLED_BACK, MISSING_MOUNT)
+POWER_CUT = MachineFault("power-cut", cut_power)
+QUORATE_POWER_CUT = MachineFault("power-cut-quorate", cut_quorate_power)

@@ -7,12 +7,14 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from tests.tools.robustness.machine_cases import APPROVAL, OPERATIONS, RESTORE
-from tests.tools.robustness.machine_faults import MISSING_MOUNT
+from tests.tools.robustness.machine_cases import APPROVAL, END, HOLD, OPERATIONS, RESTORE
+from tests.tools.robustness.machine_faults import MISSING_MOUNT, QUORATE_POWER_CUT
 from tests.tools.robustness.moments import Trail, number_steps
+from tests.tools.robustness.obstacles import OBSTACLES
+from tests.tools.robustness.power_moments import find_cut
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from tests.tools.robustness.machine_cases import MachineCase
     from tests.tools.robustness.machine_faults import Machines
@@ -31,6 +33,10 @@ class Injection:
     transcript: Transcript
     struck_at: float | None = None
     is_mended: bool = False
+    over_at: float = 0.0  # the machines have booted again
+    operation: str = ""  # the one that was typed
+    cut_step: str = ""  # at which the power was really cut
+    has_obstacle: bool = False
     lock: threading.Lock = field(default_factory=threading.Lock)  # nobody mends while the fault strikes
 
     @property
@@ -41,28 +47,69 @@ class Injection:
     def arm_fault(self, product: Product) -> Iterator[None]:
         """Strike when an operation that begins in the block reaches the step."""
         folder, stop = product.state / "operations", threading.Event()
-        trails = {kind: Trail(folder, frozenset(product.operations(kind)), kind) for kind in OPERATIONS}
-
-        def strike_in_time() -> None:
-            while not has_reached(self.case.steps, list(trails.values())):
-                if stop.wait(POLL_S):
-                    return
-            if not stop.wait(self.case.later_s) and not trails[self.case.operation].has_ended():
-                self._strike()
-
+        kinds = dict.fromkeys((self.case.kind, *OPERATIONS))
+        trails = [Trail(folder, frozenset(product.operations(kind)), kind) for kind in kinds]
         with ThreadPoolExecutor(1) as pool:
-            striking = pool.submit(strike_in_time)
+            striking = pool.submit(self._cut_in_time if self.case.disks else self._strike_in_time, trails, stop)
             try:
                 yield
             finally:
                 stop.set()
         striking.result()
+        self.remove_obstacle()
 
-    def _strike(self) -> None:
+    def _strike_in_time(self, trails: Sequence[Trail], stop: threading.Event) -> None:
+        is_reached = wait_until(lambda: has_reached(self.case.steps, trails), stop)
+        if is_reached and not stop.wait(self.case.later_s) and not trails[0].has_ended():
+            self._strike()
+
+    def _cut_in_time(self, trails: Sequence[Trail], stop: threading.Event) -> None:
+        """Cut the power at the step, or else right after the end."""
+        case = self.case
+        if not wait_until(lambda: find_cut(("claim", "lay", END), trails), stop):
+            return
+        self.operation = trails[0].operation
+        if obstacle := OBSTACLES.get(case.operation):
+            obstacle.lay(self.machines.lab, self.machines.lab.nodes[case.wiped_node])
+            self.has_obstacle = True
+        if case.steps[0] != HOLD and (cut := wait_until(lambda: find_cut(case.steps, trails), stop)):
+            step, place = cut
+            if case.is_at_place:
+                self.machines.nodes = [n for n in self.machines.lab.nodes if n.name == place] or self.machines.nodes
+            stop.wait(case.later_s)
+            self._strike(END if trails[0].has_ended() else step)
+
+    def meet_hold(self) -> None:
+        """Remove the cause of a hold. The power may be cut before the operator answers it."""
+        self.remove_obstacle()
+        self.mend_fault()
+        if self.case.steps[0] == HOLD and self.struck_at is None:
+            self._strike(HOLD)
+
+    def remove_obstacle(self) -> None:
         with self.lock:
-            self.struck_at = time.monotonic()
-            self.transcript.add_line(f"FAULT: {self.case.fault.name} begins")
-            self.case.fault.strike(self.machines)
+            if self.has_obstacle:
+                OBSTACLES[self.case.operation].remove(
+                    self.machines.lab, self.machines.lab.nodes[self.case.wiped_node]
+                )
+                self.has_obstacle = False
+
+    def has_interrupted(self, began_at: float) -> bool:
+        """Tell whether Quorate's machine has lost its power since a command began. Wait until it has booted."""
+        if self.case.fault != QUORATE_POWER_CUT:
+            return False
+        with self.lock:
+            return self.over_at > began_at
+
+    def _strike(self, cut_step: str = "") -> None:
+        with self.lock:
+            self.struck_at, self.cut_step = time.monotonic(), cut_step
+            names = "" if self.case.fault == QUORATE_POWER_CUT else " ".join(n.name for n in self.machines.nodes)
+            self.transcript.add_line(f"FAULT: {self.case.fault.name} begins: {cut_step} {names}")
+            try:
+                self.case.fault.strike(self.machines)
+            finally:
+                self.over_at = time.monotonic()
             self.transcript.add_line(f"FAULT: {self.case.fault.name} has struck")
 
     def mend_fault(self, older_than_s: float = 0.0) -> bool:
@@ -75,6 +122,14 @@ class Injection:
             self.is_mended = True
             self.transcript.add_line(f"FAULT: {self.case.fault.name} is mended")
             return True
+
+
+def wait_until[T](look: Callable[[], T], stop: threading.Event) -> T:
+    """Return the first answer that is true. After the stop, return the answer of one last look."""
+    while not (answer := look()):
+        if stop.wait(POLL_S):
+            return look()
+    return answer
 
 
 def has_reached(steps: Sequence[str], trails: Sequence[Trail]) -> bool:

@@ -6,17 +6,30 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from deploy.lab.clients import connect_etcd
+from deploy.lab.disks import sync_disk
 from deploy.lab.errors import LabError
 from deploy.lab.machine import DATA_MOUNT
 from deploy.lab.node_access import node_exec
+from deploy.lab.power import list_disks
 from deploy.lab.process import poll_until
 from deploy.lab.wreck import wipe_data
 from tests.tools.robustness.acknowledged import describe_keys
 from tests.tools.robustness.cluster_checks import list_disagreements
 from tests.tools.robustness.lab_reader import read_lab
-from tests.tools.robustness.machine_cases import DRILL, REPLACEMENT, SHORT_DRILL
+from tests.tools.robustness.machine_cases import DRILL, REPLACEMENT, RESTORE, ROTATION, SET_FLAGS, SHORT_DRILL
 from tests.tools.robustness.machine_faults import DISK, ROLLED_BACK, Machines, has_marked_data, mark_data
 from tests.tools.robustness.machine_injection import Injection
+from tests.tools.robustness.power_checks import (
+    FLAG,
+    await_clean_nodes,
+    list_returned_writes,
+    list_unfinished_operations,
+    list_wrong_settings,
+    read_settings,
+    try_further_restore,
+)
+from tests.tools.robustness.product import Product
+from tests.tools.robustness.readings import RESTORED
 from tests.tools.robustness.tired_operator import DeadEndError, Operator
 from tests.tools.robustness.transcript import Transcript
 from tests.tools.robustness.write_count import Ledger, format_count, list_lost_writes
@@ -27,7 +40,6 @@ if TYPE_CHECKING:
 
     from deploy.lab.spec import Lab, Node
     from tests.tools.robustness.machine_cases import MachineCase
-    from tests.tools.robustness.product import Product
     from tests.tools.robustness.readings import Reading
     from tests.tools.robustness.writers import Writers
 
@@ -35,9 +47,11 @@ RECOVERY_S = 240
 SERVES_S = 30
 PAUSE_S = 0.2
 WRITES_SINCE_IMAGE = 500  # they stand for the hours since an image was taken
+FIRST_FLAG_VALUE = 20_000  # each seed sets another value
 REPLACES_DATA = {"restored", "replaced"}
 LOOK = f"""
-systemctl is-active etcd; grep {DATA_MOUNT} /proc/mounts; nft list tables; cat /var/lib/quorate/*/claim
+systemctl is-active etcd; grep {DATA_MOUNT} /proc/mounts; nft list tables; wc -c /var/lib/quorate/*/claim
+cat /var/lib/quorate/*/claim; ls /etc/kubernetes/manifests
 ls -d {DATA_MOUNT}/* {DISK}/* /var/lib/quorate/fence/*
 journalctl --unit etcd --output cat | grep -v -e trace -e took | tail -n 8 | cut -c 1-300
 """
@@ -54,6 +68,7 @@ class MachineRun:
     count: str  # of the writes by their fate
     results: Sequence[Mapping[str, Any]]  # of the operations
     after: Reading
+    story: str  # where the power was really cut, and how the operations ended
     details: tuple[str, ...]  # after a flaw: the commands with their answers, and the state of the nodes
 
 
@@ -71,6 +86,7 @@ def run_machine_case(
     injection = Injection(case, Machines(lab, lab.nodes if case.node is None else [lab.nodes[case.node]]), transcript)
     operator = Operator(product, injection, time.monotonic() + recovery_s, format_overrides(gates))
     flaws: list[str] = []
+    settings = read_settings(lab, case.operation)
     with run_writers(lab, name, pause_s=PAUSE_S) as writers:
         try:
             for flaw in run_incident(operator, writers, name):
@@ -79,9 +95,16 @@ def run_machine_case(
         except (DeadEndError, LabError, subprocess.TimeoutExpired) as error:
             flaws.append(str(error))
             injection.mend_fault()
+            injection.remove_obstacle()
     after = read_lab(lab)
     ledger = Ledger(writers.writes, list(operator.consents.values()), injection.machines.rollback)
     flaws += judge_members(ledger, after, loaded, transcript.began_at)
+    if case.disks and not flaws:
+        try:
+            flaws += judge_power_cut(operator, writers, after, settings)
+        except (DeadEndError, LabError, subprocess.TimeoutExpired, OSError) as error:
+            flaws.append(str(error))
+    outcomes = ", ".join(str(each.get("outcome")) for each in operator.results.values())
     first_id = next((each.cluster_id for each in writers.writes if each.revision), "")
     return MachineRun(
         has_struck=injection.struck_at is not None,
@@ -91,6 +114,7 @@ def run_machine_case(
         count=next((format_count(ledger, each.keys) for each in after.members.values()), "no member answers"),
         results=list(operator.results.values()),
         after=after,
+        story=f"cut at {injection.cut_step}; {outcomes}; " if injection.cut_step else "",
         details=(*transcript.lines, *describe_end(lab, ledger, transcript.began_at)) if flaws else (),
     )
 
@@ -100,9 +124,11 @@ def run_incident(operator: Operator, writers: Writers, witness: str) -> Iterator
     injection, lab, case = operator.injection, writers.lab, operator.injection.case
     require_writes(writers)
     mark_data(lab, witness)
+    Machines(lab, lab.nodes).run_on_each(sync_node)
     if not case.is_prepared_late:
         prepare_fault(injection, writers)
-    if not (snapshot := operator.ask("backup", lab.name)[1].get("snapshot")):
+    backup = operator.ask("backup", lab.name)[1]
+    if not (snapshot := backup.get("snapshot")):
         raise DeadEndError("no backup was taken before the operation")
     if case.is_prepared_late:
         prepare_fault(injection, writers)
@@ -119,6 +145,23 @@ def run_incident(operator: Operator, writers: Writers, witness: str) -> Iterator
     if injection.mend_fault():  # at the latest, the next boot would
         operator.follow_advice()
     require_writes(writers)
+    if case.disks:
+        yield from list_unfinished_operations(operator, backup["operation"])
+
+
+def judge_power_cut(
+    operator: Operator, writers: Writers, after: Reading, settings: Mapping[str, object]
+) -> list[str]:
+    """The outcome is true, nothing is left on the nodes, and a further restore works."""
+    lab, case, operation = writers.lab, operator.injection.case, operator.injection.operation
+    result = operator.results[operation]
+    flaws = await_clean_nodes(lab)
+    flaws += list_wrong_settings(settings, read_settings(lab, case.operation), case.operation, result["outcome"])
+    is_only = [each.get("outcome") for each in operator.results.values()].count(RESTORED) == 1
+    if case.kind == RESTORE and case.survivor is None and result["outcome"] == RESTORED and is_only:
+        flaws += list_returned_writes(writers.writes, after, result["revision"])
+    operator.deadline = time.monotonic() + RECOVERY_S
+    return flaws or list(try_further_restore(operator, after, format_overrides(["quorum-healthy"])))
 
 
 def prepare_fault(injection: Injection, writers: Writers) -> None:
@@ -137,13 +180,24 @@ def prepare_operation(injection: Injection, snapshot: str) -> tuple[str, ...]:
     case, lab = injection.case, injection.machines.lab
     if case.operation == DRILL:
         return DRILL, "start", str(SHORT_DRILL) if case.scenario == SHORT_DRILL.name else case.scenario, lab.name
+    if case.operation == ROTATION:
+        return ROTATION, lab.name
+    if case.operation == SET_FLAGS:
+        return SET_FLAGS, lab.name, f"{FLAG}={FIRST_FLAG_VALUE + case.seed}"
     for node in list_wiped_nodes(lab, case):
         injection.transcript.add_line(wipe_data(lab, node))
+        sync_node(lab, node)
     if case.survivor is not None:
         return "restore", lab.name, "--from-member", lab.nodes[case.survivor].name
     if case.operation == REPLACEMENT:
         return REPLACEMENT, lab.name, lab.nodes[case.wiped_node].name
     return "restore", lab.name, "--snapshot", snapshot, *format_overrides(["quorum-healthy"])
+
+
+def sync_node(lab: Lab, node: Node) -> None:
+    """A loss of power must not take back what the run itself has prepared."""
+    for disk in list_disks(lab, [node]) if lab.spec.disks else ():
+        sync_disk(disk)
 
 
 def list_wiped_nodes(lab: Lab, case: MachineCase) -> list[Node]:
@@ -182,5 +236,5 @@ def describe_end(lab: Lab, ledger: Ledger, began_at: float) -> Iterator[str]:
         yield f"at the rollback, the store had revision {revision} of cluster {int(cluster_id):x}"
     for node in lab.nodes:
         yield f"{node.name} at the end:\n{node_exec(lab, node, ['sh', '-c', f'{{ {LOOK} }} 2>/dev/null'])[1]}"
-    log = lab.folder / "state" / "daemon.log"
-    yield "the daemon's log ends:\n" + "\n".join(line[:400] for line in log.read_text().splitlines()[-25:])
+    log = (Product(lab).state / "daemon.log").read_text(errors="replace")
+    yield "the daemon's log ends:\n" + "\n".join(line[:400] for line in log.splitlines()[-25:])

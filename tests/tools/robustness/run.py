@@ -16,7 +16,7 @@ from deploy.lab.supervised import get_supervisor
 from tests.tools.robustness.checker import BEFORE, FAILED, HELD, RECOVERED
 from tests.tools.robustness.fault_injection import struck_while
 from tests.tools.robustness.hold_resolution import resolve_hold
-from tests.tools.robustness.machine_run import run_machine_case
+from tests.tools.robustness.machine_run import RECOVERY_S, run_machine_case
 from tests.tools.robustness.readings import NOTHING, RESTORED
 from tests.tools.robustness.restore import about_to_be
 from tests.tools.robustness.stopped_files import forget_files
@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 
 SERVES_S = 60
 READY_S = 60
+RECOVERY_WITH_API_S = 900
 LEFT_OUT = "new without a member"  # which is then replaced
 
 
@@ -89,12 +90,14 @@ def run_on_machines(world: World, case: MachineCase) -> Ran:
     """Run one case with a fault of machines. A lab on which an aborted operation has left something is spent."""
     delete_earlier_writes(world.lab)
     began = time.monotonic()
-    run = run_machine_case(world.lab, world.product, case, world.loaded)
+    recovery_s = RECOVERY_S if case.control_plane == "none" else RECOVERY_WITH_API_S
+    run = run_machine_case(world.lab, world.product, case, world.loaded, recovery_s=recovery_s)
     ends = (*((HELD,) if run.was_held else ()), FAILED if run.flaws else RECOVERED)
     has_leftovers = any(node.claim or node.bars or node.units for node in run.after.nodes.values())
     spent = bool(run.flaws) or has_leftovers or not tidy_world(world)
     seconds = time.monotonic() - began
-    return Ran(case, run.has_struck, ends, run.flaws, seconds, spent=spent, count=run.count, details=run.details)
+    count = run.story + run.count
+    return Ran(case, run.has_struck, ends, run.flaws, seconds, spent=spent, count=count, details=run.details)
 
 
 def run_restore(world: World, case: Case, writers: Writers) -> tuple[Restore, bool]:
@@ -139,8 +142,9 @@ def tidy_world(world: World) -> bool:
 
 def tidy_lab(lab: Lab) -> bool:
     """Make room for the next run; false if the cluster does not settle."""
+    data_dir = get_supervisor(lab.spec).data_dir
     for node in lab.nodes:
-        node_exec(lab, node, ["sh", "-c", f"rm -rf {get_supervisor(lab.spec).data_dir}.before-*"])
+        node_exec(lab, node, ["sh", "-c", f"rm -rf {data_dir}.before-* {data_dir}/member.before-*"])
         forget_files(lab, node)
     try:
         await_ready(lab, READY_S)

@@ -27,6 +27,7 @@ HANGS_S = 15  # an operation may take so long under a fault before the person lo
 DRILL_HANGS_S = 40  # a drill waits minutes for a cluster that only the person can repair
 REPEAT_S, REPEATS_MAX = 2.0, 15  # for advice that was followed already
 CONFIRMED = {"restore", "replace-member", "start-member", "freeze", "thaw", "lay", "tidy", "scale"}
+ONLY_READING = {"watch", "operations"}
 OF_THE_DAEMON = {"backup", "verify", "prune", "scheduled-backup"}
 NEEDS_A_PERSON = {"claimed"}  # findings below the level FAIL
 EXIT_FINDINGS, EXIT_STILL_RUNS = 3, 8
@@ -57,7 +58,13 @@ class Operator:
     def ask(self, *words: str, is_quiet: bool = False) -> tuple[int, dict[str, Any]]:
         if time.monotonic() > self.deadline:
             raise DeadEndError("the time of the run is over, and the cluster has not recovered")
+        began_at = time.monotonic()
         ran = self.product.run(*words, "-o", "json")
+        if self.injection.has_interrupted(began_at) and ran.returncode:
+            self.injection.transcript.add_line(f"$ {shlex.join(('quorate', *words))}  # the power was cut")
+            if words[0] in ONLY_READING:
+                return self.ask(*words, is_quiet=is_quiet)
+            return EXIT_STILL_RUNS, {"operation": self.injection.operation}
         answer = parse_object(ran.stdout) or {"error": {"message": ran.stderr[-1000:]}}
         if not is_quiet or ran.returncode not in (0, EXIT_STILL_RUNS):
             self.injection.transcript.add_command(shlex.join(("quorate", *words)), ran.returncode, answer)
@@ -152,7 +159,7 @@ class Operator:
 
     def _answer_hold(self, operation: str, held: dict[str, Any]) -> None:
         offered = parse_result(held).offered
-        self.injection.mend_fault()
+        self.injection.meet_hold()
         tried = {verb: self.choices[operation, verb] for verb in offered}
         if verb := choose_answer(tried, goes_back=self.injection.case.goes_back):
             self.choices[operation, verb] += 1
