@@ -123,7 +123,7 @@ class DirectorySwap:
     def _label(self, seen: NodeState) -> tuple[Command, ...]:
         """Copy the SELinux label of the live data; if that is gone, take the label that the policy has for its path.
 
-        Not `restorecon`: it would use the path under which the data is staged. Never run under a real SELinux.
+        Not `restorecon`: it would use the path under which the data is staged.
         """
         live, on = seen.has(self.live, SELINUX_FILE)
         if not on:
