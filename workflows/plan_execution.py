@@ -44,7 +44,6 @@ with workflow.unsafe.imports_passed_through():
     from workflows.uncancellable import is_abandoned
 
 ADOPT_KEY, ADOPT_TITLE = "adopt", encode_step_title("Take over the claims on the nodes")
-RESTART_KEY, RESTART_TITLE = "restart", "Start what does not run"
 REFUSED_UNDO_REASON = "an undo that a node refuses is held"
 RESTART_REASON = "a retry first starts what has stopped"
 UNDO_CHOICES = (HoldChoice.RETRY, HoldChoice.ABORT)
@@ -83,6 +82,7 @@ class PlanExecution:
         self.unplanned_titles: dict[str, str] = {}  # of steps after those of the plan, by key
         self.answers: dict[str, list[StepAnswer]] = {}
         self.early_errors: dict[str, list[OperationError]] = {}  # of steps that have run beside an earlier one
+        self.restart_errors: list[OperationError] = []  # they count only if the retried step fails too
         self.notes: list[str] = []  # for those who follow the progress
         self.digested: tuple[ApprovedPlan | None, str] = None, ""
 
@@ -235,6 +235,7 @@ class PlanExecution:
     ) -> HoldChoice | None:
         """Retry until every node and store has done the step (None), or a person chooses otherwise."""
         while errors := await self.run_everywhere(plan, step, verb):
+            errors, self.restart_errors = [*errors, *self.restart_errors], []
             self.error = self.error or errors[0]
             if not choices:
                 self.error = errors[0]
@@ -244,18 +245,22 @@ class PlanExecution:
                 return choice
             if verb == step.verb:
                 await self.restart_processes(plan, step)
+        self.restart_errors = []
         return None
 
     async def restart_processes(self, plan: Plan, step: Step) -> None:
-        """Repeat the starts before a step. One that fails is only shown: the step may not need that process."""
-        if not (plan.list_restarts(step, self.turn, self.actor) and workflow.patched(RESTART_REASON)):
+        """Repeat the starts before a step, each in a turn of its own. The step may not need one that fails."""
+        starts = plan.list_starts_before(step)
+        if not (starts and workflow.patched(RESTART_REASON)):
             return
         await self.decision_log.write_decisions()
-        self.turn += 1
-        self.title = self.unplanned_titles[RESTART_KEY] = RESTART_TITLE
-        start = Step(step.key, RESTART_TITLE, "nodes.start")
-        for tasks in plan.list_restarts(step, self.turn, self.actor):
-            await asyncio.gather(*(self.run_at_place(each, start.verb, RESTART_KEY, start) for each in tasks))
+        for start in starts:
+            self.turn += 1
+            key = f"restart-{start.key}"
+            self.title = self.unplanned_titles[key] = start.title
+            tasks = plan.build_restart_inputs(start, step, self.turn, self.actor)
+            answers = await asyncio.gather(*(self.run_at_place(each, start.verb, key, start) for each in tasks))
+            self.restart_errors += [answer.error for answer in answers if answer.error]
 
     async def run_everywhere(self, plan: Plan, step: Step, verb: str) -> list[OperationError]:
         """Run a step, and those beside it. Their errors count when their own turn has come."""

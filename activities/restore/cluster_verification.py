@@ -99,7 +99,7 @@ class ClusterActivities:
         def start_member(name: str) -> Receipt:
             try:
                 return nodes.start(starts[name])
-            except (CommandFailed, DidNotConverge, Refusal) as error:
+            except (CommandFailed, DidNotConverge) as error:
                 raise DidNotConverge(f"{name}: etcd has stopped, and does not start again: {error}") from error
 
         return tuple(act for receipt in run_for_each(starts, start_member).values() for act in receipt.ran)

@@ -291,11 +291,12 @@ class NodeActivities:
 
     def _rename_data(self, task: NodeStepInput, look: Probe, decide: Decide[NodeState, Command]) -> Receipt:
         """Rename no data under an etcd that runs. Somebody may have lifted the fence since it was laid."""
-        etcd = NodeServices((task.share.etcd,))
+        process = task.share.etcd
+        etcd = NodeServices((process,))
 
         def rename(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             renames = decide(seen, waited_s)
-            is_running = renames and not task.share.etcd.seen(seen).gone
+            is_running = renames and (not process.seen(seen).gone or process.answers(seen))  # a pod outlives RKE2
             return (etcd.fence(seen, waited_s) if is_running else ()) or renames
 
         return self._durably(task, look | task.data_dir.look() | etcd.look(), rename, task.data_dir.folders)

@@ -19,6 +19,7 @@ from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.engine.step_results import Leftover
 from quorate.errors import Denied, Refusal
 from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.node.missing_files import build_checksum_command, parse_checksums
 from quorate.node.supervision.supervised_processes import NodeServices
 from quorate.ports import CredentialFiles
@@ -65,6 +66,8 @@ class NodePreparationActivities:
         host = self.services.hosts.at(node_plan.node, controllers.look(), build_node_ticket(task))
         fenced = converge(host, controllers.fence, task.patience_s, self.services.clock, self.services.tick).receipt
         commands = [Command(("systemctl", "enable", "--quiet", "--", *move.enables))] if move.enables else []
+        if move.has_kubelet:  # until now, a reboot has left it stopped
+            commands.append(Command(("systemctl", "start", KUBELET_UNIT)))
         if node_plan.mounted:  # only the directory in a mount point is swapped, and etcd writes into both
             commands.append(Command(("chown", node_plan.owner, node_plan.data_dir)))
         enabled = self._run_commands(task, commands)

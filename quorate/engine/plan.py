@@ -1,9 +1,9 @@
 """The plan of an operation: a value that is chosen, printed, approved by its digest and carried out step by step."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from itertools import chain, dropwhile, takewhile
+from itertools import dropwhile, takewhile
 from urllib.parse import urlsplit
 
 from quorate.cluster.data_source import MemberSource
@@ -221,29 +221,24 @@ class Plan:
         inputs = (self._build_node_input(step, turn, actor, node_plan) for node_plan in self.list_step_nodes(step))
         return tuple(self._adapt_to_first_member(step, each) if self.chosen.first_member else each for each in inputs)
 
-    def list_restarts(self, step: Step, turn: int, actor: str) -> tuple[tuple[NodeStepInput, ...], ...]:
-        """List the inputs that repeat each start before this step, in order: a reboot may have undone it.
-
-        On the nodes they carry the key of this step, so that an adoption goes on there. Once clients are admitted,
-        they close no port.
-        """
+    def list_starts_before(self, step: Step) -> tuple[Step, ...]:
+        """List the starts on which this step relies. A reboot may have undone them."""
         has_own_restart = self.chosen.first_member and self.is_admitted_before(step)
         if has_own_restart or not (self.moves_data or self.chosen.replaced) or step.verb == "nodes.release":
             return ()
+        return tuple(each for each in self._list_steps_before(step) if each.verb == "nodes.start")
+
+    def build_restart_inputs(self, start: Step, step: Step, turn: int, actor: str) -> Iterator[NodeStepInput]:
+        """Build the inputs that repeat a start for a later step. Once clients are admitted, they close no port.
+
+        On the nodes they carry the key of the later step, so that an adoption goes on there.
+        """
         is_open = step.admits or self.is_admitted_before(step)
-
-        def adapt(task: NodeStepInput) -> NodeStepInput:
-            task = replace(task, step=step.key, bump=0)
+        for each in self.build_step_inputs(start, turn, actor):
+            assert isinstance(each, NodeStepInput)
+            task = replace(each, step=step.key, bump=0)
             share = replace(task.share, peers=None, clients=replace(task.share.clients, firewall=False))
-            return replace(task, share=share, silent_ports=()) if is_open else task
-
-        return tuple(
-            tuple(
-                adapt(each) for each in self.build_step_inputs(start, turn, actor) if isinstance(each, NodeStepInput)
-            )
-            for start in self._list_steps_before(step)
-            if start.verb == "nodes.start"
-        )
+            yield replace(task, share=share, silent_ports=()) if is_open else task
 
     def build_undo_inputs(
         self, step: Step, turn: int, actor: str, *, kept: bool
@@ -422,6 +417,7 @@ class Plan:
         is_for_all = not self.chosen.first_member or step.verb == "members.read_logs"
         if self.chosen.first_member and step.verb.startswith("kubernetes."):
             present = tuple(each.member for each in self.chosen.shares if each.member not in self.left_out)
+        starts = self.list_starts_before(step) if step.verb == "members.verify" else ()
         return ClusterStepInput(
             operation=self.operation,
             turn=turn,
@@ -452,5 +448,5 @@ class Plan:
             log_positions=self.log_positions,
             saves_keys=self.had_quorum and any(each.key == "list" for each in self.chosen.steps),
             bundle=self.chosen.bundle,
-            starts=tuple(chain(*self.list_restarts(step, turn, actor))) if step.verb == "members.verify" else (),
+            starts=tuple(task for start in starts for task in self.build_restart_inputs(start, step, turn, actor)),
         )

@@ -58,6 +58,8 @@ def list_changed_paths(argv: tuple[str, ...]) -> tuple[str, ...]:
 def format_durable(command: Command) -> str:
     """Format a command with its syncs. It succeeds only if its change is on the disk."""
     argv, changed = command.argv, list_changed_paths(command.argv)
+    if argv[:2] in {("systemctl", "enable"), ("systemctl", "disable")}:  # it changes links in these directories
+        return f"{command} && find /etc/systemd/system -maxdepth 1 -type d -exec sync -d {{}} +"
     if not changed:
         return str(command)
     if argv[0] in REMOVING_PROGRAMS:  # the directory of a missing file may be missing too

@@ -3,8 +3,9 @@
 An attempt that Temporal has given up may still run. Only on the node, under its lock, can it be kept from acting
 after its successor.
 
-A claim begins with the operation, its turn and its attempt. Any other file of that name is damaged. A claim that is
-damaged, or whose operation has finished, is void: the node counts as unclaimed, and the next claim replaces it.
+A claim begins with the operation, its turn and its attempt. Any other file of that name is damaged. A claim is void
+if it is damaged, or if it shows one of the last steps of an operation that has finished. The node then counts as
+unclaimed, and the next claim replaces the file. At an earlier step, the node may still have a fence or a closed port.
 """
 
 import re
@@ -19,6 +20,7 @@ from quorate.remote.node_output import contain_bad_output
 
 GUARD_PREFIX = "quorate-guard: "
 _CLAIM = "^ *[^ ]+ +[0-9]+ +[0-9]+( |$)"  # for `re` and for `grep -E`; `held` in the guard tests the same
+_LAST_STEPS = " nodes[.](unbar|release)( |$)"
 
 # $1 directory, $2 operation, $3 turn, $4 attempt, $5 step and verb, $6 how: look, or do | send, $7 a finished
 # operation whose claim is released first, $8 number of preconditions. The step is written into the claim for an
@@ -30,7 +32,8 @@ no() { printf 'quorate-guard: %s\n' "$*"; exit 79; }
 held() { read -r c t a _ <"$1"; case $t,$a in *[!0-9,]* | ,* | *,) c=$op t=-1 a=0; return 1 ;; esac; }
 [ -d "$d" ] || { mkdir -p -m 0700 "$d" && sync -d "$d/.." "$d/../.."; } || exit 1
 exec 9>>"$d/lock"; flock -w 3 9 || no busy
-if [ -n "$finished" ] && [ -f "$d/claim" ] && held "$d/claim" && [ "$c" = "$finished" ]; then
+if [ -n "$finished" ] && [ -f "$d/claim" ] && held "$d/claim" && [ "$c" = "$finished" ] &&
+  grep -qE 'LAST_STEPS' "$d/claim"; then
   mkdir -p -m 0700 "$d/$c" && mv -T "$d/claim" "$d/$c/released" && sync -d "$d/$c" "$d" || exit 1
 fi
 over= c=$op t=-1 a=0
@@ -51,7 +54,7 @@ while [ "$n" -gt 0 ]; do
   esac
   shift; n=$((n - 1))
 done
-"""
+""".replace("LAST_STEPS", _LAST_STEPS)
 # A node may have rebooted without its disk since the plan. Even a look would then take the data for missing.
 _MOUNT_GUARD = '\nm=$( {script} ); [ -z "$m" ] || {{ printf "{prefix}%s\\n" "$m" | head -n 1; exit 79; }}\n'
 
@@ -59,6 +62,10 @@ _MOUNT_GUARD = '\nm=$( {script} ); [ -z "$m" ] || {{ printf "{prefix}%s\\n" "$m"
 def parse_claim_holder(text: str) -> str:
     """Return the operation that the text of a claim names; "" if the claim is damaged."""
     return text.split(maxsplit=1)[0] if re.match(_CLAIM, text) else ""
+
+
+def is_claim_at_end(text: str) -> bool:
+    return bool(re.search(_LAST_STEPS, text))
 
 
 def format_claim_test(path: str) -> str:

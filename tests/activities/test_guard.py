@@ -64,9 +64,17 @@ def test_operation_whose_released_claim_is_damaged_does_not_claim_the_node_again
     assert (look(tmp_path, 3, 1)[0], act(tmp_path, 3, 1)[0], (tmp_path / "claim").exists()) == (0, 79, False)
 
 
-@pytest.mark.parametrize(("finished", "holder"), [("old", "op"), ("another", "old")])
-def test_look_releases_only_the_claim_of_the_finished_operation(tmp_path: Path, finished: str, holder: str) -> None:
-    look(tmp_path, 7, 1, operation="old")
+@pytest.mark.parametrize(
+    ("finished", "step", "holder"),
+    [
+        ("old", "unbar nodes.unbar", "op"),
+        ("another", "unbar nodes.unbar", "old"),
+        ("old", "admit nodes.admit", "old"),
+    ],
+)
+def test_look_releases_only_the_last_claim_of_the_finished_operation(tmp_path, finished, step, holder) -> None:
+    (tmp_path / "claim").write_text(f"old 7 1 {step}\n")
+    assert guard.is_claim_at_end(f"old 7 1 {step}") == ("unbar" in step)
     refused = look(tmp_path, 1, 1)
     assert guard.find_other_holder(refused[1], refused[0]) == "old"
     line = guard.build_guarded_command(str(tmp_path), ticket(), "look", Command(("true",)), finished)

@@ -35,7 +35,8 @@ def test_clients_are_admitted_before_firewall_files_are_removed() -> None:
     acts = [str(act) for act in ETCD.admit(LOADED, 0)]  # type: ignore[union-attr]
     assert acts == [
         f"/usr/sbin/nft delete table {CLIENT_TABLE}",
-        f"rm -f {ETCD.drop_in} {ETCD.rules}",
+        f"rm -f {ETCD.drop_in}",
+        f"rm -f {ETCD.rules}",
         "systemctl daemon-reload",
     ]
     assert ETCD.admit(NodeState(), 0) == ()

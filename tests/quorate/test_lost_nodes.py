@@ -101,7 +101,7 @@ def words(acts: object) -> list[str]:
 
 BOTH_FILES, LOADED = (BLOCK_RULES_FILE, ABSENT.drop_in), frozenset({BLOCK_TABLE})
 LAID = ["install", "systemd-run", "install", "xargs", "systemctl"]
-LIFTED = ["nft", "rm", "systemctl"]
+LIFTED = ["nft", "rm", "rm", "systemctl"]
 
 
 @pytest.mark.parametrize(

@@ -70,7 +70,7 @@ class SshHosts(SshConnections):
         if exit_code:
             raise CommandFailed(f"{node.name}: the inspection exited {exit_code}: {get_output_tail(output)}")
         seen = parse_node_state(node, output)
-        is_void = seen.holder and self.has_finished(node.cluster, seen.holder)
+        is_void = guard.is_claim_at_end(seen.claim) and self.has_finished(node.cluster, seen.holder)
         return replace(seen, claim="", void_claim=seen.claim) if is_void else seen
 
     def at(self, node: Node, look: Probe, ticket: Ticket) -> RemoteNode:

@@ -107,7 +107,8 @@ class BlockRule:
             return build_table_deletion(seen)
         return (
             *build_table_deletion(seen),
-            Command(("rm", "-f", drop_in, BLOCK_RULES_FILE)),
+            Command(("rm", "-f", drop_in)),  # first: without its rules, it would make the start of etcd fail
+            Command(("rm", "-f", BLOCK_RULES_FILE)),
             Command(("systemctl", "daemon-reload")),
         )
 

@@ -60,7 +60,7 @@ class ClientFirewall:
         unit = seen.units.get(self.unit, UnitState(self.unit))
         shut = build_table_removal(seen, CLIENT_TABLE, PEER_TABLE, WITNESS_TABLE)
         lifted = not any(seen.has(self.rules, self.drop_in)) and self.drop_in not in unit.drop_ins
-        return shut if lifted else (*shut, self._build_removal(), Command(("systemctl", "daemon-reload")))
+        return shut if lifted else (*shut, *self._build_removal(), Command(("systemctl", "daemon-reload")))
 
     def admit_soon(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         """Admit the clients during an outage. The kubelet's unit is reloaded later, by `admit`.
@@ -69,7 +69,7 @@ class ClientFirewall:
         """
         if self.loaded_by_unit:
             return self.admit(seen, waited_s)
-        removal = (self._build_removal(),) if any(seen.has(self.rules, self.drop_in)) else ()
+        removal = self._build_removal() if any(seen.has(self.rules, self.drop_in)) else ()
         return *build_table_removal(seen, CLIENT_TABLE, PEER_TABLE, WITNESS_TABLE), *removal
 
     def load(self, seen: NodeState) -> tuple[Command, ...]:
@@ -86,8 +86,9 @@ class ClientFirewall:
         """Tell whether the rule was loaded whenever the unit ran, since the witness was added."""
         return WITNESS_TABLE in seen.tables and (CLIENT_TABLE in seen.tables or not self._runs(seen))
 
-    def _build_removal(self) -> Command:
-        return Command(("rm", "-f", self.drop_in, self.rules))
+    def _build_removal(self) -> tuple[Command, ...]:
+        """Remove the drop-in first: without its rules, it would make the start of etcd fail."""
+        return Command(("rm", "-f", self.drop_in)), Command(("rm", "-f", self.rules))
 
     def _runs(self, seen: NodeState) -> bool:
         """A unit gets its main process only after its drop-in has loaded the rule."""
