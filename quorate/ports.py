@@ -142,8 +142,8 @@ class ReleaseFiles(Protocol):
     def find_program(self, source: str, name: str) -> ReleaseProgram:
         """Describe one program of an archive or a directory; BadInput if it is unreadable or lacks the program."""
 
-    def find_restore_tool(self, source: str, version: str, architecture: str) -> StoredTool:
-        """Describe the restore tool; BadInput if it is missing, or is built for another minor version or machine."""
+    def describe_program(self, source: str, name: str, version: str, architecture: str) -> StoredTool:
+        """Describe a program; BadInput if it is missing, or is built for another minor version or machine."""
 
     def hash_archive(self, source: str) -> str:
         """Return the SHA-256 of an archive, as etcd publishes it; "" for a directory."""

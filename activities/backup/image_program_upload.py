@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
 
-from activities.backup.program_upload import ProgramUpload, abandon_dead_uploads, upload_unless_stalled
+from activities.backup.program_upload import ProgramUpload, ReadProgram, abandon_dead_uploads, upload_unless_stalled
 from activities.cluster.queries import ask_all
 from activities.engine.audited import AuditedHosts
 from activities.engine.services import Services
@@ -79,9 +79,11 @@ class ImageProgramUpload:
         raise Refusal(f"the store has no trusted {wanted}, and no node has it in an image ({survey.describe()})")
 
     def _store(self, found: ImageProgram, tick: Heartbeat) -> ProgramRecord:
-        ticket = self.ticket
         command = build_image_read_command(found.image, found.program)
-        upload = ProgramUpload(partial(self.services.hosts.read, found.node, command), self.store, tick)
+        return self.store_program(found, partial(self.services.hosts.read, found.node, command), tick)
+
+    def store_program(self, found: ImageProgram, read: ReadProgram, tick: Heartbeat) -> ProgramRecord:
+        ticket, upload = self.ticket, ProgramUpload(read, self.store, tick)
         attempt = f"{ticket.operation}-{ticket.turn}-{ticket.attempt}"
         prefix = format_program_prefix(self.cluster, found)
         # An upload that stalled may have left its object. Without this, every backup would leave another.

@@ -12,7 +12,7 @@ from quorate.node.join.kubeadm_settings import build_kubeadm_query, parse_kubead
 from quorate.node.process_setup import build_setup_query, parse_setup_answers
 from quorate.node.programs.etcd_release import build_flag_trial, parse_program_version
 from quorate.node.programs.restore_tool import find_local_image, parse_image_version
-from quorate.node.programs.temporary_etcd import find_etcd_program
+from quorate.node.programs.temporary_etcd import find_etcd_program, find_sent_etcd
 from quorate.remote.command import Command
 from quorate.rolling.api_servers import LOOPBACK_HOSTS, list_api_processes
 from quorate.rolling.membership_context import MembershipContext, get_address
@@ -65,6 +65,8 @@ def read_etcd_version(case: MembershipContext, member: Member, read: ReadOutput)
     node = case.get_node(member.name)
     if image := find_local_image(case.settings.etcd, node):
         return parse_image_version(image)
+    if sent := find_sent_etcd(case.settings, node):
+        return sent.version
     program = find_etcd_program(case.settings, node)
     return parse_program_version(read(member.name, build_flag_trial(program, ()))) if program else ""
 

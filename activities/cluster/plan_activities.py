@@ -144,6 +144,8 @@ class PlanActivities:
     def replace_member(self, request: OperationRequest[ReplacementOptions]) -> Plan:
         """Plan the replacement. For a refusal add other ways to repair the member."""
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
+        only = (request.options.member,)
+        seen = self.surveyor.try_image_tools(request.cluster, request.settings, request.store, seen, only)
         hashes, servers = read_hashes(self.surveyor.etcds, request, seen), read_servers(self.hosts, request, seen)
         plan = replace_member.plan_replace_member(request, seen, hashes, servers)
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))

@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Self
 from urllib.parse import urlsplit
 
-from activities.cluster.image_trial import add_image_problems
 from activities.cluster.leave_survey import add_leave_gate
 from activities.cluster.link_survey import LinkSurveyor
 from activities.cluster.link_watch import repeat_after_drop
@@ -59,7 +58,6 @@ from quorate.engine.options import LayOptions, RestoreOptions
 from quorate.engine.plan import Gate, Plan
 from quorate.errors import Archived, BadInput, CommandFailed, NoAnswer, NoSpace, QuorateError, Refusal, Unreachable
 from quorate.inventory.models import Cluster
-from quorate.inventory.stores import Store
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.firewall.client_firewall import NFT_PATH, ClientFirewall, build_rule_trial
 from quorate.node.flags.etcd_servers_flag import list_url_searches
@@ -219,7 +217,7 @@ class RestoreSurveyor(ClusterSurveyor):
         if not (size_bytes and self.link_surveyor):
             return plan
         self.link_surveyor.renew_rate([] if plan.refusals or not stored_bytes else [each.node for each in node_plans])
-        program_bytes = sum(each.pushed.size_bytes for each in node_plans if each.pushed)
+        program_bytes = sum(program.size_bytes for each in node_plans for program in each.uploads)
         canary_writes = max(0, plan.mark - (plan.snapshot.revision or plan.high_water))
         staging_nodes = 1 if plan.chosen.first_member else len(node_plans)
         volume = RestoreVolume(size_bytes, stored_bytes, staging_nodes, program_bytes, canary_writes)
@@ -339,9 +337,9 @@ class RestoreSurveyor(ClusterSurveyor):
         """Add what every source needs: the version and the ports of each member, and the kubeconfig."""
         seen = self._add_k0s_ports(request, self._add_installed_versions(request, seen))
         if request.settings.distribution:
-            seen = replace(
-                seen, restore=replace(seen.restore, etcd_program=self._check_etcd_program(request.settings))
-            )
+            is_stored = any(node.stored_etcd for node in seen.reachable.values())
+            answer = PASSED if is_stored else self._check_etcd_program(request.settings)
+            seen = replace(seen, restore=replace(seen.restore, etcd_program=answer))
         if kubernetes := request.settings.kubernetes:
             why = self.explain_unusable_kubeconfig(kubernetes.kubeconfig)
             if not why and seen.has_quorum:  # without a quorum the API servers cannot answer
@@ -492,12 +490,6 @@ class RestoreSurveyor(ClusterSurveyor):
                     next=advise("keys ls", request.cluster),
                 )
         return seen, manifest
-
-    def try_image_tools(self, name: str, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
-        """Give each node whose image yields no restore tool that of the store, or else that of `etcd.programs`."""
-        seen = add_image_problems(self.hosts, name, cluster, seen, seen.reachable)
-        has_problem = any(node.image_problem for node in seen.reachable.values())
-        return self.add_restore_tools(name, cluster, store, seen) if has_problem else seen
 
     def add_forwarding(self, name: str, cluster: Cluster, seen: ClusterState) -> ClusterState:
         """Add the nodes whose etcd is reachable neither through their sshd nor from this machine."""

@@ -83,6 +83,8 @@ class RollingSurveyor:
         whole = replace(request, settings=settings, options=replace(request.options, remove=remove))
         if len(whole.settings.members) > len(request.settings.members):
             seen = self._survey(whole)
+        new = seen.reachable.keys() - seen.answering.keys()
+        seen = self.surveyor.try_image_tools(whole.cluster, whole.settings, whole.store, seen, new)
         case = MembershipContext(whole, seen, read_hashes(self.surveyor.etcds, whole, seen))
         case = replace(
             case,

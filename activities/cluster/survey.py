@@ -13,6 +13,7 @@ from typing import Any, Protocol, Self
 from urllib.parse import urlsplit
 
 from activities.cluster.cached_backup_index import CachedBackupIndex, ComparedIndex
+from activities.cluster.image_trial import add_image_problems
 from activities.cluster.outage_survey import OutageSurveyor
 from activities.cluster.queries import PARALLEL, ask_all, collect_answers, try_asking
 from activities.cluster.unread_certificates import add_unread_certificates
@@ -23,6 +24,7 @@ from activities.engine.store_group import ask_stores
 from activities.links import MeasuredLinks
 from activities.streams.pipeline import run_both
 from quorate.backup.catalogue import BackupIndex
+from quorate.backup.image_programs import choose_stored_etcd, read_program_records
 from quorate.backup.manifest_signature import find_signature_problem
 from quorate.backup.merged_index import merge_distrust, merge_indexes
 from quorate.backup.restore_tools import choose_stored_tool
@@ -41,7 +43,7 @@ from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.moment_survey import MomentSurvey
 from quorate.engine.operation_records import load_lineages
-from quorate.errors import LoginRefused, NoAnswer, QuorateError, Unreachable
+from quorate.errors import BadInput, LoginRefused, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus, EtcdTarget, build_etcd_target, compute_quorum
 from quorate.etcd.membership import get_member_list
 from quorate.etcd.revision_clock import RevisionSample
@@ -53,8 +55,10 @@ from quorate.node.controllers.controller_pause import SCRIPT as RESUME_SCRIPT
 from quorate.node.facts.certificates import Certificate, normalize_address
 from quorate.node.facts.etcd_config import build_config_probe
 from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.facts.stored_tool import StoredTool
 from quorate.node.programs.installed_version import build_version_query, get_image_version, parse_etcd_version
-from quorate.node.programs.restore_tool import find_restore_tool, lacks_restore_tool
+from quorate.node.programs.restore_tool import IMAGE_ETCD, RestoreTool, find_restore_tool, lacks_restore_tool
+from quorate.node.programs.temporary_etcd import can_use_sent_etcd
 from quorate.ports import (
     Certificates,
     Cipher,
@@ -410,9 +414,14 @@ class ClusterSurveyor:
         return self.read_etcd_version(name, cluster, seen) if needs_tool else get_running_version(seen)
 
     def add_restore_tools(self, name: str, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
-        """Give each node without a restore tool that of the store, or else that of `etcd.programs`."""
+        """Give each node without a restore tool that of the store, or else that of `etcd.programs`; likewise etcd."""
         version = self._choose_tool_version(name, cluster, seen)
-        seen = self._add_stored_tools(cluster, store, seen, version)
+        with_tools, etcds = run_both(
+            partial(self._add_stored_tools, cluster, store, seen, version),
+            partial(self._find_sent_etcds, name, cluster, store, seen, version=version),
+        )
+        with_etcd = {name: replace(node, stored_etcd=etcds.get(name)) for name, node in with_tools.reachable.items()}
+        seen = replace(with_tools, nodes={**seen.nodes, **with_etcd})
         source, releases = cluster.etcd.programs, self.releases
         if not (source and version and releases):
             return seen
@@ -422,7 +431,8 @@ class ClusterSurveyor:
             if not find_restore_tool(cluster.etcd, node).version or (node.stored and node.stored.unsigned)
         }
         architectures = {node.architecture for node in nodes_without_tool.values()}
-        tools = ask_all(architectures, lambda each: releases.find_restore_tool(source, version, each))
+        tool_name = RestoreTool("", version).program
+        tools = ask_all(architectures, lambda each: releases.describe_program(source, tool_name, version, each))
         found = {
             name: replace(node, release_problem=tool.reason)
             if isinstance(tool := tools[node.architecture], NoAnswer)
@@ -430,6 +440,44 @@ class ClusterSurveyor:
             for name, node in nodes_without_tool.items()
         }
         return replace(seen, nodes={**seen.nodes, **found})
+
+    def try_image_tools(
+        self, name: str, cluster: Cluster, store: Store, seen: ClusterState, only: Collection[str] | None = None
+    ) -> ClusterState:
+        """Give each node whose image yields no program those of the store or of `etcd.programs`."""
+        tried = {member: node for member, node in seen.reachable.items() if only is None or member in only}
+        seen = add_image_problems(self.hosts, name, cluster, seen, tried)
+        has_problem = any(node.image_problem for node in seen.reachable.values())
+        return self.add_restore_tools(name, cluster, store, seen) if has_problem else seen
+
+    def _find_sent_etcds(
+        self, name: str, cluster: Cluster, store: Store, seen: ClusterState, *, version: str
+    ) -> dict[str, StoredTool]:
+        """Find an etcd for each node that needs one, in the version of its image, or else in that of the cluster."""
+        if cluster.distribution and cluster.etcd.programs:
+            return {}  # the step that reads a server's data sends it
+        wanted = {
+            member: (own_version, node.architecture)
+            for member, node in seen.reachable.items()
+            if can_use_sent_etcd(cluster, node) and (own_version := get_image_version(cluster, node) or version)
+        }
+
+        def find_etcd(version: str, architecture: str) -> StoredTool | None:
+            if cluster.etcd.programs and self.releases:
+                with suppress(BadInput):
+                    return self.releases.describe_program(cluster.etcd.programs, IMAGE_ETCD, version, architecture)
+            if seen.store_error:
+                return None
+            signers = self.find_signers(cluster).add_signer(self.named_signature)
+            return choose_stored_etcd(
+                read_program_records(self.stores.at(store), name, signers), version, architecture
+            )
+
+        kinds = {" ".join(each): each for each in wanted.values()}
+        found = ask_all(kinds, lambda each: find_etcd(*kinds[each]))
+        return {
+            member: etcd for member, each in wanted.items() if isinstance(etcd := found[" ".join(each)], StoredTool)
+        }
 
     def _add_stored_tools(self, cluster: Cluster, store: Store, seen: ClusterState, version: str) -> ClusterState:
         """Add the store's restore tools for nodes that have none."""

@@ -117,12 +117,12 @@ class NodeActivities:
 
     @define_activity("nodes.equip")
     def equip(self, task: NodeStepInput) -> Receipt:
-        """Provide the restore tool, if the plan found none on the node."""
+        """Provide the restore tool and etcd, if the plan needs them and found none on the node."""
         started, began, ran = self.services.clock.time(), self.services.clock.monotonic(), tuple[ActRun, ...]()
         if task.share.image:
             ran = self._converge(task, task.image_programs.look(), task.image_programs.copy).ran
-        if task.uploaded_tool:
-            ran += self._push(task, task.uploaded_tool)
+        for each in task.uploaded_tools:
+            ran += self._push(task, each)
         return Receipt(ran, started, self.services.clock.monotonic() - began)
 
     @define_activity("nodes.unequip")
@@ -475,7 +475,7 @@ class NodeActivities:
         return self.services.hosts.at(task.share.node, look, build_node_ticket(task))
 
     def _push(self, task: NodeStepInput, pushed: UploadedTool) -> tuple[ActRun, ...]:
-        """Send the restore tool. It is verified while it is read from the store, and again on the node."""
+        """Send a program. It is verified while it is read from the store, and again on the node."""
         host, ticket = self.open_node(task, pushed.look()), build_node_ticket(task)
         if (tool := pushed.tool).is_local:
             program = ReleaseProgram(tool.program, tool.size_bytes, tool.sha256)

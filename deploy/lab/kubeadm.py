@@ -23,8 +23,8 @@ INITIALISED = "/etc/kubernetes/.initialised"  # kubeadm.service makes it last
 PATCHES = "/etc/kubernetes/patches"
 MOVED_DATA_DIR = "/var/lib/etcd-from-backup"  # on the node; the pod still sees /var/lib/etcd
 ENCRYPTION_FILE = f"{KUBE_PKI}/encryption.yaml"
-# As a person would find such a node: etcd's own tools are in its image alone.
-PROGRAMS = {"kubelet": ("kubelet", "kubeadm"), "kubernetes": ("kubectl",), "crictl": ("crictl",)}
+# As a person would find such a node: etcd's own tools are in its image alone, and it has no crictl.
+PROGRAMS = {"kubelet": ("kubelet", "kubeadm"), "kubernetes": ("kubectl",)}
 # A lab stands on somebody's own disk, which may be nearly full: no eviction, no image thrown away.
 DISK_PRESSURE = ("imagefs.available", "imagefs.inodesFree", "nodefs.available", "nodefs.inodesFree")
 

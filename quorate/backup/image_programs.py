@@ -1,4 +1,7 @@
-"""Programs from a cluster's images that the store keeps for the sandbox: etcd, its restore tool and kube-apiserver.
+"""Programs that the store keeps for a cluster: etcd, its restore tool and kube-apiserver.
+
+A backup copies them from the cluster's images for the sandbox. `fetch-etcd` stores the etcd of a release, which a
+node without its own gets too.
 
 They run as root beside the Secrets of a backup. So each has a signed record, and every cluster has its own copies:
 the nodes of one cluster cannot supply a program that reads the backup of another.
@@ -18,7 +21,7 @@ from quorate.backup.pod_sources import API_SERVER_ROLE, ETCD_ROLE, PodSource
 from quorate.backup.restore_tools import list_object_sizes
 from quorate.backup.signers import TrustedSigners, sign_line
 from quorate.errors import Archived, Corrupt, Missing
-from quorate.etcd.members import get_minor_version
+from quorate.etcd.members import get_minor_version, parse_version
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.facts.stored_tool import StoredTool
 from quorate.node.programs.restore_tool import RestoreTool, get_image_tool_version, parse_image_version
@@ -34,7 +37,10 @@ _IMAGE_LINE = re.compile(rb"""\bimage"?: *["']?([^\s"']*kube-apiserver[^\s"']*)"
 
 @dataclass(frozen=True, slots=True)
 class ImageProgram:
-    """A program in an image that a node has. `version` is that of the image's tag."""
+    """A program in an image that a node has. `version` is that of the image's tag.
+
+    For the etcd of a release, `image` is the archive, and `node` one of that architecture.
+    """
 
     node: Node
     image: str
@@ -134,6 +140,13 @@ def choose_program(records: Iterable[ProgramRecord], wanted: WantedProgram, back
     fitting = sorted(filter(wanted.fits, records), key=lambda each: each.created_at)
     until = [each for each in fitting if each.created_at <= backup.created_at or each.operation == backup.operation]
     return until[-1] if until else next(iter(fitting), None)
+
+
+def choose_stored_etcd(records: Iterable[ProgramRecord], version: str, architecture: str) -> StoredTool | None:
+    """Choose an etcd of that minor version for a node: one of exactly that version, else the newest."""
+    fitting = filter(WantedProgram(ETCD, architecture, (get_minor_version(version),)).fits, records)
+    ranked = sorted(fitting, key=lambda each: (each.version == version, parse_version(each.version), each.key))
+    return ranked[-1].stored if ranked else None
 
 
 def list_api_server_minors(bundle: Iterable[PackedFile]) -> tuple[str, ...]:

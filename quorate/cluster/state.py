@@ -128,7 +128,7 @@ class RestoreChecks:
     moment_survey: MomentSurvey | NotAsked = NOT_ASKED  # of the requested moment
     fold_room: Answer[Passed] = NOT_ASKED  # whether this machine has the room to fold that moment
     bootstrap: StartFindings | NotAsked = NOT_ASKED  # whether the servers of K3s or RKE2 would start on the data
-    etcd_program: Answer[Passed] = NOT_ASKED  # whether `etcd.programs` has an etcd that can replay a server's data
+    etcd_program: Answer[Passed] = NOT_ASKED  # whether Quorate has an etcd that can replay a server's data
     outside: OutsideSurvey | NotAsked = NOT_ASKED  # the members that some list names and the inventory lacks
 
 

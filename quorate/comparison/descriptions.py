@@ -9,7 +9,8 @@ from quorate.comparison.node_observations import list_cluster_processes
 from quorate.comparison.observations import MISSING, STOPPED, Kind, Observation
 from quorate.comparison.regressions import Difference, Verdict
 from quorate.inventory.models import Cluster
-from quorate.node.facts.static_pod_state import NAMESPACE_LABEL, POD_NAME_LABEL, get_container_name
+from quorate.node.facts.node_pods import format_log_advice, format_restart_advice
+from quorate.node.facts.static_pod_state import get_container_name
 from quorate.node.supervision.supervised_processes import get_process
 from quorate.remote.command import format_root_ssh, list_machines, quote_script
 
@@ -160,11 +161,10 @@ def format_process_command(old: Observation, *, starting: bool) -> str:
     if old.kind is Kind.FILE_USER and not old.name.startswith("pod "):
         return f"systemctl restart {quote_remote_word(old.name)}"
     namespace, _, name = old.name.removeprefix("pod ").rpartition("/")
-    pod = shlex.join(("--label", f"{NAMESPACE_LABEL}={namespace}", "--label", f"{POD_NAME_LABEL}={name}"))
     if old.kind is Kind.FILE_USER:
-        return quote_script(f"crictl ps -q {pod} | xargs crictl stop")
+        return quote_script(format_restart_advice(namespace, name))
     if starting:
-        return quote_script(f"crictl ps -a -q {pod} | head -n 1 | xargs crictl logs --tail 50")
+        return quote_script(format_log_advice(namespace, name))
     return "journalctl -n 50 -u kubelet"
 
 

@@ -69,7 +69,7 @@ def list_known_uses(earlier: Iterable[Observation], node: str) -> FileUses:
 def observe_services(
     settings: Cluster, node: str, running: RunningServices, uses: FileUses, *, expects_pods: bool = False
 ) -> Look:
-    """Observe what runs. A silent runtime of containers is a gap only on a node that `expects_pods`."""
+    """Observe what runs. Pods that cannot be listed are a gap only on a node that `expects_pods`."""
     needed = {*list_cluster_processes(settings, node), KUBELET_UNIT}
     units = (
         Observation(Kind.UNIT, node, each.name, RUNNING if each.running else STARTING)
@@ -95,7 +95,7 @@ def list_service_gaps(node: str, running: RunningServices, *, expects_pods: bool
     if running.services is None:
         yield Gap((Kind.UNIT,), node, f"systemd on {node} does not list its services")
     if running.pods is None and expects_pods:
-        yield Gap((Kind.STATIC_POD, Kind.POD), node, f"the pods of {node} cannot be listed with crictl")
+        yield Gap((Kind.STATIC_POD, Kind.POD), node, f"the pods of {node} cannot be listed by name")
 
 
 def observe_certificates(node: str, state: NodeState, certificates: NodeCertificates) -> Iterator[Observation]:

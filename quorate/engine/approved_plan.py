@@ -148,6 +148,7 @@ class NodePlan:
     unlists: Added[tuple[TextSearch, ...]] = ()  # API server files that name members which are gone
     inherits: Added[str] = ""  # the aborted operation that still claims the node and gives way
     pushed: Added[StoredTool | None] = None  # a restore tool from the store
+    pushed_etcd: Added[StoredTool | None] = None  # from there too, to read a copy of the data or to join
     lays: Added[tuple[tuple[str, str], ...]] = ()  # missing files: the path, and the entry of the bundle
     makes: Added[tuple[str, ...]] = ()  # missing folders of these files
     elections: Added[tuple[LeaderElection, ...]] = ()  # of controllers with their own leader election settings
@@ -157,6 +158,15 @@ class NodePlan:
     peers: NotApproved[PeerFirewall | None] = None  # closed while etcd starts; from measured flags
     site: Added[SiteMove | None] = None  # only in a restore onto new machines
     is_sudo_logged: NotApproved[bool] = False  # as in the node's state; measured
+
+    @property
+    def uploads(self) -> tuple[StoredTool, ...]:
+        return tuple(each for each in (self.pushed, self.pushed_etcd) if each)
+
+    @property
+    def needs_programs(self) -> bool:
+        """Whether the node gets programs for the time of the operation."""
+        return bool(self.image or self.uploads)
 
     @property
     def database(self) -> str:

@@ -77,7 +77,7 @@ class NodeStepInput:
         if scratch.release:
             scratch = replace(scratch, binary=f"{self.claim.home}/{IMAGE_ETCD}")
         elif scratch.binary == IMAGE_ETCD:
-            scratch = replace(scratch, binary=self.image_programs.path(IMAGE_ETCD))
+            scratch = replace(scratch, binary=self.temporary_etcd_path)
         return DataReplay(scratch, self.operation, self.restore_tool_path if self.source.how == BARE else "")
 
     @property
@@ -85,7 +85,7 @@ class NodeStepInput:
         assert self.replaced, "this step exists only in a plan in which a member joins"
         joiner, node_plan = self.replaced.joiner, self.share
         if joiner.binary == IMAGE_ETCD:
-            joiner = replace(joiner, binary=self.image_programs.path(IMAGE_ETCD))
+            joiner = replace(joiner, binary=self.temporary_etcd_path)
         wal = DirectoryOwnership(node_plan.wal_owner, node_plan.wal_mode) if self.data_dir.wal else None
         return MemberJoin(
             joiner,
@@ -122,16 +122,18 @@ class NodeStepInput:
         return EtcdServersEdit(self.share.unlists, self.claim.home)
 
     @property
-    def uploaded_tool(self) -> UploadedTool | None:
-        return UploadedTool(self.share.pushed, self.claim.home) if self.share.pushed else None
+    def temporary_etcd_path(self) -> str:
+        pushed = self.share.pushed_etcd
+        return UploadedTool(pushed, self.claim.home).path if pushed else self.image_programs.path(IMAGE_ETCD)
+
+    @property
+    def uploaded_tools(self) -> tuple[UploadedTool, ...]:
+        return tuple(UploadedTool(each, self.claim.home) for each in self.share.uploads)
 
     @property
     def temporary_programs(self) -> tuple[ImagePrograms | UploadedTool, ...]:
         """The programs that a node has only during the operation."""
-        return (
-            *((self.image_programs,) if self.share.image else ()),
-            *((self.uploaded_tool,) if self.uploaded_tool else ()),
-        )
+        return *((self.image_programs,) if self.share.image else ()), *self.uploaded_tools
 
     @property
     def restore_tool_path(self) -> str:

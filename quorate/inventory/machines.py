@@ -245,7 +245,8 @@ class EtcdSettings(StrictModel):
     programs: AbsolutePath | None = Field(default=None, exclude_if=is_unset)
     """It is a directory or a release archive of etcd on Quorate's machine. If no node has `etcdutl`, a backup [copies
     it from there into the store](runbooks/variants/restore-sources.md#from-the-release-of-etcd). A
-    [sandbox](docs/operate/sandbox.md#on-k3s) gets `etcd` and `kube-apiserver` from there."""
+    [sandbox](docs/operate/sandbox.md#on-k3s) gets `etcd` and `kube-apiserver` from there, and a node gets
+    [an etcd that it lacks](runbooks/variants/restore-sources.md#etcd-for-a-node-that-has-none)."""
     tls: Tls | None = None
     """It names the certificates with which Quorate connects to etcd."""
     auth: Auth | None = None

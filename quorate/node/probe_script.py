@@ -133,7 +133,7 @@ printf 'space\t%s\t%s\t' {quoted} "$(stat -c %d -- "$p")"; df -PB1 -- "$p" | awk
 
 
 def _build_tool_line(path: str) -> str:
-    quoted = shlex.quote(path)
-    return rf"""if [ -x {quoted} ]; then printf 'tool\t%s\t' {quoted}; {quoted} version 2>/dev/null | head -n 1
+    quoted, query = shlex.quote(path), "--version" if path.endswith(f"/{processes.ETCD_PROGRAM}") else "version"
+    return rf"""if [ -x {quoted} ]; then printf 'tool\t%s\t' {quoted}; {quoted} {query} 2>/dev/null | head -n 1
 elif [ -f {quoted} ] && findmnt -no OPTIONS -T {quoted} | grep -qw noexec
 then printf 'noexec\t%s\n' {quoted}; fi"""

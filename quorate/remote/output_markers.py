@@ -11,7 +11,7 @@ from quorate.errors import CommandFailed
 
 SHELL_DID_NOT_RUN = "the login shell did not run the command"
 
-# Directories for crictl, nft and etcdctl that sudo's `secure_path` or a plain login may leave out.
+# Directories for ctr, nft and etcdctl that sudo's `secure_path` or a plain login may leave out.
 _PATH = "PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin:/snap/bin"
 _BEGUN = r"""printf '<%s>\n' "$0" """
 _ENCLOSED = rf"""{_BEGUN}; "$@"; c=$?; printf '</%s>' "$0";"""

@@ -10,6 +10,7 @@ from quorate.inventory.models import Cluster
 from quorate.node.data.free_space import RESERVE_BYTES, WAL_BYTES, compute_staging_bytes, format_mib
 from quorate.node.facts.probe import NodeState
 from quorate.node.programs.restore_tool import PROGRAM_BYTES, find_local_image, find_restore_tool
+from quorate.node.programs.temporary_etcd import find_sent_etcd
 from quorate.restore.login_rehearsal import choose_rehearsal_source
 
 
@@ -81,6 +82,8 @@ def list_tool_space(cluster: Cluster, node: NodeState, *, runs_a_copy: bool = Fa
     found, home = find_restore_tool(cluster.etcd, node), cluster.lock_dir
     copied = bool(found.image) + (runs_a_copy and bool(find_local_image(cluster.etcd, node)))
     size_bytes = copied * PROGRAM_BYTES + (found.stored.size_bytes if found.stored else 0)
+    if runs_a_copy and (sent_etcd := find_sent_etcd(cluster, node)):
+        size_bytes += sent_etcd.size_bytes
     if not size_bytes or home not in node.spaces:
         return
     what = "the tools that are copied there"

@@ -36,7 +36,7 @@ def describe_unit_risks(settings: Cluster, source: MemberSource | None, seen: Cl
     elif source and source.how == STREAM:
         yield (
             f"if {distribution.title} ends on {source.member} before its snapshot is taken, the restore is undone; "
-            "with an etcd of its version in `etcd.programs`, Quorate reads the data from the disk instead"
+            "with an etcd of its version in `etcd.programs` or the store, Quorate reads the disk instead"
         )
     yield (
         "pods that the restored data does not have; all others keep running. The controllers of "

@@ -22,7 +22,6 @@ from quorate.node.facts.certificates import Certificate, normalize_address
 from quorate.node.facts.diagnostics import NodeDiagnostics
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.facts.processes import KUBELET_UNIT
-from quorate.node.facts.static_pod_state import NO_CRICTL
 from quorate.node.facts.tls_files import CLIENT_SIDE, PEER_SIDE, get_tls_setting
 from quorate.remote.command import format_root_shell
 from quorate.restore.disk_space import is_replayed
@@ -245,20 +244,3 @@ def list_copy_members(cluster: Cluster, seen: ClusterState, origin: RestoreOrigi
         yield origin.member
     if trial := choose_rehearsal_source(cluster, seen, origin):
         yield trial.member
-
-
-def check_crictl(cluster: Cluster, seen: ClusterState) -> str:
-    """Refuse if crictl is missing, which stops static pods and confirms that they are gone."""
-    names = [name for name, node in sorted(seen.reachable.items()) if is_crictl_missing(cluster, node)]
-    return f"{', '.join(names)} has no crictl, which is needed to stop the containers of static pods" if names else ""
-
-
-def is_crictl_missing(cluster: Cluster, node: NodeState) -> bool:
-    pods = list_static_pods(cluster)
-    return any(unit.sub == NO_CRICTL for process, unit in node.units.items() if process in pods)
-
-
-def list_static_pods(cluster: Cluster) -> frozenset[str]:
-    """List the manifests of etcd and the control plane that run as static pods."""
-    manifests = (cluster.etcd.manifest, *(each.manifest for each in cluster.control_plane))
-    return frozenset(each for each in manifests if each)

@@ -547,7 +547,6 @@ RESTORE_GATES: GateTable[RestoreCase] = (
     GateRule("source-damaged", check_source_damage, Override.ALLOWED),
     *(GateRule(rule.id, get_server_evidence(rule.id), rule.override) for rule in SERVER_GATES),
     GateRule("not-forwarded", check_restore_forwarding, Override.NEVER),
-    GateRule("no-crictl", ignore_origin(environment_gates.check_crictl), Override.NEVER),
     *CONTROL_PLANE_GATES,
 )
 RESTORE_GATE_IDS = list_gate_ids(RESTORE_GATES)

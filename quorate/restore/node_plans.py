@@ -22,8 +22,8 @@ from quorate.node.firewall.peer_firewall import (
     has_initial_corruption_check,
 )
 from quorate.node.flags.etcd_servers_flag import find_listed_urls
-from quorate.node.programs.restore_tool import IMAGE_ETCD, RestoreTool, find_restore_tool, get_etcd_image
-from quorate.node.programs.temporary_etcd import TemporaryEtcd
+from quorate.node.programs.restore_tool import IMAGE_ETCD, find_restore_tool, get_etcd_image
+from quorate.node.programs.temporary_etcd import find_sent_etcd
 from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.node.supervision.supervised_processes import (
     RUNNING_STATES,
@@ -58,7 +58,10 @@ def build_node_plan(
     live = seen.paths.get(live_path)
     looks = get_directory_ownership(seen, live_path, where.real) or DirectoryOwnership(unit.owner)
     tool = find_restore_tool(settings.etcd, seen)
-    needed = list_image_programs(tool, source.scratch if source and source.member == member.name else None)
+    scratch = source.scratch if source and source.member == member.name else None
+    needs_etcd = bool(scratch and scratch.binary == IMAGE_ETCD and not scratch.release)
+    sent_etcd = find_sent_etcd(settings, seen) if needs_etcd else None
+    needed = ((tool.program,) if tool.image else ()) + (IMAGE_ETCD,) * (needs_etcd and not sent_etcd)
     wal = seen.get_directory_state(settings.etcd.wal_dir).real if settings.etcd.wal_dir else ""
     wal_looks = (
         (get_directory_ownership(seen, wal) or replace(looks, mode="700")) if wal else DirectoryOwnership("", "")
@@ -93,6 +96,7 @@ def build_node_plan(
         image=get_etcd_image(settings.etcd, seen) if needed else "",
         programs=needed,
         pushed=tool.stored if tool.stored and tool.stored.may_run(request.overrides) else None,
+        pushed_etcd=sent_etcd,
         unlists=find_listed_urls(settings, seen, gone),
         elections=tuple(list_leader_elections(settings, seen)),
         peers=build_peer_firewall(settings, member, unit),
@@ -100,12 +104,11 @@ def build_node_plan(
     )
 
 
-def list_image_programs(tool: RestoreTool, scratch: TemporaryEtcd | None) -> tuple[str, ...]:
-    """List the programs to copy from etcd's image: the restore tool, and etcd itself where a member is replayed."""
-    return (
-        *((tool.program,) if tool.image else ()),
-        *((IMAGE_ETCD,) if scratch and scratch.binary == IMAGE_ETCD and not scratch.release else ()),
-    )
+def equip_to_join(settings: Cluster, node: NodeState, node_plan: NodePlan, *, needs_etcd: bool) -> NodePlan:
+    """Give a node no restore tool, but the etcd with which it joins: that of its image, or one that Quorate sends."""
+    sent_etcd = find_sent_etcd(settings, node) if needs_etcd else None
+    image = get_etcd_image(settings.etcd, node) if needs_etcd and not sent_etcd else ""
+    return replace(node_plan, image=image, programs=(IMAGE_ETCD,) * bool(image), pushed=None, pushed_etcd=sent_etcd)
 
 
 def get_directory_ownership(seen: NodeState, live: str, root: str = "") -> DirectoryOwnership | None:

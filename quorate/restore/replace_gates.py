@@ -332,7 +332,13 @@ def check_member_layout(context: ReplaceContext) -> str:
 def check_etcd_program(context: ReplaceContext) -> str:
     if context.node is None or context.joins_itself or build_replacement_etcd(context).binary:
         return ""
-    return f"the node of {context.name} has no etcd program, neither installed nor in an image, so it could not join"
+    if context.settings.distribution:
+        return f"neither {context.name} nor another member has an etcd program, so it could not join"
+    try:
+        build_joining_etcd(context.settings, context.member, context.node, {})
+    except BadInput as error:
+        return str(error)
+    return ""
 
 
 def check_server_can_join(context: ReplaceContext) -> str:

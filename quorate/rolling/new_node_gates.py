@@ -11,6 +11,7 @@ from quorate.node.facts.certificates import normalize_address
 from quorate.node.join.kubeadm_join import KUBELET_PORT
 from quorate.node.join.kubeadm_settings import KubeadmNode
 from quorate.node.programs.restore_tool import get_etcd_image, parse_image_version
+from quorate.node.programs.temporary_etcd import choose_etcd_program, describe_missing_etcd
 from quorate.restore import replace_gates
 from quorate.restore.gates import list_inventory_differences
 from quorate.restore.replace_gates import ReplaceContext
@@ -42,6 +43,8 @@ def check_nodes_unused(case: MembershipContext) -> str:
 def check_programs(case: MembershipContext) -> str:
     found = [
         f"{each.name} has no etcd that runs"
+        if choose_etcd_program(case.settings, each.node)
+        else describe_missing_etcd(case.settings, each.name, each.node)
         for each in case.list_joins()
         if each.node and not case.versions.get(each.name)
     ]

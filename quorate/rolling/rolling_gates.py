@@ -17,7 +17,7 @@ from quorate.etcd.membership import get_member_list
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState, UnitState
-from quorate.restore.environment_gates import check_crictl, check_duplicate_manifests, check_kubelets
+from quorate.restore.environment_gates import check_duplicate_manifests, check_kubelets
 from quorate.restore.mount_gate import build_mount_gate
 
 RECENT_BACKUP_S = 3600.0
@@ -183,7 +183,7 @@ def check_one_version(case: RollingContext) -> str:
 def check_static_pods(case: RollingContext) -> str:
     """Refuse if a static pod of a member could not be stopped, or would not start again."""
     seen = replace(case.seen, nodes={name: each for name, each in case.seen.nodes.items() if name in case.up})
-    found = (check(case.settings, seen) for check in (check_crictl, check_kubelets, check_duplicate_manifests))
+    found = (check(case.settings, seen) for check in (check_kubelets, check_duplicate_manifests))
     return "; ".join(filter(None, found))
 
 

@@ -29,7 +29,6 @@ from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.supervision.freeze_note import format_freeze_note, parse_freeze_note
 from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.node.supervision.supervised_processes import get_etcd_process
-from quorate.restore.environment_gates import check_crictl
 from quorate.restore.node_plans import build_node_plan, build_supervised_process
 from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.runbooks.longer_look import list_ways_after_timeouts
@@ -72,8 +71,6 @@ def plan_freeze(request: OperationRequest, seen: ClusterState, notes: NodeNotes)
             describe_duplicate_manifests(request.settings, copies),
             next=advise_manifest_removal(request.settings, name, paths),
         )
-    if why := check_crictl(request.settings, seen):
-        raise Refusal(why, next=advise("doctor", request.cluster))
     refusals, overridden = split_gates(list_gates(FREEZE_GATES, seen), request.overrides)
     return replace(
         build_fence_plan(request, seen, "freeze", FREEZE_STEPS, node_plans),

@@ -25,6 +25,7 @@ from quorate.errors import BadInput, NoAnswer
 from quorate.etcd.hash_comparison import describe_hashes, find_differing_members
 from quorate.etcd.membership import VoteCount, count_votes, find_member_row
 from quorate.inventory.machines import Member
+from quorate.node.facts.probe import NodeState
 from quorate.node.firewall.block_removed import (
     BlockedAddresses,
     has_block_rule,
@@ -32,11 +33,11 @@ from quorate.node.firewall.block_removed import (
     list_member_addresses,
 )
 from quorate.node.join.member_join import JoiningEtcd
-from quorate.node.programs.restore_tool import IMAGE_ETCD, get_etcd_image
+from quorate.node.programs.restore_tool import IMAGE_ETCD
 from quorate.node.supervision.static_pod import STOPPED_STATES
 from quorate.node.supervision.supervised_processes import SupervisedProcess, get_etcd_process
 from quorate.remote.command import format_root_shell
-from quorate.restore.node_plans import build_node_plan
+from quorate.restore.node_plans import build_node_plan, equip_to_join
 from quorate.restore.replace_gates import (
     REPLACE_GATE_IDS,
     REPLACE_GATES,
@@ -264,14 +265,11 @@ def build_replace_node_plan(context: ReplaceContext, member: Member, joiner: Joi
     """
     mine = member == context.member
     made = build_node_plan(context.request, member, context.seen)
-    copied = mine and joiner.binary == IMAGE_ETCD
+    needs_etcd = mine and joiner.binary == IMAGE_ETCD
     return replace(
-        made,
+        equip_to_join(context.settings, context.node or NodeState(), made, needs_etcd=needs_etcd),
         control=select_processes_to_start(context, made.control) if mine else (),
         clients=replace(made.clients, firewall=False),
-        image=get_etcd_image(context.settings.etcd, context.node) if copied and context.node else "",
-        programs=(IMAGE_ETCD,) if copied else (),
-        pushed=None,
         peers=None if context.joins_itself else made.peers,
         inherits="",
     )
@@ -302,7 +300,7 @@ def select_replace_steps(
     if any(each.control for each in node_plans):
         steps = insert_before("fence", replace(FENCE_API_STEP, place="member"), steps) if fences else steps
         steps = insert_before("unbar", START_MEMBER_API_STEP, steps)
-    if any(each.image for each in node_plans):
+    if any(each.needs_programs for each in node_plans):
         steps = insert_after("claim", replace(EQUIP_STEP, place="member"), steps)
         steps = insert_after("unbar", replace(UNEQUIP_STEP, place="member"), steps)
     return steps

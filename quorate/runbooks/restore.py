@@ -153,7 +153,7 @@ RESTORE_STEPS = (
     RELEASE_STEP,
 )
 
-# Added if a node has no restore tool, but an image or the store has one.
+# Added if a node lacks the restore tool or etcd, but an image, the store or `etcd.programs` has it.
 EQUIP_STEP = Step(
     "equip",
     "Copy the restore tools to the nodes",
@@ -693,7 +693,7 @@ def add_node_steps(steps: tuple[Step, ...], node_plans: tuple[NodePlan, ...]) ->
     """
     if any(each.unlists for each in node_plans):
         steps = insert_after("fence-api", UNLIST_STEP, steps)
-    if any(each.image or each.pushed for each in node_plans):
+    if any(each.needs_programs for each in node_plans):
         steps = insert_after("claim", EQUIP_STEP, insert_before("unbar", UNEQUIP_STEP, steps))
     return (INHERIT_STEP, *steps) if any(each.inherits for each in node_plans) else steps
 

@@ -18,12 +18,12 @@ from quorate.inventory.machines import Member
 from quorate.node.firewall.block_removed import BlockedAddresses, list_member_addresses
 from quorate.node.firewall.peer_firewall import has_initial_corruption_check
 from quorate.node.join.member_join import build_joining_etcd
-from quorate.node.programs.restore_tool import IMAGE_ETCD, get_etcd_image
+from quorate.node.programs.restore_tool import IMAGE_ETCD
 from quorate.node.programs.temporary_etcd import build_temporary_etcd
 from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.restore.first_member import can_restore_in_place, can_start_one_member, list_api_nodes
 from quorate.restore.moments import DISCARD_FOLD_STEP
-from quorate.restore.node_plans import build_node_plan
+from quorate.restore.node_plans import build_node_plan, equip_to_join
 from quorate.runbooks.replace_member import REPLACE_STEPS, START_MEMBER_API_STEP
 from quorate.runbooks.restore import (
     EQUIP_STEP,
@@ -84,7 +84,7 @@ def plan_first_member(plan: Plan, aim: RestoreContext) -> Plan | None:
     own = build_node_plan(aim.request, first, seen, source or plan.chosen.rehearsal, aim.gone)
     order = FirstMember(first.name, waiting, tuple(list_api_nodes(settings, seen, first, aim.staying)))
     node_plans = tuple(
-        drop_grace(own if each.member == first.name else equip_to_join(aim, each, order.get_waiting(each.member)))
+        drop_grace(own if each.member == first.name else equip_waiting(aim, each, order.get_waiting(each.member)))
         for each in plan.chosen.shares
     )
     steps = order_steps(plan.chosen.steps, order, node_plans, is_in_place=bool(source))
@@ -117,11 +117,9 @@ def build_waiting_node(aim: RestoreContext, member: Member) -> WaitingNode:
     return WaitingNode(member.name, joiner, blocked, member.remote_client_urls)
 
 
-def equip_to_join(aim: RestoreContext, node_plan: NodePlan, waiting: WaitingNode) -> NodePlan:
-    """Give a node etcd's own program in place of a restore tool, if only an image has it."""
-    is_copied = waiting.joiner.binary == IMAGE_ETCD
-    image = get_etcd_image(aim.settings.etcd, aim.seen.reachable[waiting.member]) if is_copied else ""
-    return replace(node_plan, image=image, programs=(IMAGE_ETCD,) if is_copied else (), pushed=None)
+def equip_waiting(aim: RestoreContext, node_plan: NodePlan, waiting: WaitingNode) -> NodePlan:
+    node = aim.seen.reachable[waiting.member]
+    return equip_to_join(aim.settings, node, node_plan, needs_etcd=waiting.joiner.binary == IMAGE_ETCD)
 
 
 def drop_grace(node_plan: NodePlan) -> NodePlan:
@@ -138,7 +136,7 @@ def order_steps(
     by_member = {each.member: each for each in node_plans}
     first = by_member[order.member]
     steps = tuple(assign_to_first(step) for step in usual if step.key not in MOVED_KEYS)
-    if first.image or first.pushed:
+    if first.needs_programs:
         steps = insert_after("claim", assign_to_first(EQUIP_STEP), steps)
     if is_in_place:
         steps = insert_before("swap", BUILD_STEP, tuple(step for step in steps if step.key != BUILD_STEP.key))
@@ -149,7 +147,7 @@ def order_steps(
     joins = tuple(list_join_steps([by_member[each.member] for each in order.waiting]))
     for step in (*joins, *(each for each in usual if each.key == DISCARD_FOLD_STEP.key)):
         steps = insert_before("verify-api" if first.control else find_step_after_admission(usual), step, steps)
-    if any(each.image or each.pushed for each in node_plans):
+    if any(each.needs_programs for each in node_plans):
         steps = insert_before("unbar", UNEQUIP_STEP, steps)
     return steps
 
@@ -170,7 +168,7 @@ def list_join_steps(node_plans: list[NodePlan]) -> Iterator[Step]:
     def assign(step: Step, node_plan: NodePlan, *, is_beside: bool = False) -> Step:
         return assign_step(replace(step, undo="", may_skip=True, is_beside=is_beside), node_plan.member)
 
-    equipped = [each for each in node_plans if each.image]
+    equipped = [each for each in node_plans if each.needs_programs]
     yield from (assign(EQUIP_STEP, each, is_beside=each != equipped[0]) for each in equipped)
     yield from (assign(_REPLACE_STEPS["check"], each, is_beside=each != node_plans[0]) for each in node_plans)
     for each in node_plans:

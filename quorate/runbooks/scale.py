@@ -22,8 +22,10 @@ from quorate.etcd.membership import VoteCount, count_votes
 from quorate.inventory.machines import Member
 from quorate.kubernetes.kubeadm_record import read_etcd_servers
 from quorate.node.join.member_join import JoiningEtcd, build_joining_etcd
-from quorate.node.programs.restore_tool import IMAGE_ETCD, find_local_image
+from quorate.node.programs.restore_tool import IMAGE_ETCD
+from quorate.node.programs.temporary_etcd import choose_etcd_program
 from quorate.node.supervision.supervised_processes import get_etcd_process
+from quorate.restore.node_plans import equip_to_join
 from quorate.rolling.api_servers import ApiProcess, choose_servers, get_host
 from quorate.rolling.membership_context import MembershipContext
 from quorate.rolling.membership_gates import DISK_RULE, MEMBERSHIP_GATES, describe_lost_etcds, describe_pods
@@ -220,11 +222,14 @@ class MembershipOrder:
                 return [*[None] * (len(case.joining) - 1), *alive]
         return by_turns
 
+    def _gets_etcd(self, member: Member) -> bool:
+        return get_etcd_process(self.case.settings).runs_from_image or self._build_joiner(member).binary == IMAGE_ETCD
+
     def _try_node(self, member: Member) -> Iterator[Step]:
         case, detail = self.case, StepDetail(self.serving)
         if not case.joins_by_kubeadm(member):
             detail = replace(detail, joiner=self._build_joiner(member))
-            yield from (assign_step(EQUIP_STEP, member.name),) * get_etcd_process(case.settings).runs_from_image
+            yield from (assign_step(EQUIP_STEP, member.name),) * self._gets_etcd(member)
             yield assign_step(CHECK_STEP, member.name, detail)
         if DISK_RULE.id not in case.request.overrides:
             yield assign_step(DISK_STEP, member.name, detail)
@@ -245,7 +250,7 @@ class MembershipOrder:
             yield assign_step(PROMOTE_STEP, name, detail)
             yield from (assign_step(START_API_STEP, name),) * bool(case.settings.control_plane)
             yield assign_step(UNBAR_STEP, name)
-            yield from (assign_step(UNEQUIP_STEP, name),) * get_etcd_process(case.settings).runs_from_image
+            yield from (assign_step(UNEQUIP_STEP, name),) * self._gets_etcd(member)
         accepted = tuple(each.key for each in case.list_differences(member))  # without an override the plan refuses
         yield assign_step(PROVE_STEP, name, replace(detail, accepted=accepted))
         self.voters.append(name)
@@ -282,18 +287,15 @@ class MembershipOrder:
 
 
 def adjust_node_plan(case: MembershipContext, node_plan: NodePlan) -> NodePlan:
-    """Expect nothing to run on a node that leaves, and give a new static pod the etcd of its image."""
+    """Expect nothing to run on a node that leaves, and give a new one without an installed etcd one to join with."""
     if node_plan.member in case.request.options.remove:
         control = tuple(replace(each, before="inactive") for each in node_plan.control)
         return replace(node_plan, etcd=replace(node_plan.etcd, before="inactive"), control=control)
     if node_plan.member in case.forecasts:
         return node_plan
-    image = find_local_image(case.settings.etcd, case.get_node(node_plan.member))
-    return (
-        replace(node_plan, image=image, programs=(IMAGE_ETCD,))
-        if image and node_plan.member not in case.up
-        else node_plan
-    )
+    node = case.get_node(node_plan.member)
+    needs_etcd = node_plan.member not in case.up and choose_etcd_program(case.settings, node) == IMAGE_ETCD
+    return equip_to_join(case.settings, node, node_plan, needs_etcd=needs_etcd)
 
 
 def describe_members(case: MembershipContext) -> Iterator[str]:

@@ -280,7 +280,7 @@ SOURCE_GATE_IDS = frozenset(
 )
 SHARED_GATE_IDS = SOURCE_GATE_IDS | {
     *("claimed", "clock-skew", "layout", "no-tool", "tool-unsigned", "suspect", "version", "no-bump", "no-space"),
-    *("quota", "not-forwarded", "no-crictl", "no-kubeconfig", "not-mounted"),
+    *("quota", "not-forwarded", "no-kubeconfig", "not-mounted"),
     *list_gate_ids(SERVER_GATES),
 }
 

@@ -158,6 +158,9 @@ def reword_step_title(title: str) -> str:
     return title
 
 
+RETIRED_GATE_IDS = ("no-crictl",)  # they refuse nothing, but `--override-gate` still accepts them
+RELEASED_POD_STOP = "crictl stop "  # in the receipts of 0.5.0 and earlier, the command that stopped a static pod
+
 # The digest covers the title of a step, so a reworded step is stored with its former title. A new step needs no row.
 _FORMER_TITLES = {
     # Every operation

@@ -11,6 +11,7 @@ from activities.adapters.local.release_files import LocalReleases
 from quorate.backup.request import BackupRequest
 from quorate.backup.restore_tools import find_stored_tool
 from quorate.errors import BadInput
+from quorate.node.programs.restore_tool import RestoreTool
 from tests.support.backup_with_tool import BackupWithTool, find_tool_manifest
 
 
@@ -71,6 +72,6 @@ def test_unusable_release_is_a_note_and_stores_nothing(tmp_path: Path, content: 
 @pytest.mark.parametrize(("version", "architecture"), [("3.5.21", "x86_64"), ("3.6.7", "aarch64")])
 def test_restore_takes_no_tool_for_another_version_or_machine(tmp_path, version, architecture):
     (tmp_path / "etcdutl").write_bytes(b"\x7fELF".ljust(18) + b"\x3e\0\ndep\tgo.etcd.io/etcd/api/v3\tv3.6.4\n")
-    assert LocalReleases().find_restore_tool(str(tmp_path), "3.6.7", "x86_64").version == "3.6.4"
+    assert LocalReleases().describe_program(str(tmp_path), "etcdutl", "3.6.7", "x86_64").version == "3.6.4"
     with pytest.raises(BadInput, match=r"has etcdutl 3\.6\.4 for x86_64"):
-        LocalReleases().find_restore_tool(str(tmp_path), version, architecture)
+        LocalReleases().describe_program(str(tmp_path), RestoreTool("", version).program, version, architecture)

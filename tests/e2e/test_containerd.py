@@ -1,11 +1,16 @@
-"""kubeadm on containerd 1.6, and on one whose daemon mounts the images, as since 2.2. The node has no etcdutl."""
+"""kubeadm on containerd 1.6, and on one whose daemon mounts the images, as since 2.2, and without `ctr`.
+
+The nodes have no etcdutl.
+"""
 
 import json
 
 import pytest
 
 from deploy.lab.binaries import ETCD
+from deploy.lab.lab import wreck
 from deploy.lab.process import poll_until
+from deploy.lab.ready import connect_etcd
 from tests.support.e2e.labs import run_daemon_with_backup, run_lab
 from tests.support.e2e.quorate_cli import run_on_node
 from tests.support.etcd_mirror import serve_etcd_release
@@ -51,3 +56,31 @@ def test_restore_takes_the_fetched_tool_if_the_image_yields_none(cli, tmp_path):
         cli.json("fetch-etcd", cli.cluster, *mirror.options.split())
     assert read_tool_check(cli)["ok"]
     assert "images mount" not in restore_and_list_commands(cli)
+
+
+@pytest.fixture
+def cli_without_ctr():
+    for lab in run_lab("noctr", control_plane="static-pods"):
+        for number in range(len(lab.nodes)):
+            run_on_node(lab, "rm /usr/bin/ctr", number)
+        yield from run_daemon_with_backup(lab)
+
+
+def test_member_joins_and_stopped_data_is_read_with_the_fetched_etcd(cli_without_ctr, tmp_path):
+    cli, (first, second, third) = cli_without_ctr, cli_without_ctr.lab.nodes
+    replace = ("replace-member", cli.cluster, third.name, "--confirm", cli.cluster)
+    wreck(cli.lab, "wipe", third.name)
+    assert "fetch-etcd" in cli.json(*replace, exit_code=4)["error"]["next"]
+    with serve_etcd_release(tmp_path, ETCD["3.6"].version) as mirror:
+        cli.json("fetch-etcd", cli.cluster, *mirror.options.split())
+    assert cli.json(*replace)["outcome"] == "replaced"
+
+    connect_etcd(cli.lab, first.client_url).call("POST", "/v3/kv/put", {"key": "bGF0ZQ==", "value": "MQ=="})
+    for kind, node in (("stop", first), ("wipe", second), ("wipe", third)):
+        wreck(cli.lab, kind, node.name)
+    assert cli.restore("--from-member", first.name)["outcome"] == "restored"
+    for number, node in enumerate(cli.lab.nodes):
+        assert (
+            connect_etcd(cli.lab, node.client_url).call("POST", "/v3/kv/range", {"key": "bGF0ZQ=="})["count"] == "1"
+        )
+        assert not run_on_node(cli.lab, "find /var/lib/quorate -type f -name 'etcd*' -size +1M", number)

@@ -1,4 +1,7 @@
-"""The life of a cluster that kubeadm has made on containerd 2, from `init` to the loss of its site."""
+"""The life of a cluster that kubeadm has made on containerd 2, from `init` to the loss of its site.
+
+Its nodes have no `crictl`.
+"""
 
 from itertools import pairwise
 
@@ -8,6 +11,7 @@ from deploy.lab.lab import wreck
 from deploy.lab.ready import connect_etcd
 from tests.support.e2e.journey import begin_journey
 from tests.support.e2e.labs import run_lab
+from tests.support.e2e.quorate_cli import run_on_node
 from tests.support.mistakes.application import define_databases
 from tests.support.mistakes.seeds import apply_wrong_values, check_seed, delete_namespace, draw_mistakes
 
@@ -18,6 +22,7 @@ SEED = 18
 @pytest.fixture(scope="module")
 def journey(tmp_path_factory):
     for lab in run_lab("jk", control_plane="static-pods", spares=1, encrypts_secrets=True, variant="containerd-2"):
+        assert not run_on_node(lab, "find /bin/ /sbin/ /usr /opt/bin -name crictl 2>/dev/null || true")
         define_databases(lab, f"shop-{SEED}")
         with begin_journey(lab, tmp_path_factory.mktemp("kubeadm")) as journey:
             yield journey

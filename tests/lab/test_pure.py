@@ -28,18 +28,15 @@ from deploy.lab.node_files import node_files
 from deploy.lab.pki import create_authority, signing_pair
 from deploy.lab.pod_images import get_archive, list_images
 from deploy.lab.quorate_yaml import quorate_yaml
-from deploy.lab.ready import STATIC_PODS
 from deploy.lab.spec import S3, Etcd, Lab, LabSpec, Node, load_lab
 from deploy.lab.ssh import ssh_key, write_known_hosts
 from deploy.lab.trust import Trust
 from deploy.lab.units import apiserver_unit, etcd_unit
 from quorate.inventory.parser import parse_inventory
-from quorate.node.facts import static_pod_state
 
 SHAPE = LabSpec("demo")
 POD_SHAPE = replace(SHAPE, control_plane="static-pods")
 NODES = tuple(Node(f"demo-{n}", f"172.30.7.1{n}", f"quorate-demo-{n}") for n in (1, 2, 3))
-SAMPLES = Path(__file__).parent / "samples"
 RECIPIENTS = ("age1ours", "age1escrow")
 STORE = S3("http://127.0.0.1:9000", "quorate-demo", "access", "5ec3e7")
 
@@ -332,8 +329,8 @@ class TestShapes:
 
     def test_kubernetes_packages_install_programs_where_units_expect_them(self) -> None:
         laid = files(replace(POD_SHAPE, shape="kubeadm"), 1)
-        assert "/usr/bin/crictl" in laid
-        assert "/usr/local/bin/crictl" not in laid
+        assert "/usr/bin/kubeadm" in laid
+        assert not {"/usr/local/bin/kubeadm", "/usr/bin/crictl"} & laid.keys()
         assert b"=/usr/bin/kubelet $KUBELET" in laid["/etc/systemd/system/kubelet.service.d/10-kubeadm.conf"].content
 
 
@@ -366,14 +363,6 @@ class TestInstallerShapes:
         both = replace(POD_SHAPE, etcd="3.5", next_etcd="3.6")
         archives = {each.tag: get_archive(both, each).name for each in list_images(both) if each.name == "etcd"}
         assert archives == {"3.5.33-0": "etcd.tar", "3.6.14-0": "next-etcd.tar"}
-
-
-class TestSamples:
-    def test_recorded_crictl_output_contains_four_pods(self) -> None:
-        containers, sandboxes = ((SAMPLES / f"crictl-{name}.json").read_text() for name in ("ps", "pods"))
-        rows = [["pod", f"/m/{name}.yaml", "there", ""] for name in STATIC_PODS]
-        seen = static_pod_state.parse_pods([*rows, ["containers", containers], ["sandboxes", sandboxes]])
-        assert [seen[f"/m/{name}.yaml"].state for name in STATIC_PODS] == ["active"] * 4
 
 
 class TestTrust:

@@ -39,7 +39,7 @@ from quorate.node.facts.running_services import UsedFile, build_service_listing,
 from quorate.ports import KubeNode
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import plan
-from tests.support.repository import ROOT
+from tests.support.node_pods import ListedPod, format_pods
 
 SETTINGS = inventory(Path("/srv")).clusters["demo"]
 TAINT = "node-role.kubernetes.io/control-plane:NoSchedule"
@@ -185,13 +185,14 @@ def test_services_on_demand_are_not_observed_and_one_in_a_crash_loop_is_starting
 
 
 def test_pod_without_a_running_container_is_starting() -> None:
-    sandboxes, containers = (
-        (ROOT / f"tests/lab/samples/crictl-{each}.json").read_text().replace("\n", "") for each in ("pods", "ps")
-    )
-    for listed, state in ((containers, RUNNING), ('{"containers": []}', STARTING)):
-        running = parse_service_listing(f"systemd\tanswers\nsandboxes\t{sandboxes}\ncontainers\t{listed}\n")
+    for containers, state in ((("etcd",), RUNNING), ((), STARTING)):
+        running = parse_service_listing(f"systemd\tanswers\n{format_pods(ListedPod('etcd-demo-1', containers))}")
         pod = Observation(Kind.STATIC_POD, "a", "kube-system/etcd-demo-1", state)
         assert pod in observe_services(SETTINGS, "a", running, {}).observations
+
+
+def test_pods_are_unknown_if_one_that_runs_has_lost_its_logs() -> None:
+    assert parse_service_listing(format_pods(ListedPod("etcd-a", ("etcd",), has_logs=False))).pods is None
 
 
 def test_silent_systemd_is_unknown_and_stops_no_service() -> None:

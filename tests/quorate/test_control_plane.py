@@ -92,16 +92,6 @@ def test_restore_without_usable_kubeconfig_is_refused(cluster: Cluster) -> None:
     assert "no-kubeconfig" not in shut(cluster, WELL)
 
 
-def test_node_without_crictl_refuses_restore_and_freeze(cluster: Cluster) -> None:
-    answer = f"pod\t{ETCD}\tthere\t\ncrictl\tmissing\ncontainers\t\nsandboxes\t\n"
-    blind = with_b(WELL, replace(NODE, units={**RUNS, **parse_probe_output(answer).units}))
-    assert shut(cluster, blind)["no-crictl"].startswith("b has no crictl")
-    assert "no-crictl" not in shut(cluster, WELL)
-    request = OperationRequest("freeze-1", "demo", cluster, Store(directory="/store"), "ann", NO_OPTIONS)
-    with pytest.raises(Refusal, match="b has no crictl"):
-        freeze.plan_freeze(request, blind, {})
-
-
 class TestKubelet:
     stopped = with_b(WELL, replace(NODE, units={**RUNS, KUBELET_UNIT: DOWN}))
 

@@ -210,7 +210,7 @@ def test_static_pod_log_command_runs_whole_pipe_as_root() -> None:
     sent = " ".join(shlex.split(get_process("/etc/kubernetes/manifests/etcd.yaml").format_log_command()))
     program, flag, text = shlex.split(sent)
     assert (program, flag) == ("sh", "-c")
-    assert text.endswith(" | head -n 1 | xargs crictl logs --tail 50")
+    assert text == "tail -n 50 /var/log/pods/kube-system_etcd-*_*/etcd/*.log"
 
 
 def test_page_of_a_refusing_gate_is_advised_before_the_restore(tmp_path):

@@ -6,11 +6,13 @@ from pathlib import Path
 import pytest
 
 from activities.cluster.image_trial import add_image_problems
+from quorate.cluster.data_source import REPLAY, MemberSource
 from quorate.cluster.state import ClusterState
 from quorate.errors import BadInput, Refusal
 from quorate.node.facts.probe import NodeState, PathState
 from quorate.node.facts.processes import PodManifest
 from quorate.node.facts.stored_tool import StoredTool
+from quorate.node.join.member_join import build_joining_etcd
 from quorate.node.programs.restore_tool import (
     ImagePrograms,
     RestoreTool,
@@ -18,14 +20,15 @@ from quorate.node.programs.restore_tool import (
     find_restore_tool,
     parse_image_version,
 )
-from quorate.node.programs.temporary_etcd import TemporaryEtcd, build_temporary_etcd
+from quorate.node.programs.temporary_etcd import build_temporary_etcd
 from quorate.remote.command import Command
-from quorate.restore.node_plans import list_image_programs
+from quorate.restore.node_plans import build_node_plan
 from quorate.runbooks.restore import add_node_steps, select_restore_steps
 from tests.fakes.machine import FakeHosts, Machine
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import ETCD_IMAGE, plan, plan_with_tool_from_image
 from tests.support.etcd_image import ETCD_MANIFEST, ETCD_POD, ETCD_SETTINGS, NODE_WITH_IMAGE
+from tests.support.lost_quorum import LostQuorum
 from tests.support.visited_nodes import KeptProgram, etcd_flags, visited_node
 
 PATH = "/usr/local/bin/etcdutl"
@@ -140,16 +143,44 @@ def test_restore_tool_is_chosen_from_programs_of_image(image: str, tool: str) ->
     assert f"neither {image} nor the store has an etcdutl" in describe_missing_tool(ETCD_SETTINGS, node) or tool
 
 
-def test_etcd_program_is_copied_from_image_only_for_replay() -> None:
-    replayed, program = (
-        TemporaryEtcd(ETCD_MANIFEST, "etcd", "a", "", "/d"),
-        TemporaryEtcd("etcd.service", "/e/etcd", "a", "", "/d"),
-    )
-    inside, there = RestoreTool(PATH, "3.6.14", ETCD_IMAGE), RestoreTool(PATH, "3.6.14")
-    needed = [list_image_programs(tool, scratch) for tool in (inside, there) for scratch in (replayed, program, None)]
-    assert needed == [
-        ("etcdutl", "etcd"), ("etcdutl",), ("etcdutl",), ("etcd",), (), (),
-    ]  # fmt: skip
+SENT_ETCD = StoredTool("demo/programs/etcd.zst", "etcd", "3.6.14", 1, "ab", "cd")
+NODE_WITH_FLAGS = replace(
+    NODE_WITH_IMAGE, units={ETCD_MANIFEST: replace(ETCD_POD, argv=("etcd", "--name=a"))}, stored_etcd=SENT_ETCD
+)
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_replayed", "copied", "sent"),
+    [
+        ({}, True, ("etcdutl", "etcd"), None),
+        ({}, False, ("etcdutl",), None),
+        ({"tools": {PATH: "3.6.14"}}, True, ("etcd",), None),
+        ({"images": frozenset()}, True, (), SENT_ETCD),
+        ({"images": frozenset()}, False, (), None),
+        ({"image_problem": "ctr: failed to mount"}, True, (), SENT_ETCD),
+    ],
+)
+def test_node_gets_etcd_only_for_a_replay_and_prefers_its_image(tmp_path, changes, is_replayed, copied, sent):
+    cluster = inventory(tmp_path).clusters["demo"].model_copy(update={"etcd": ETCD_SETTINGS})
+    member, node = cluster.members[0], replace(NODE_WITH_FLAGS, **changes)
+    source = MemberSource(member.name, REPLAY, build_temporary_etcd(cluster, member, node)) if is_replayed else None
+    request = replace(LostQuorum().build_request(), settings=cluster)
+    node_plan = build_node_plan(request, member, ClusterState(nodes={member.name: node}, etcd={}), source)
+    assert (node_plan.programs, node_plan.pushed_etcd) == (copied, sent)
+
+
+def test_static_pod_without_ctr_joins_with_a_sent_etcd_or_is_told_to_fetch_one(tmp_path: Path) -> None:
+    cluster = inventory(tmp_path).clusters["demo"].model_copy(update={"etcd": ETCD_SETTINGS})
+    node = replace(NODE_WITH_FLAGS, images=frozenset())
+    assert build_joining_etcd(cluster, cluster.members[0], node, {}).binary == "etcd"
+    with pytest.raises(BadInput, match="quorate fetch-etcd"):
+        build_joining_etcd(cluster, cluster.members[0], replace(node, stored_etcd=None), {})
+
+
+def test_node_with_unknown_flags_gets_no_etcd_to_join_with(tmp_path: Path) -> None:
+    cluster = inventory(tmp_path).clusters["demo"]
+    with pytest.raises(BadInput, match="known flags"):
+        build_joining_etcd(cluster, cluster.members[0], NodeState(stored_etcd=SENT_ETCD), {})
 
 
 def test_image_tool_is_copied_before_staging_and_removed_before_release(tmp_path: Path) -> None:
@@ -173,7 +204,7 @@ def test_node_that_cannot_mount_the_image_gets_the_stored_tool(tmp_path: Path) -
 
 def test_node_with_its_own_tool_that_cannot_mount_the_image_has_no_temporary_etcd(tmp_path: Path) -> None:
     cluster = inventory(tmp_path).clusters["demo"].model_copy(update={"etcd": ETCD_SETTINGS})
-    seen = ClusterState(nodes={"b": replace(NODE_WITH_IMAGE, tools={ETCD_SETTINGS.restore_tool: "3.6.14"})}, etcd={})
+    seen = ClusterState(nodes={"b": replace(NODE_WITH_FLAGS, tools={PATH: "3.6.14"}, stored_etcd=None)}, etcd={})
     hosts = FakeHosts({"b": Machine("b", breaks="images mount")})
     node = add_image_problems(hosts, "demo", cluster, seen, seen.reachable).reachable["b"]
     assert find_restore_tool(ETCD_SETTINGS, node).version == "3.6.14"

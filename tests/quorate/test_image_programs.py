@@ -13,6 +13,7 @@ from quorate.backup.image_programs import (
     ProgramRecord,
     WantedProgram,
     choose_program,
+    choose_stored_etcd,
     list_api_server_minors,
     list_image_programs,
     read_program_records,
@@ -129,3 +130,11 @@ def test_extract_needs_no_api_server_setting_with_static_pods(tmp_path: Path) ->
 def test_api_server_is_a_switch_or_a_path(tmp_path: Path, value: str, path: str) -> None:
     inventory = build_inventory(tmp_path, f"\n    sandbox: {{host: 127.0.0.9, api_server: {value}}}")
     assert build_prove_request(inventory, "demo", "", "").api_server == path
+
+
+@pytest.mark.parametrize(("wanted", "chosen"), [("3.6.4", "3.6.4"), ("3.6.7", "3.6.14"), ("3.5.21", None)])
+def test_node_gets_the_stored_etcd_of_its_version_or_else_the_newest_of_its_minor(wanted, chosen):
+    etcds = (build_record("3.6.14"), build_record("3.6.4"), build_record("3.5.21", architecture="aarch64"))
+    records = (*(each.model_copy(update={"program": ETCD}) for each in etcds), build_record("3.5.21"))
+    found = choose_stored_etcd(records, wanted, "x86_64")
+    assert (found and found.version) == chosen

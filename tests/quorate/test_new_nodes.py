@@ -1,6 +1,5 @@
 """How `scale` and `migrate` compare a new node with the present ones, and what they tell kubeadm."""
 
-import json
 import os
 import subprocess
 from dataclasses import replace
@@ -27,6 +26,7 @@ from quorate.rolling.node_comparison import NodeSetup, compare_nodes
 from quorate.runbooks.migrate import plan_migrate
 from quorate.runbooks.scale import plan_scale
 from tests.support.kubeadm_states import CONFIG, INSTALLED, PKI, TAINT, build_kubeadm_case
+from tests.support.node_pods import ListedPod, format_pods
 from tests.support.rolling_states import (
     KUBERNETES,
     etcd_node,
@@ -363,15 +363,9 @@ def test_files_of_before_a_join_survive_a_reset_that_is_repeated(tmp_path: Path)
 
 
 def test_only_pods_that_a_drain_moves_depend_on_the_api_server_of_their_node() -> None:
-    pods = [
-        {"metadata": {"namespace": "kube-system", "name": "coredns-1"}},
-        {"metadata": {"namespace": "kube-system", "name": "proxy-1"}, "labels": {"pod-template-generation": "1"}},
-        {
-            "metadata": {"namespace": "kube-system", "name": "etcd-a"},
-            "annotations": {"kubernetes.io/config.source": "file"},
-        },
-    ]
-    listing = json.dumps({"items": pods}, indent=2)
+    proxy = ListedPod("proxy-1", is_static=False)
+    pods = format_pods(ListedPod("coredns-1", is_static=False), proxy, ListedPod("etcd-a"))
+    listing = f"daemon\t{proxy.uid}\n{pods}"
     assert parse_dependent_pods(f"https://10.0.0.1:6443\n{listing}", {"10.0.0.1"}) == ("kube-system/coredns-1",)
     assert parse_dependent_pods(f"https://balancer:6443\n{listing}", {"10.0.0.1"}) == ()
     assert parse_dependent_pods("https://10.0.0.1:6443\n", {"10.0.0.1"}) is None

@@ -9,7 +9,6 @@ from quorate.backup.bundle_script import _BUNDLE_SCRIPT
 from quorate.node.facts.diagnostics import DiagnosticsRequest
 from quorate.node.facts.file_listing import TextSearch
 from quorate.node.facts.probe import Probe
-from quorate.node.facts.static_pod_state import stop_container
 from quorate.node.programs.restore_tool import ImagePrograms, RestoreTool
 from quorate.node.programs.sample_restore import build_sample_restore
 from quorate.node.supervision.port_waits import build_listener_wait
@@ -26,7 +25,7 @@ from tests.support.node_scripts import find_scripts, find_shell_constants
 POD = "/etc/kubernetes/manifests/etcd.yaml"
 PROCESSES = ("etcd.service", POD, "k3s.service", "rke2-server.service", "k0scontroller.service")
 # Other code builds the whole script of these, so `build_composed_scripts` has an example of each.
-COMPOSED = {"commands.look", "commands.do", "static_pod._stop", "fault.clear", "fault._run", "fault.compare"}
+COMPOSED = {"commands.look", "commands.do", "static_pod.build_log_tail", "fault.clear", "fault._run", "fault.compare"}
 RUN_BY_BASH = ("speed_test._WRITES", "etcd_server.DISARM_SCRIPT", "etcd_server._RANGE")
 TEMPLATE_FIELDS = {"quorate.remote.guard._MOUNT_GUARD": {"script": build_mount_script(("/a b",)), "prefix": "a"}}
 ALLOWED = {
@@ -59,7 +58,7 @@ def build_composed_scripts():
         yield from (WipedMember(stopped, "/data", "a").script, HiddenFiles(stopped, ("/a", "/b"), "a").script)
         yield get_process(name).build_log_query()
     yield from (_HIDE, _UNHIDE, stopped.back.removal)
-    yield from (NetworkCut((2380,), "timer", 60).script, stop_container("etcd", "pod", 5))
+    yield NetworkCut((2380,), "timer", 60).script
     yield from (build_listener_wait((2379,), 5).argv[-1], _BUNDLE_SCRIPT.format(node="a", rows=""))
     tool, copies = RestoreTool("", "3.6.14", "image"), ImagePrograms("image", ("etcd",), "/home").list_copy_commands()
     yield from (each.argv[6] for each in (tool.trial(), build_sample_restore(tool, "/var/lib"), copies[3]))

@@ -10,6 +10,7 @@ from quorate.cluster.state import ClusterState
 from quorate.converge import RemainingActs, Wait
 from quorate.engine.plan import Plan
 from quorate.inventory.models import explain_unknown_layout
+from quorate.node.facts.node_pods import build_container_stop
 from quorate.node.facts.probe import NodeState, PathState, UnitState, parse_probe_output
 from quorate.node.facts.processes import NodeProcess, NodePrograms
 from quorate.node.facts.static_pod_state import get_parked_path
@@ -37,7 +38,7 @@ FILE = PathState("regular file", "root:root", "600", "1", 0, "1")
 def build_barred_node(unit: DistributionUnit, *processes: NodeProcess, pid: int = 0, path: str = "") -> NodeState:
     state = UnitState(unit.unit, "loaded", "active" if pid else "inactive", pid=pid, drop_ins=(unit.drop_in,))
     return NodeState(
-        units={unit.unit: replace(state, assert_failed=True)},
+        units={unit.unit: replace(state, assert_failed=True), path: UnitState(path, pod_uids=("a1",))},
         paths=dict.fromkeys((unit.drop_in, unit.flag, path), FILE),
         programs=NodePrograms(processes),
     )
@@ -67,8 +68,7 @@ class TestFence:
     def test_rke2_stops_its_pods_while_containerd_still_runs(self) -> None:
         move, pods, unit = list_words(RKE2.fence(build_barred_node(RKE2, pid=5, path=ETCD_MANIFEST), 0))
         assert move[-2:] == (ETCD_MANIFEST, get_parked_path(ETCD_MANIFEST))
-        assert f"{ROOT}/bin/crictl" in pods
-        assert "--runtime-endpoint unix:///run/k3s/containerd/containerd.sock stop" in pods[2]
+        assert pods == build_container_stop("etcd", ("a1",), RKE2.grace_s).argv
         assert f"systemctl stop {RKE2.unit}" in unit[2]
 
     def test_pod_that_has_outlived_rke2_is_killed(self) -> None:
@@ -96,7 +96,7 @@ class TestFence:
         assert isinstance(unit, Rke2Unit)
         move, pods, _ = list_words(unit.fence(build_barred_node(unit, pid=5, path=manifest), 0))
         force, _ = list_words(unit.start(build_barred_node(unit, path=move[-1]), 0))
-        assert (move[-2], "/srv/rke2/bin/crictl" in pods, force[-1]) == (manifest, True, "/srv/rke2/force-restart")
+        assert (move[-2], pods[-1], force[-1]) == (manifest, "a1", "/srv/rke2/force-restart")
         assert explain_unknown_layout(RKE2.distribution, etcd) == ""
 
     def test_rke2_with_an_unknown_data_dir_is_not_stopped(self) -> None:

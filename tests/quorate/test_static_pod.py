@@ -1,8 +1,7 @@
-"""A static pod is fenced by its manifest; what the CRI says is recorded from a real kubelet's node."""
+"""A static pod is fenced by its manifest, and found by its processes, its cgroup and its logs."""
 
 import base64
 import json
-import shlex
 from dataclasses import replace
 
 import pytest
@@ -10,23 +9,23 @@ import pytest
 from quorate.converge import Wait
 from quorate.errors import Refusal
 from quorate.node.facts import static_pod_state
+from quorate.node.facts.node_pods import build_container_stop
 from quorate.node.facts.probe import NodeState, PathState, Probe, UnitState, parse_probe_output
 from quorate.node.probe_script import build_probe_script
 from quorate.node.supervision.port_waits import build_accept_wait
 from quorate.node.supervision.static_pod import PORT_WAIT_S, StaticPod
 from quorate.node.supervision.supervised_processes import NodeServices
 from quorate.node.supervision.systemd import SystemdUnit
+from tests.support.node_pods import ListedPod, format_pods
 
 ETCD = StaticPod("etcd", "/etc/kubernetes/manifests/etcd.yaml", (2379,))
 FILE = PathState("regular file", "root:root", "600", "1", 2732)
 PARKED = "/etc/kubernetes/etcd.yaml.quorate-fenced"
 OUT = [f"mv -T {ETCD.manifest} {PARKED}"]
 BACK = [f"mv -T {PARKED} {ETCD.manifest}"]
-SELECTION = "--label io.kubernetes.pod.namespace=kube-system --label io.kubernetes.pod.name=etcd-kim --name '^etcd$'"
-STOP = "sh -c " + shlex.quote(
-    f"crictl ps -q {SELECTION} | xargs -r crictl stop --timeout 2 || exit; "
-    f"for id in $(crictl ps -a -q {SELECTION}); do crictl rm --keep-logs $id || crictl rm $id || true; done"
-)
+POD = ListedPod("etcd-kim", ("etcd",))
+EMPTY, LEFT = replace(POD, containers=()), replace(POD, containers=(), has_cgroup=False)
+STOP = str(build_container_stop("etcd", (POD.uid,), 2))
 API = StaticPod("kube-apiserver", "/etc/kubernetes/manifests/kube-apiserver.yaml", (6443,))
 SCHEDULER = StaticPod("kube-scheduler", "/etc/kubernetes/manifests/kube-scheduler.yaml", (10259,))
 RESTART = "systemctl restart kubelet.service"
@@ -40,7 +39,7 @@ def node(
         paths[PARKED] = FILE
     return NodeState(
         paths=paths,
-        units={ETCD.manifest: UnitState(ETCD.manifest, "loaded", state, stale=stale, pod="etcd-kim")},
+        units={ETCD.manifest: UnitState(ETCD.manifest, "loaded", state, stale=stale, pod_uids=(POD.uid,))},
         listening=frozenset({2379} if port else ()),
     )
 
@@ -67,7 +66,7 @@ class TestFence:
 
     def test_static_pod_fence_waits_for_unnamed_pod(self) -> None:
         seen = node("deactivating", there=False, away=True)
-        unnamed = replace(seen, units={ETCD.manifest: replace(seen.units[ETCD.manifest], pod="")})
+        unnamed = replace(seen, units={ETCD.manifest: replace(seen.units[ETCD.manifest], pod_uids=())})
         assert isinstance(ETCD.fence(unnamed, 9), Wait)
 
     def test_static_pod_fence_waits_for_open_port(self) -> None:
@@ -83,7 +82,9 @@ class TestFence:
 
     def test_fence_moves_each_manifest_before_it_stops_the_pod(self) -> None:
         other = replace(ETCD, manifest="/etc/kubernetes/manifests/kube-apiserver.yaml")
-        units = {each.manifest: UnitState(each.manifest, "loaded", "active", pod="x-kim") for each in (ETCD, other)}
+        units = {
+            each.manifest: UnitState(each.manifest, "loaded", "active", pod_uids=("a1",)) for each in (ETCD, other)
+        }
         both = replace(node(), paths={each.manifest: FILE for each in (ETCD, other)}, units=units)
         commands = [act.split()[0] for act in acts(NodeServices((ETCD, other)).fence(both, 0))]
         assert commands == ["mv", "sh"] * 2
@@ -122,6 +123,18 @@ class TestStart:
             f"mv -T {SCHEDULER.parked} {SCHEDULER.manifest}",
         ]
 
+    @pytest.mark.parametrize(("written_at", "restarts"), [(150, [RESTART]), (50, [])])
+    def test_kubelet_that_has_restarted_the_container_is_restarted_at_once(self, written_at, restarts) -> None:
+        log = f"pod-restart\t/var/log/pods/kube-system_etcd-kim_{POD.uid}/etcd/3.log\t{written_at}"
+        seen = NodeState(paths={PARKED: FILE}, units={ETCD.manifest: read_pod(LEFT, is_parked=True, more=log)})
+        assert acts(ETCD.start(seen, 0)) == [*BACK, *restarts]
+
+    def test_kubelet_is_restarted_once_for_all_pods(self) -> None:
+        units = {each.manifest: UnitState(each.manifest, has_restarts=True) for each in (API, SCHEDULER)}
+        seen = NodeState(paths={each.parked: FILE for each in (API, SCHEDULER)}, units=units)
+        starts = acts(NodeServices((API, SCHEDULER)).start(seen, 0))
+        assert starts.count(RESTART) == 1
+
     def test_static_pod_start_without_manifest_is_refused(self) -> None:
         with pytest.raises(Refusal, match="neither"):
             ETCD.start(node("inactive", there=False), 0)
@@ -144,136 +157,95 @@ class TestStart:
         assert [line.split()[0] for line in done] == ["sh", "sh", "mv", "sh"]
 
 
-CONTAINER = {
-    "id": "b3ea",
-    "metadata": {"name": "etcd", "attempt": 0},
-    "state": "CONTAINER_RUNNING",
-    "labels": {
-        "io.kubernetes.container.name": "etcd",
-        "io.kubernetes.pod.name": "etcd-kim",
-        "io.kubernetes.pod.namespace": "kube-system",
-    },
-}
-SANDBOX = {
-    "id": "8117",
-    "metadata": {"name": "etcd-kim", "namespace": "kube-system"},
-    "state": "SANDBOX_READY",
-    "annotations": {"kubernetes.io/config.source": "file"},
-}
-
-LEFT = {**SANDBOX, "state": "SANDBOX_NOTREADY"}
-
-
-def said(
-    there: str = "there",
-    parked: str = "",
-    containers: object = (),
-    sandboxes: object = (),
-    *,
-    answers: bool = True,
+def read_pod(
+    *pods: ListedPod,
+    is_parked: bool = False,
     kubelet: float | None = 100.0,  # when it started; the manifest was moved at 200
-) -> str:
-    lines = [f"pod\t{ETCD.manifest}\t{there}\t{parked}", f"changed\t{PARKED if parked else ETCD.manifest}\t200.5"]
-    lines += [f"kubelet\t{kubelet}"] if kubelet else []
-    if answers:
-        lines += [f"containers\t{json.dumps({'containers': list(containers)})}"]  # type: ignore[call-overload]
-        lines += [f"sandboxes\t{json.dumps({'items': list(sandboxes)})}"]  # type: ignore[call-overload]
-    else:
-        lines += ["containers\t", "sandboxes\t"]
-    return "\n".join(lines)
+    more: str = "",
+) -> UnitState:
+    place, path = ("\tparked", PARKED) if is_parked else ("there\t", ETCD.manifest)
+    lines = [f"pod\t{ETCD.manifest}\t{place}", f"changed\t{path}\t200.5", format_pods(*pods), more]
+    return parse_probe_output("\n".join(lines + [f"kubelet\t{kubelet}"] * bool(kubelet))).units[ETCD.manifest]
+
+
+def format_process(pid: int, name: str, pod: ListedPod) -> str:
+    cgroup = f"0::/kubepods.slice/kubepods-pod{pod.uid}.slice/crio-{pid}.scope"
+    return f"argv\t{pid}\tetcd\x1f--name={name}\x1f\nkeeper\t{pid}\t/usr/bin/etcd\t/\t{cgroup}\n"
 
 
 class TestSeen:
     @pytest.mark.parametrize(
-        ("output", "state"),
+        ("pod", "is_parked", "kubelet", "state"),
         [
-            (said(containers=[CONTAINER], sandboxes=[SANDBOX]), "active"),
-            (said(sandboxes=[SANDBOX]), "activating"),
-            (said(there="", parked="parked", containers=[CONTAINER], sandboxes=[SANDBOX]), "deactivating"),
-            (said(there="", parked="parked", sandboxes=[SANDBOX]), "deactivating"),
-            (said(there="", parked="parked", sandboxes=[SANDBOX], kubelet=300), "inactive"),
-            (said(there="", parked="parked", sandboxes=[SANDBOX], kubelet=None), "inactive"),
-            (said(there="", parked="parked", containers=[CONTAINER], sandboxes=[LEFT], kubelet=300), "deactivating"),
-            (said(there="", parked="parked", sandboxes=[LEFT]), "inactive"),
-            (said(there="", parked="parked"), "inactive"),
-            (said(there="", parked="parked", answers=False), "unknown"),
+            (POD, False, 100, "active"),
+            (EMPTY, False, 100, "activating"),
+            (POD, True, 100, "deactivating"),
+            (EMPTY, True, 100, "deactivating"),
+            (EMPTY, True, 300, "inactive"),
+            (EMPTY, True, None, "inactive"),
+            (POD, True, 300, "deactivating"),
+            (replace(POD, has_cgroup=False), True, 300, "deactivating"),
+            (LEFT, True, 100, "inactive"),
         ],
     )
-    def test_static_pod_states_map_to_unit_states(self, output: str, state: str) -> None:
-        seen = parse_probe_output(output).units[ETCD.manifest]
+    def test_static_pod_states_map_to_unit_states(
+        self, pod: ListedPod, is_parked: bool, kubelet: float | None, state: str
+    ) -> None:
+        seen = read_pod(pod, is_parked=is_parked, kubelet=kubelet)
         assert (seen.state, seen.gone) == (state, state == "inactive")
 
-    def test_pod_of_deployment_with_same_name_is_ignored(self) -> None:
-        other = {**SANDBOX, "annotations": {"kubernetes.io/config.source": "api"}}
-        assert parse_probe_output(said(there="", sandboxes=[other])).units[ETCD.manifest].gone
-
-    def test_container_in_other_namespace_with_same_name_is_ignored(self) -> None:
-        other = {**CONTAINER, "labels": {**CONTAINER["labels"], "io.kubernetes.pod.namespace": "tenant-1"}}  # type: ignore[dict-item]
-        assert (
-            parse_probe_output(said(there="", parked="parked", containers=[other], sandboxes=[LEFT]))
-            .units[ETCD.manifest]
-            .gone
-        )
+    def test_pod_is_not_stopped_if_the_pods_were_not_listed(self) -> None:
+        seen = parse_probe_output(f"pod\t{ETCD.manifest}\t\tparked")
+        assert (seen.units[ETCD.manifest].state, ETCD.frozen(seen)) == ("unknown", False)
 
     @pytest.mark.parametrize(
-        ("name", "source"),
-        [("cilium-etcd-x7k2p", "api"), ("etcd-operator-5d9", "api"), ("etcd-events-kim", "file")],
+        "other",
+        [
+            ListedPod("cilium-etcd-x7k2p", ("etcd",), is_static=False),
+            ListedPod("etcd-operator-5d9", ("etcd",), is_static=False),
+            ListedPod("etcd-0", ("etcd",), is_static=False, has_logs=False),
+            ListedPod("etcd-kim", ("etcd",), namespace="tenant-1"),
+            ListedPod("etcd-events-kim", ("etcd",)),
+        ],
     )
-    def test_unrelated_etcd_pod_in_kube_system_is_ignored(self, name: str, source: str) -> None:
-        """Cilium's operator and kops run one there, in a container of the same name."""
-        other = {
-            **CONTAINER,
-            "labels": {"io.kubernetes.pod.name": name, "io.kubernetes.pod.namespace": "kube-system"},
-        }
-        sandbox = {**SANDBOX, "metadata": {"name": name}, "annotations": {"kubernetes.io/config.source": source}}
-        beside = "\nbeside\t/etc/kubernetes/manifests/etcd-events.yaml"
-        both = {"containers": [CONTAINER, other], "sandboxes": [sandbox, SANDBOX]}
-        assert parse_probe_output(said(**both) + beside).units[ETCD.manifest].pod == "etcd-kim"  # type: ignore[arg-type]
-        stopped = said(there="", parked="parked", containers=[other], sandboxes=[sandbox, LEFT]) + beside
-        assert parse_probe_output(stopped).units[ETCD.manifest].gone
+    @pytest.mark.parametrize(
+        "more", ["beside\t/m/etcd-events.yaml", "beside\t/etcd-events.yaml.quorate-fenced", "name\tetcd-events"]
+    )
+    def test_etcd_of_another_pod_is_ignored(self, other: ListedPod, more: str) -> None:
+        seen = read_pod(other, POD, more=more)
+        assert (seen.pod, seen.pod_uids) == ("etcd-kim", (POD.uid,))
+        assert read_pod(other, LEFT, is_parked=True, more=more).gone
+
+    def test_static_etcd_without_logs_is_not_stopped_and_gets_no_signal(self) -> None:
+        seen = read_pod(replace(POD, has_logs=False), is_parked=True)
+        assert (seen.state, seen.pod_uids) == ("deactivating", ())
+        assert acts(ETCD.fence(NodeState(paths={PARKED: FILE}, units={ETCD.manifest: seen}), 4.0)) == [RESTART]
+
+    def test_static_pod_of_another_kubelet_is_ignored(self) -> None:
+        assert read_pod(is_parked=True, more=f"pod-process\t{POD.uid}\tetcd").gone
 
     def test_pod_with_manifest_moved_by_hand_counts_as_frozen(self) -> None:
-        assert ETCD.frozen(parse_probe_output(said(there="", parked="parked", sandboxes=[SANDBOX])))
-        assert not ETCD.frozen(
-            parse_probe_output(said(there="", parked="parked", containers=[CONTAINER], sandboxes=[LEFT]))
-        )
-        assert not ETCD.frozen(parse_probe_output(said(there="", parked="parked", answers=False)))
+        for pod, is_frozen in ((EMPTY, True), (POD, False)):
+            assert ETCD.frozen(NodeState(units={ETCD.manifest: read_pod(pod, is_parked=True)})) is is_frozen
 
     def test_fenced_pod_is_distinguished_from_absent_one(self) -> None:
-        assert parse_probe_output(said(there="", parked="parked")).units[ETCD.manifest].assert_failed
-        assert parse_probe_output(said(there="")).units[ETCD.manifest].load == "not-found"
-
-    def test_command_line_of_pod_is_read_from_single_running_etcd(self) -> None:
-        ran = said(containers=[CONTAINER], sandboxes=[SANDBOX]) + "\nargv\t7\tetcd\x1f--name=kim\x1f"
-        assert parse_probe_output(ran).units[ETCD.manifest].argv == ("etcd", "--name=kim")
+        assert read_pod(is_parked=True).assert_failed
+        assert parse_probe_output(f"pod\t{ETCD.manifest}\t\t").units[ETCD.manifest].load == "not-found"
 
     def test_command_line_of_pod_is_read_from_process_in_its_container(self) -> None:
         """Cilium, vcluster and Milvus run others on the same node."""
-        others = "".join(
-            f"\nargv\t{pid}\tetcd\x1f--name={name}\x1f\nkeeper\t{pid}\t/usr/bin/etcd\t/\t{cgroup}"
-            for pid, name, cgroup in (
-                (6, "tenant", "0::/kubepods.slice/cri-containerd-77aa.scope"),
-                (7, "kim", "0::/kubepods.slice/cri-containerd-b3ea.scope"),
-            )
-        )
-        ran = said(containers=[CONTAINER], sandboxes=[SANDBOX]) + others
-        assert parse_probe_output(ran).units[ETCD.manifest].flags == {"name": "kim"}
+        processes = format_process(6, "tenant", ListedPod("other")) + format_process(7, "kim", POD)
+        assert read_pod(POD, more=processes).flags == {"name": "kim"}
 
     def test_command_line_of_pod_falls_back_to_manifest(self) -> None:
-        spec = {
-            "containers": [
-                {"name": "etcd", "command": ["etcd", "--name=$(N)"], "env": [{"name": "N", "value": "kim"}]}
-            ]
-        }
-        text = base64.b64encode(json.dumps({"spec": spec}).encode()).decode()
-        written = f"\nmanifest\t/etc/kubernetes/manifests\t{ETCD.manifest}\t{text}"
-        two = "\nargv\t6\tetcd\x1f--name=a\x1f\nargv\t7\tetcd\x1f--name=b\x1f"
-        ran = said(containers=[CONTAINER], sandboxes=[SANDBOX]) + written + two
-        assert parse_probe_output(ran).units[ETCD.manifest].flags == {"name": "kim"}
+        container = {"name": "etcd", "command": ["etcd", "--name=$(N)"], "env": [{"name": "N", "value": "kim"}]}
+        text = base64.b64encode(json.dumps({"spec": {"containers": [container]}}).encode()).decode()
+        written = f"manifest\t/etc/kubernetes/manifests\t{ETCD.manifest}\t{text}\n"
+        assert read_pod(POD, more=written + format_process(6, "a", ListedPod("other"))).flags == {"name": "kim"}
 
-    def test_probe_script_queries_container_runtime_once(self) -> None:
-        text = build_probe_script(Probe(pods=(ETCD.manifest, "/etc/kubernetes/manifests/kube-apiserver.yaml")))
-        assert (text.count("crictl ps"), text.count("crictl pods"), text.count("printf 'pod")) == (1, 1, 2)
+    def test_probe_script_lists_the_pods_once(self) -> None:
+        text = build_probe_script(Probe(pods=(ETCD.manifest, API.manifest)))
+        assert (text.count("pod-process"), text.count("printf 'pod\\t")) == (1, 2)
 
 
 def test_fenced_manifest_is_beside_kubelet_directory() -> None:

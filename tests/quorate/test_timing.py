@@ -3,8 +3,8 @@ import pytest
 from quorate.converge import ActRun, Receipt
 from quorate.engine.step_results import Delivery, EtcdVerification, KeyListing
 from quorate.etcd.data_loss import LossAccount
+from quorate.node.facts.node_pods import build_container_stop
 from quorate.node.facts.probe import NodeState
-from quorate.node.facts.static_pod_state import stop_container
 from quorate.node.supervision.systemd import SystemdUnit, build_stop_command
 from quorate.restore.outage import measure_restore
 
@@ -29,9 +29,14 @@ def measure_api_outage_s(*stops: ActRun) -> float | None:
 
 
 def test_api_outage_does_not_begin_with_stop_of_controller() -> None:
-    scheduler = ActRun(stop_container("kube-scheduler", "kube-scheduler-a", 2), 0, started=10.0)
-    api_server = ActRun(stop_container("kube-apiserver", "kube-apiserver-a", 2), 0, started=12.0)
+    scheduler = ActRun(str(build_container_stop("kube-scheduler", ("a1",), 2)), 0, started=10.0)
+    api_server = ActRun(str(build_container_stop("kube-apiserver", ("a1",), 2)), 0, started=12.0)
     assert measure_api_outage_s(scheduler, api_server) == 8.0
+
+
+def test_api_outage_is_measured_from_the_receipt_of_an_earlier_release() -> None:
+    stop = "crictl ps -q --name '^kube-apiserver$' | xargs -r crictl stop --timeout 2"
+    assert measure_api_outage_s(ActRun(stop, 0, started=12.0)) == 8.0
 
 
 def test_api_outage_is_measured_for_unit_with_other_name() -> None:

@@ -20,6 +20,7 @@ from quorate.monitoring.metric_definitions import METRICS
 from quorate.monitoring.metrics import list_outcomes
 from quorate.restore import gates, replace_gates
 from quorate.scenario.fields import Scenario
+from quorate.text.released_strings import RETIRED_GATE_IDS
 from tests.support.documented_answers import documented_exit_codes, documented_rows
 from tests.support.repository import ROOT
 from worker.cli.app import build_app
@@ -110,7 +111,7 @@ def names() -> dict[str, Any]:
         "metrics": {each.name: {"kind": each.kind, "labels": list(each.labels)} for each in METRICS},
         "outcomes": {kind: sorted(map(str, outcomes)) for kind, outcomes in list_outcomes().items()},
         "alerts": alerts(),
-        "gates": sorted({*gates.RESTORE_GATE_IDS, *replace_gates.REPLACE_GATE_IDS}),
+        "gates": sorted({*gates.RESTORE_GATE_IDS, *replace_gates.REPLACE_GATE_IDS, *RETIRED_GATE_IDS}),
         "exit_codes": {each.kind: each.exit_code for each in list_error_kinds()},
         "scenarios": sorted(list_shipped_scenarios()),
     }

@@ -15,6 +15,7 @@ from quorate.errors import NoAnswer
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.facts.processes import PodManifest
 from quorate.node.facts.static_pod_state import PodState
+from quorate.node.facts.stored_tool import StoredTool
 from quorate.remote.command import Command, Node
 from tests.support.demo_cluster import LIVE, etcd_status, inventory, node
 from worker.inventory_file import Settings
@@ -63,9 +64,9 @@ class Hosts:
         yield self.said.encode()
 
 
-def pods(*, crictl: bool = True) -> NodeState:
+def pods() -> NodeState:
     """A node whose etcd is a static pod, and that has no restore tool but the one in etcd's image."""
-    etcd = PodState(there=True, parked=False, running=True, sandbox=True, crictl=crictl)
+    etcd = PodState(there=True, parked=False, running=True, sandbox=True)
     manifest = PodManifest(ETCD, "etcd", "etcd", ("etcd",), image=IMAGE)
     unit = UnitState(ETCD, state=etcd.state, sub=etcd.sub, manifest=manifest)
     return NodeState(spaces={LIVE: 10**12}, units={ETCD: unit}, images=frozenset({IMAGE}))
@@ -79,10 +80,13 @@ def checked(tmp_path: Path, there: NodeState, said: str = "etcdutl version: 3.6.
     return {each.id: each for each in checks(wiring, node("a"), cluster, seen, NO_ADVICE)}
 
 
-def test_doctor_requires_crictl_on_nodes_with_static_pods(tmp_path: Path) -> None:
-    assert checked(tmp_path, pods())["crictl"].ok
-    missing = checked(tmp_path, pods(crictl=False))["crictl"]
-    assert (missing.ok, str(missing.advice).endswith("# install cri-tools there")) == (False, True)
+def test_doctor_warns_of_a_static_pod_without_an_etcd_that_quorate_can_run(tmp_path: Path) -> None:
+    tool = inventory(tmp_path).clusters["demo"].etcd.restore_tool
+    unit = replace(pods().units[ETCD], argv=("etcd", "--name=a"))
+    without_ctr = replace(pods(), units={ETCD: unit}, images=frozenset(), tools={tool: "3.6.14"})
+    assert "fetch-etcd" in str(checked(tmp_path, without_ctr)["restore-tool"].advice)
+    stored = replace(without_ctr, stored_etcd=StoredTool("key", "etcd", "3.6.14", 1, "", "ab"))
+    assert checked(tmp_path, stored)["restore-tool"].advice == NO_ADVICE
 
 
 @pytest.mark.parametrize(

@@ -16,6 +16,7 @@ from quorate.engine.plan import HoldChoice
 from quorate.errors import list_error_kinds
 from quorate.inventory.machines import Component, EtcdSettings
 from quorate.runbooks import backup, list_runbooks, restore
+from quorate.text.released_strings import RETIRED_GATE_IDS
 from tests.support.demo_cluster import LIVE
 from tests.support.demo_plans import plan
 from tests.support.page_ids import list_findings, list_gates
@@ -233,7 +234,7 @@ class TestManualSteps:
 
 class TestGates:
     def test_every_gate_has_one_section_and_every_section_a_gate(self) -> None:
-        assert Counter(gate for gate, _ in list_sections("gates/*.md")) == Counter(list_gates().keys())
+        assert Counter(gate for gate, _ in list_sections("gates/*.md")) == Counter((*list_gates(), *RETIRED_GATE_IDS))
 
     @pytest.mark.parametrize("gate", sorted(list_gates()))
     def test_section_says_whether_gate_can_be_overridden(self, gate: str) -> None:

@@ -25,7 +25,7 @@ def fetch_etcd(
     actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
-    """Download etcd's release, and store its restore tool.
+    """Download etcd's release, and store its restore tool and etcd.
 
     Quorate takes the release for the version and the architecture of the nodes, and compares it with the published
     checksum. Nothing stays on the nodes.

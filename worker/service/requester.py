@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from quorate.errors import BadInput
+from quorate.text.released_strings import RETIRED_GATE_IDS
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,7 +20,7 @@ class Requester:
 
 def check_gates(overrides: Sequence[str], gate_ids: Sequence[str], reason: str) -> None:
     """BadInput for the override of an unknown gate, or for one without a reason."""
-    if unknown := sorted(set(overrides) - set(gate_ids)):
+    if unknown := sorted(set(overrides) - {*gate_ids, *RETIRED_GATE_IDS}):
         raise BadInput(f"no such gate: {', '.join(unknown)}; gates: {', '.join(gate_ids)}")
     if overrides and not reason.strip():
         raise BadInput("--override-gate needs --reason TEXT, which is recorded with your name")

@@ -18,7 +18,6 @@ from quorate.errors import BadInput, Denied
 from quorate.etcd.members import get_minor_version
 from quorate.node.facts.stored_tool import StoredTool
 from quorate.node.programs.etcd_release import RELEASE_PROGRAMS, ReleaseProgram
-from quorate.node.programs.restore_tool import RestoreTool
 from quorate.size_limits import describe_excess
 
 CHUNK_BYTES = 1 << 20
@@ -71,9 +70,8 @@ class LocalReleases:
             return ReleaseProgram(name, len(data), hashlib.sha256(data).hexdigest())
         raise BadInput(f"{source} has no program `{name}`")
 
-    def find_restore_tool(self, source: str, version: str, architecture: str) -> StoredTool:
-        """Read what the file tells of itself. A restore runs the tool on each node before it stops anything."""
-        name = RestoreTool("", version).program
+    def describe_program(self, source: str, name: str, version: str, architecture: str) -> StoredTool:
+        """Read what the file tells of itself. A restore runs the program on each node before it stops anything."""
         for _, data in read_programs(source, (name,)):
             own_version = found[1].decode() if (found := GO_MODULE_VERSION.search(data)) else version
             machine = ELF_MACHINES.get(data[18:20], architecture)

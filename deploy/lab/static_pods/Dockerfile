@@ -14,4 +14,6 @@ COPY bridge.conflist /etc/cni/net.d/10-bridge.conflist
 COPY host-for-kubelet import-images /usr/local/sbin/
 COPY host-for-kubelet.service kubeadm.service kubelet.service /etc/systemd/system/
 COPY 10-kubeadm.conf /etc/systemd/system/kubelet.service.d/
+# Only the lab's own commands, which come by `docker exec`, find crictl. No login and no unit does.
+ENV PATH=$PATH:/opt/crictl
 RUN systemctl enable host-for-kubelet.service containerd.service kubeadm.service kubelet.service

@@ -119,7 +119,9 @@ class UnitState:
     merged_flags: dict[str, str] | None = None  # flags from all sources; None if only the command line was read
     manifest: PodManifest | None = None  # of a static pod, if it was read
     file_state: str = "enabled"  # systemd may forget a unit in any other state when it does not run
-    pod: str = ""  # name of a static pod's pod in the CRI
+    pod: str = ""  # name of a static pod's pod
+    pod_uids: tuple[str, ...] = ()  # by which its processes are found
+    has_restarts: bool = False  # of a static pod: the kubelet may delay its next start
     folder: str = ""  # working directory of its process; "" if unknown
 
     @property
@@ -196,12 +198,13 @@ class NodeState:
     has_received: bool = False  # the `receiver` of the probe has its leader's database, and its log names it
     mentions: frozenset[TextSearch] = frozenset()  # those found, of the texts searched for
     images: frozenset[str] = frozenset()  # in containerd; a survey reads them if there are static pods
-    image_problem: str = ""  # why etcd's image yields no program; only `doctor` and the plan of a restore try that
+    image_problem: str = ""  # why etcd's image yields no program; only `doctor` and plans try that
     architecture: str = ""  # as printed by `uname -m`; read together with spaces
     cpus: int = 0  # read together with spaces
     memory_bytes: int = 0
     habits: tuple[tuple[str, str], ...] = ()  # (file, command) of cron jobs that touch backups
     stored: StoredTool | None = None  # restore tool in the store or in `etcd.programs`, for a node that has none
+    stored_etcd: StoredTool | None = None  # likewise etcd itself, for a node that has none that Quorate can run
     stored_problem: str = ""  # why it is unknown whether the store has one
     release_problem: str = ""  # why `etcd.programs` gives none
     keepalived_units: dict[str, str] = field(default_factory=dict)  # by pid
@@ -379,13 +382,11 @@ class ProcessFlags:
             if not processes.parse_service_name(cgroup) and "kubepods" not in cgroup
         }
 
-    def of_container(self, container_id: str) -> str:
-        """Return the pid of a container's etcd. If cgroups do not show it, take the only etcd that runs."""
-        if not container_id:
-            return ""
-        inside = [pid for pid, cgroup in self.cgroups.items() if container_id in cgroup]
-        every = [pid for pid, argv in self.argv.items() if is_program(argv[0], (processes.ETCD_PROGRAM,))]
-        return inside[0] if inside else every[0] if len(every) == 1 else ""
+    def of_pod(self, pod: static_pod_state.PodState) -> str:
+        """Return the pid of the etcd in a static pod, which a wrapper may have started; "" if it has none."""
+        inside = (pid for pid, cgroup in self.cgroups.items() if any(uid in cgroup for uid in pod.uids))
+        etcds = {pid for pid, argv in self.argv.items() if is_program(argv[0], (processes.ETCD_PROGRAM,))}
+        return next((pid for pid in inside if pid in etcds), "")
 
 
 def _with_path(argv: tuple[str, ...], program: str) -> tuple[str, ...]:
@@ -409,11 +410,7 @@ def _parse_pod(
     manifest: str, pod: static_pod_state.PodState, process_flags: ProcessFlags, written: dict[str, PodManifest]
 ) -> UnitState:
     """Build the state of a static pod. If no process is known to belong to it, the flags come from its manifest."""
-    pid = (
-        process_flags.of_container(pod.container_id)
-        if static_pod_state.get_container_name(manifest) == processes.ETCD_PROGRAM
-        else ""
-    )
+    pid = process_flags.of_pod(pod) if static_pod_state.get_container_name(manifest) == processes.ETCD_PROGRAM else ""
     would = written.get(manifest)
     argv = process_flags.argv[pid] if pid else would.argv if would else ()
     return UnitState(
@@ -431,6 +428,8 @@ def _parse_pod(
         else None,
         manifest=would,
         pod=pod.name,
+        pod_uids=pod.uids,
+        has_restarts=pod.has_restarts,
         folder=process_flags.folders.get(pid, "/"),
     )
 

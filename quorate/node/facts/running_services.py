@@ -1,13 +1,11 @@
 """List the services and pods that run on a node, and what they depend on: files, and the node's API server."""
 
-import json
 import shlex
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
-from typing import Any
 from urllib.parse import urlsplit
 
-from quorate.node.facts.static_pod_state import SOURCE_ANNOTATION
+from quorate.node.facts.node_pods import PODS_SCRIPT, parse_node_pods
 from quorate.remote.command import Command
 from quorate.remote.node_output import contain_bad_output
 
@@ -24,10 +22,7 @@ if all=$(systemctl list-units --type=service --state=running,activating,reloadin
   set -f; set -- $(printf '%s\n' "$all" | cut -d' ' -f1); set +f
   [ $# = 0 ] || {{ systemctl show --property={PROPERTIES} -- "$@"; echo; }}
 fi
-if command -v crictl >/dev/null && pidof -s containerd crio cri-dockerd >/dev/null; then
-  printf 'containers\t'; crictl ps -o json 2>/dev/null | tr -d '\n\t'; echo
-  printf 'sandboxes\t'; crictl pods --state ready -o json 2>/dev/null | tr -d '\n\t'; echo
-fi
+{PODS_SCRIPT}
 """
 # A program is told from another version by its size; a hash of it would take ten times as long as all the rest.
 _USE = r"""
@@ -41,11 +36,17 @@ use() {
 NODE_GRACE_S = 50  # Kubernetes' default for how long a kubelet may be silent
 DAEMON_SET_LABEL = "pod-template-generation"  # no other controller sets it
 
-_KUBELET_PODS = r"""p=$(pidof -s kubelet) || exit 0
-f=$(tr '\0' '\n' </proc/"$p"/cmdline | awk '/^--kubeconfig$/{getline; print} sub(/^--kubeconfig=/,"")' | tail -n 1)
+# Only the API server knows the labels of a pod. The kubelet's account may list the pods of its own node.
+_KUBELET_PODS = rf"""p=$(pidof -s kubelet) || exit 0
+f=$(tr '\0' '\n' </proc/"$p"/cmdline | awk '/^--kubeconfig$/{{getline; print}} sub(/^--kubeconfig=/,"")' | tail -n 1)
 sed -n 's/^ *server: *//p' "$f" 2>/dev/null | head -n 1 | tr -d "\n\"'"; echo
-crictl pods --state ready -o json 2>/dev/null; true"""
-PODS_QUERY = Command(("sh", "-c", _KUBELET_PODS, "pods"))
+ask() {{ timeout 9 kubectl --kubeconfig="$f" "$@" 2>/dev/null; }}
+n=$(ask auth whoami -o 'jsonpath={{.status.userInfo.username}}') &&
+  ask get pods -A --field-selector "spec.nodeName=${{n#system:node:}}" -l {DAEMON_SET_LABEL} \
+    -o 'jsonpath={{range .items[*]}}daemon{{"\t"}}{{.metadata.uid}}{{"\n"}}{{end}}'
+{PODS_SCRIPT}
+true"""
+PODS_QUERY = Command(("sh", "-c", _KUBELET_PODS, "pods"), silence_s=SILENCE_S)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +60,7 @@ class Service:
 
 @dataclass(frozen=True, slots=True)
 class Pod:
-    """A pod whose sandbox is ready. It runs if any of its containers does."""
+    """A pod that the kubelet has begun. It runs if any of its containers does."""
 
     name: str  # NAMESPACE/NAME
     running: bool
@@ -76,7 +77,7 @@ class UsedFile:
 
 @dataclass(frozen=True, slots=True)
 class RunningServices:
-    """`services` is None if systemd did not answer. `pods` is None if no runtime of containers answers."""
+    """`services` is None if systemd did not answer. `pods` is None if they were not listed."""
 
     services: tuple[Service, ...] | None
     pods: tuple[Pod, ...] | None
@@ -97,7 +98,7 @@ def parse_service_listing(printed: str) -> RunningServices:
     services = tuple(_parse_service(each, float(single.get("uptime", 0))) for each in blocks if "Id" in each)
     return RunningServices(
         services if "systemd" in single else None,
-        _parse_pods(single.get("sandboxes", ""), single.get("containers", "")),
+        _parse_pods(rows),
         {(int(row[1]), row[2]): UsedFile(row[3], row[4]) for row in rows if row[0] == "use" and len(row) == 5},
     )
 
@@ -114,21 +115,12 @@ def _parse_service(properties: dict[str, str], uptime_s: float) -> Service:
     )
 
 
-def _parse_pods(sandboxes_json: str, containers_json: str) -> tuple[Pod, ...] | None:
-    try:
-        sandboxes: list[dict[str, Any]] = json.loads(sandboxes_json).get("items") or []
-        occupied = {each["podSandboxId"] for each in json.loads(containers_json).get("containers") or []}
-    except ValueError:
+def _parse_pods(rows: list[list[str]]) -> tuple[Pod, ...] | None:
+    found = parse_node_pods(rows)
+    if found is None or not all(each.name for each in found if each.containers):
         return None
-    pods = (
-        Pod(
-            name=f"{each['metadata']['namespace']}/{each['metadata']['name']}",
-            running=each["id"] in occupied,
-            static=each.get("annotations", {}).get(SOURCE_ANNOTATION) == "file",
-        )
-        for each in sandboxes
-    )
-    # While a pod is replaced it has two sandboxes; the one that runs counts.
+    pods = (Pod(each.title, running=bool(each.containers), static=each.is_static) for each in found if each.name)
+    # While a pod is replaced it has two UIDs; the one that runs counts.
     return tuple({each.name: each for each in sorted(pods, key=lambda each: each.running)}.values())
 
 
@@ -138,19 +130,13 @@ def parse_dependent_pods(printed: str, own_hosts: Collection[str]) -> tuple[str,
 
     Since Kubernetes 1.33 kubeadm points the kubelet of a control-plane node at the API server beside it. When that
     one stops, the node counts as not ready, and its pods drop out of their Services until they are evicted.
+    If the node has no `kubectl`, or its API server does not answer, the pods of DaemonSets are listed too.
     """
     server, _, listing = printed.partition("\n")
     if urlsplit(server.strip()).hostname not in own_hosts:
         return ()
-    try:
-        pods = json.loads(listing).get("items") or ()
-    except ValueError:
+    rows = [line.split("\t") for line in listing.splitlines()]
+    if (pods := parse_node_pods(rows)) is None:
         return None
-    return tuple(
-        sorted(
-            f"{each['metadata']['namespace']}/{each['metadata']['name']}"
-            for each in pods
-            if each.get("annotations", {}).get(SOURCE_ANNOTATION) != "file"
-            and DAEMON_SET_LABEL not in each.get("labels", {})
-        )
-    )
+    daemons = {row[-1] for row in rows if row[0] == "daemon"}
+    return tuple(sorted(each.title for each in pods if each.name and not each.is_static and each.uid not in daemons))

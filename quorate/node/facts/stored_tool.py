@@ -1,4 +1,4 @@
-"""A restore tool in the store, as described to the code that uploads it to a node."""
+"""A program of etcd in the store or in `etcd.programs`, as described to the code that uploads it to a node."""
 
 from collections.abc import Collection
 from dataclasses import dataclass

@@ -19,7 +19,10 @@ from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.join.member_join_trial import MemberJoinTrial
 from quorate.node.programs.temporary_etcd import (
     CLIENT_PORT,
+    choose_etcd_program,
+    describe_missing_etcd,
     find_etcd_program,
+    get_etcd_user,
     is_login_unknown,
     list_client_tls_flags,
 )
@@ -60,7 +63,7 @@ class JoiningEtcd:
     """Program, account and flags of the joining etcd; `process` is the member's usual one, which must not run."""
 
     process: str
-    binary: str  # a path; or ETCD, which is copied out of its image
+    binary: str  # a path; or IMAGE_ETCD, which the node gets for the operation
     user: str
     flags: tuple[str, ...]
 
@@ -170,24 +173,21 @@ class MemberJoin:
 def build_joining_etcd(
     settings: Cluster, member: Member, node: NodeState, others: Mapping[str, tuple[str, ...]]
 ) -> JoiningEtcd:
-    """Build it from unit or manifest; raise BadInput if the program is neither on the node nor in an image there.
+    """Build it from unit or manifest; raise BadInput if the node has no etcd program and can get none.
 
     `others` are the peer URLs of the present members, by name.
     """
     unit = node.units.get(settings.etcd.process, UnitState(settings.etcd.process))
-    binary = find_etcd_program(settings, node)
+    binary = find_etcd_program(settings, node) if settings.distribution else choose_etcd_program(settings, node)
     if not binary:
-        raise BadInput(
-            f"the node of {member.name} has no etcd program ({settings.etcd.process}), neither installed nor in "
-            "an image, so it could not join"
-        )
+        raise BadInput(describe_missing_etcd(settings, member.name, node))
     if is_login_unknown(settings, member, unit):
         raise BadInput(
             f"the certificates of etcd on {member.name} are unknown, so it would serve the data without a login "
             f"while it joins; write them into the flags of {settings.etcd.process}"
         )
     flags = tuple(list_join_flags(member, unit.host_flags, others))
-    return JoiningEtcd(settings.etcd.process, binary, unit.user, flags)
+    return JoiningEtcd(settings.etcd.process, binary, get_etcd_user(settings, node), flags)
 
 
 def list_join_flags(member: Member, flags: Mapping[str, str], others: Mapping[str, tuple[str, ...]]) -> Iterator[str]:

@@ -12,6 +12,10 @@ from quorate.remote.node_output import contain_bad_output
 RELEASE_PROGRAMS = ("etcd", "etcdctl", "etcdutl")
 # Flags that name a machine, its files or its cluster; the sandbox has its own.
 OWN_FLAGS = re.compile(r"^(name|initial-|discovery|force-|log|auth-token)|url|dir$|file$|cert|tls|cipher|tracing")
+# crictl is preferred, because only the runtime's own service applies the logins of its configuration.
+_PULL = r"""ctr --namespace k8s.io images ls -q | grep -qxF -- "$1" && exit
+if command -v crictl >/dev/null; then crictl inspecti "$1" >/dev/null 2>&1 || crictl pull "$1"
+else ctr --namespace k8s.io images pull --hosts-dir /etc/containerd/certs.d "$1" >/dev/null; fi"""
 # The check wants a directory that no etcd uses. It reads the snapshots of the v2 store and the log after them.
 _CHECK_V2 = r"""
 d=$4; trap 'rm -rf "$d"' EXIT; rm -rf "$d"; mkdir -p -m 0700 "$d" "$d/member/snap" "$d/member/wal" || exit
@@ -50,7 +54,7 @@ class EtcdRelease:
         return self.get_copy(home).path(IMAGE_ETCD) if self.image else f"{home}/{IMAGE_ETCD}"
 
     def pull(self) -> Command:
-        return Command(("sh", "-c", 'crictl inspecti "$1" >/dev/null 2>&1 || crictl pull "$1"', "pull", self.image))
+        return Command(("sh", "-c", _PULL, "pull", self.image))
 
     def remove(self, home: str) -> Command:
         """Remove the copies in the operation's directory. An image stays."""

@@ -143,7 +143,7 @@ def describe_missing_tool(settings: EtcdSettings, node: NodeState) -> str:
 
 
 def advise_fetch(cluster: str, then: Advice | None = None) -> Advice:
-    comment = f"downloads etcdutl; {OFFLINE_HINT}"
+    comment = f"downloads etcdutl and etcd; {OFFLINE_HINT}"
     return advise(
         "fetch-etcd", cluster, comment=f"{comment}; then" if then else comment, then=then and then.with_comment("")
     )
@@ -229,7 +229,7 @@ class ImagePrograms:
 
 @dataclass(frozen=True, slots=True)
 class UploadedTool:
-    """The uploaded tool in the operation's home on a node."""
+    """An uploaded program in the operation's home on a node."""
 
     tool: StoredTool
     home: str

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
+from quorate.advice import advise
 from quorate.converge import RemainingActs, Wait
 from quorate.digest_fields import Added
 from quorate.errors import BadInput, CommandFailed, Corrupt, Refusal
@@ -19,9 +20,10 @@ from quorate.node.data.free_space import build_copy_space_check
 from quorate.node.facts.effective_flags import CONFIG_FILE_FLAG, UNREADABLE_FLAG_KEY
 from quorate.node.facts.etcd_config import add_usual_etcd
 from quorate.node.facts.probe import DirectoryState, NodeState, Probe, UnitState
+from quorate.node.facts.stored_tool import StoredTool
 from quorate.node.facts.tls_files import get_tls_setting
 from quorate.node.programs.etcd_release import parse_program_version
-from quorate.node.programs.restore_tool import IMAGE_ETCD, find_local_image, find_restore_tool
+from quorate.node.programs.restore_tool import IMAGE_ETCD, find_local_image, find_restore_tool, get_etcd_image
 from quorate.node.programs.transient_unit import build_unit_start
 from quorate.node.supervision.log_errors import FATAL_MESSAGES, find_last_end, format_log_line, reports_damage
 from quorate.node.supervision.supervised_processes import build_process_probe, get_etcd_process
@@ -50,7 +52,7 @@ class TemporaryEtcd:
     """Program, account and data of the temporary etcd; `process` is the member's usual one, which must not run."""
 
     process: str
-    binary: str  # a path; or ETCD, which is copied out of its image
+    binary: str  # a path; or IMAGE_ETCD, which the node gets for the operation
     name: str
     user: str
     data_dir: str
@@ -229,23 +231,17 @@ class DataReplay:
 
 
 def build_temporary_etcd(settings: Cluster, member: Member, node: NodeState) -> TemporaryEtcd:
-    """Build it from unit or manifest; raise BadInput if the program is neither on the node nor in an image there."""
+    """Build it from unit or manifest; raise BadInput if the node has no etcd program and can get none."""
     node = add_usual_etcd(settings, node)
     unit = node.units.get(settings.etcd.process, UnitState(settings.etcd.process))
-    binary = find_etcd_program(settings, node)
+    binary = choose_etcd_program(settings, node)
     release = (settings.etcd.programs or "") if settings.distribution and not binary else ""
-    if settings.distribution and not (binary or release):
-        raise BadInput(
-            f"{member.name} has no etcd program to replay the data with, since {settings.etcd.process} has it built "
-            "in; set etcd.programs to a release of etcd on the daemon's machine"
-        )
-    if node.image_problem and not binary:
-        raise BadInput(f"{member.name} cannot take etcd out of its image: {node.image_problem}")
     if not (binary or release):
-        stream = "; start etcd there, then its data can be streamed even without a quorum"
-        remedy = "" if settings.etcd.auth else stream
+        stream = "; or start etcd there, then its data can be streamed even without a quorum"
+        remedy = "" if settings.etcd.auth or settings.distribution else stream
         raise BadInput(
-            f"the node of {member.name} has no etcd program ({settings.etcd.process}) to replay its data{remedy}"
+            f"{describe_missing_etcd(settings, member.name, node)}{remedy}",
+            next=advise("page", "no-program", comment="says what to do"),
         )
     flags = unit.host_flags
     if (settings.distribution and not list_client_tls_flags(flags)) or is_login_unknown(settings, member, unit):
@@ -258,7 +254,7 @@ def build_temporary_etcd(settings: Cluster, member: Member, node: NodeState) -> 
         process=unit.unit,
         binary=binary or IMAGE_ETCD,
         name=member.name,
-        user=unit.user,
+        user=get_etcd_user(settings, node),
         data_dir=settings.etcd.data_dir,
         wal_dir=flags.get("wal-dir", ""),
         tls=list_client_tls_flags(flags),
@@ -279,6 +275,46 @@ def find_etcd_program(settings: Cluster, node: NodeState) -> str:
     program = PurePosixPath(unit.argv[0] if unit.argv and not get_etcd_process(settings).runs_from_image else "")
     wrapped = UNREADABLE_FLAG_KEY in unit.flags and CONFIG_FILE_FLAG not in unit.flags
     return str(program) if program.is_absolute() and program.name.startswith(IMAGE_ETCD) and not wrapped else ""
+
+
+def can_use_sent_etcd(settings: Cluster, node: NodeState) -> bool:
+    """Tell whether the node needs an etcd from Quorate, and whether the flags are known that it would get."""
+    unit = node.units.get(settings.etcd.process, UnitState(settings.etcd.process))
+    has_own = find_etcd_program(settings, add_usual_etcd(settings, node))
+    return not has_own and bool(settings.distribution or unit.whole)
+
+
+def find_sent_etcd(settings: Cluster, node: NodeState) -> StoredTool | None:
+    """Find the etcd of `etcd.programs` or of the store that the node gets; None if it gets none."""
+    return node.stored_etcd if can_use_sent_etcd(settings, node) else None
+
+
+def choose_etcd_program(settings: Cluster, node: NodeState) -> str:
+    """Choose the etcd that reads a copy or joins: a path, or IMAGE_ETCD if the node gets it for the operation."""
+    return IMAGE_ETCD if find_sent_etcd(settings, node) else find_etcd_program(settings, node)
+
+
+def get_etcd_user(settings: Cluster, node: NodeState) -> str:
+    """Return the account of a temporary etcd. Only root can run a program in the operation's directory."""
+    unit = node.units.get(settings.etcd.process, UnitState(settings.etcd.process))
+    return "" if find_sent_etcd(settings, node) else unit.user
+
+
+def describe_missing_etcd(settings: Cluster, name: str, node: NodeState) -> str:
+    """Describe why the node has no etcd that Quorate can run, and what provides one."""
+    process = settings.etcd.process
+    if not can_use_sent_etcd(settings, node):
+        return f"{name} has no etcd program with known flags: make {process} start etcd there"
+    if node.image_problem:
+        reason = f"its image yields none ({node.image_problem})"
+    elif image := get_etcd_image(settings.etcd, node):
+        reason = f"`ctr` does not list {image}"
+    else:
+        reason = f"{process} has it built in" if settings.distribution else f"{process} does not start it directly"
+    return (
+        f"{name} has no etcd program, since {reason}, and neither etcd.programs nor the store has one of its "
+        "version: `quorate fetch-etcd` stores one"
+    )
 
 
 def is_login_unknown(settings: Cluster, member: Member, unit: UnitState) -> bool:

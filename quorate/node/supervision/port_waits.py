@@ -1,7 +1,7 @@
 """Commands that wait on a node for a port of a starting process.
 
-They leave the processor to that process, unlike probes, which run `crictl` twice for static pods. They prove nothing:
-they also succeed after their time limit, and at once on a node without `ss`. The probe that follows decides.
+They leave the processor to that process, unlike probes, which look at all processes for static pods. They prove
+nothing: they also succeed after their time limit, and at once on a node without `ss`. The next probe decides.
 """
 
 from quorate.remote.command import Command

@@ -1,13 +1,13 @@
 """The unit of an RKE2 server. etcd and the control plane are static pods, which outlive the unit.
 
-A stop of the unit ends only the kubelet and containerd. So the pods are stopped first, while containerd answers.
+A stop of the unit ends only the kubelet and containerd. So the pods are stopped first, while containerd notes it.
 
 The list of processes proves the stop, because containerd ends with the unit. The manifests return before the start:
 with `force-restart`, RKE2 removes only those old pods that have a manifest. The key `rke2/apiaddresses` stays as it
 is, because only servers without an API server read it, and a restore refuses those.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Self
 
@@ -15,6 +15,7 @@ from quorate.converge import RemainingActs, Wait
 from quorate.digest_fields import Added
 from quorate.inventory.distribution_files import DEFAULT_FILES, locate_files
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID
+from quorate.node.facts.node_pods import build_container_stop
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.facts.static_pod_state import get_parked_path
 from quorate.node.supervision.distribution_unit import K3sUnit, build_kill_commands
@@ -24,16 +25,9 @@ from quorate.remote.command import Command
 from quorate.remote.disk_sync import get_parent
 
 USUAL_ROOT = DEFAULT_FILES["rke2"].root
-CRICTL = '"$crictl" --runtime-endpoint unix:///run/k3s/containerd/containerd.sock'  # the same with any `data-dir`
 # In the order of their stops. kube-proxy has a manifest there too, and keeps running.
 COMPONENTS = ("cloud-controller-manager", "kube-controller-manager", "kube-scheduler", "kube-apiserver", "etcd")
 STOP_POLL_S = 0.2
-
-# A failure is no error: containerd does not answer if the unit is down, and a probe finds what is left.
-_STOP_PODS = f"""crictl=$1 grace=$2; shift 2
-for c; do for p in $({CRICTL} pods -q --state ready --label tier=control-plane --label "component=$c"); do
-  {CRICTL} ps -q --pod "$p" | xargs -r {CRICTL} stop --timeout "$grace"
-done; done; true"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +60,7 @@ class Rke2Unit(K3sUnit):
 
     def look(self) -> Probe:
         paths = (*self.manifests, *map(get_parked_path, self.manifests))
-        return K3sUnit.look(self) | Probe(paths=paths, running=True)
+        return K3sUnit.look(self) | Probe(paths=paths, pods=self.manifests, running=True)
 
     def fence(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         """Bar the unit, stop the pods and the unit, and prove that the unit cannot start."""
@@ -78,7 +72,7 @@ class Rke2Unit(K3sUnit):
         """Stop the pods and the unit. The manifests stay: without the unit there is no kubelet that reads them."""
         if not self.seen(seen).gone:
             stop = build_stop_command((self,))
-            return (stop,) if kill else (self._build_pod_stop(), stop)
+            return (stop,) if kill else (*self._stop_pods(seen), stop)
         answering = Wait(f"{self.unit} still answers", STOP_POLL_S) if self.answers(seen) else ()
         return self._end_survivors(seen) or answering
 
@@ -105,7 +99,7 @@ class Rke2Unit(K3sUnit):
         )
         if self.seen(seen).gone:
             return *moves, *self._end_survivors(seen)
-        return *moves, self._build_pod_stop(), build_stop_command((self,))
+        return *moves, *self._stop_pods(seen), build_stop_command((self,))
 
     def _end_survivors(self, seen: NodeState) -> tuple[Command, ...]:
         """Kill the processes of pods that use the server's files. Another etcd may run in a pod of this node."""
@@ -123,6 +117,7 @@ class Rke2Unit(K3sUnit):
         moves = (Command(("mv", "-fT", get_parked_path(manifest), manifest)) for manifest in parked)
         return Command(("install", "-m", "0600", "/dev/null", f"{self.root}/force-restart")), *moves
 
-    def _build_pod_stop(self) -> Command:
-        crictl = f"{self.root}/bin/crictl"
-        return Command(("sh", "-c", _STOP_PODS, "stop", crictl, f"{self.grace_s:.0f}", *COMPONENTS))
+    def _stop_pods(self, seen: NodeState) -> Iterator[Command]:
+        for component, manifest in zip(COMPONENTS, self.manifests, strict=True):
+            if (pod := seen.units.get(manifest)) and pod.pod_uids:
+                yield build_container_stop(component, pod.pod_uids, self.grace_s)

@@ -1,17 +1,16 @@
 """Fence a static pod by moving its manifest out of the kubelet's directory; start it by moving the same file back.
 
-Only the container runtime proves a fence, because the mirror pods of a stopped node stay `Running`. It must show no
-container, and no ready pod sandbox unless the kubelet has started after the move. A runtime that does not answer
-never counts as stopped.
+Only the node's processes prove a fence, because the mirror pods of a stopped node stay `Running`. The
+container must be gone. The pod must be gone too, unless the kubelet has started after the move.
 
 The design relies on this behaviour of kubelet 1.34 with containerd 1.6:
 
-- After a move, the kubelet gives the API server its whole grace period of 30 s. `crictl stop` ends it sooner.
+- After a move, the kubelet gives the API server its whole grace period of 30 s. A signal ends it sooner.
 - A container that is stopped while its manifest is in place starts again almost at once.
 - While its API server has no etcd, a kubelet hangs in the deletion of a mirror pod, and notices no manifest. So the
   API server stops before etcd, and starts after it.
 - The same bytes give a pod the same UID. If the stopped container still exists then, the kubelet takes the stop for
-  a crash, and may wait 10 s or more. So the container is removed.
+  a crash. If it has restarted that container lately, it waits 10 s or more. A restart of the kubelet ends the wait.
 - While the manifest is in place, the kubelet creates a wiped data directory again, and etcd fills it at once.
 """
 
@@ -25,17 +24,17 @@ from quorate.converge import RemainingActs, Wait
 from quorate.errors import Refusal
 from quorate.node.facts.file_listing import build_file_listing
 from quorate.node.facts.file_users import FileUser
+from quorate.node.facts.node_pods import (
+    STOP_MARK,
+    SYSTEM_NAMESPACE,
+    build_container_stop,
+    build_log_script,
+    format_log_advice,
+    format_restart_advice,
+)
 from quorate.node.facts.probe import NodeState, Probe, UnitState, merge_probes
 from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM, FENCED_SUFFIX, KUBELET_UNIT
-from quorate.node.facts.static_pod_state import (
-    NAMESPACE_LABEL,
-    POD_NAME_LABEL,
-    SYSTEM_NAMESPACE,
-    get_container_name,
-    get_parked_path,
-    list_containers,
-    stop_container,
-)
+from quorate.node.facts.static_pod_state import get_container_name, get_parked_path
 from quorate.node.supervision.port_waits import build_accept_wait, build_listener_wait
 from quorate.node.supervision.process_kind import FROZEN_STATE, ProcessGroup, ProcessKind
 from quorate.node.supervision.systemd import merge_acts
@@ -77,7 +76,7 @@ class StaticPod(ProcessKind):
     before: str = "active"
 
     inventory_key = "manifest"
-    stop_words = "crictl stop "
+    stop_words = f" {STOP_MARK} "
     restart_gap_s = 35
     is_run_by_kubelet = True
     runs_from_image = True
@@ -150,15 +149,17 @@ class StaticPod(ProcessKind):
         if there:
             return *self._move(self.manifest, self.parked), *self._stop(seen)
         pod = self.seen(seen)
-        if pod.state == "deactivating" and pod.pod and waited_s >= POD_STOP_S:
+        if pod.state == "deactivating" and (pod.pod_uids or pod.stale) and waited_s >= POD_STOP_S:
             return *((KUBELET_RESTART_COMMAND,) if pod.stale else ()), *self._stop(seen)
         if pod.state != "inactive" or self.answers(seen):
             return Wait(f"{self.manifest} was moved away, its pod is {pod.state}", POLL_S)
         return ()
 
     def start(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
-        """Move the manifest back; the kubelet starts the pod."""
+        """Move the manifest back; the kubelet starts the pod. A kubelet that may delay that is restarted."""
         match seen.has(self.manifest, self.parked):
+            case (False, True) if self.seen(seen).has_restarts:
+                return *self._back(), KUBELET_RESTART_COMMAND
             case (False, True):
                 return self._back()
             case (False, False):
@@ -229,18 +230,17 @@ class StaticPod(ProcessKind):
         return build_file_listing(self.manifest)
 
     def build_last_words_script(self, pattern: str) -> str:
-        logs = f"{list_containers(ETCD_PROGRAM, all_states=True)} | head -n 1 | xargs -r crictl logs --tail 100"
+        logs = build_log_script((ETCD_PROGRAM,), runs=1, lines=100)
         return _LAST_WORDS.replace("LOGS", shlex.quote(logs)).replace("TELLING", pattern)
 
     def build_log_query(self) -> str:
         """The previous container is read too: a new one may have no log yet."""
-        newest = f"{list_containers(self.container, all_states=True)} | head -n 2 | tac"
-        return f"{newest} | while read -r id; do crictl logs --tail 200 $id 2>&1; done"
+        return build_log_script((self.container,), runs=2, lines=200)
 
     @classmethod
     def build_log_tail(cls, processes: Sequence[Self]) -> Command:
-        containers = list_containers(*(each.container for each in processes), all_states=True)
-        return Command(("sh", "-c", f"{containers} | head -n 1 | xargs -r crictl logs --tail 6"))
+        containers = tuple(each.container for each in processes)
+        return Command(("sh", "-c", build_log_script(containers, runs=1, lines=6)))
 
     def describe_bar(self) -> str:
         return f"moved to {self.parked}, so etcd cannot start"
@@ -249,12 +249,13 @@ class StaticPod(ProcessKind):
         return f"mv {self.parked} {self.manifest}"
 
     def format_restart_command(self, state: UnitState) -> str:
-        """Stop the container, which the kubelet starts again."""
-        pod = f" --label {POD_NAME_LABEL}={state.pod}" if state.pod else ""
-        return quote_script(f"crictl ps -q {self._format_labels()}{pod} | xargs crictl stop")
+        """End the container, which the kubelet starts again. If the pod's name is unknown, the kubelet ends it."""
+        if state.pod:
+            return quote_script(format_restart_advice(SYSTEM_NAMESPACE, state.pod))
+        return quote_script(f"mv {self.manifest} {self.parked} && sleep 40 && {self.format_start_command()}")
 
     def format_log_command(self) -> str:
-        return quote_script(f"crictl ps -a -q {self._format_labels()} | head -n 1 | xargs crictl logs --tail 50")
+        return quote_script(format_log_advice(SYSTEM_NAMESPACE, f"{self.container}-*", self.container))
 
     @classmethod
     def format_disable_commands(cls, processes: Sequence[Self]) -> tuple[str, ...]:
@@ -266,14 +267,10 @@ class StaticPod(ProcessKind):
     def advise_renewal(self, _path: str, /) -> Advice:
         return Advice("kubeadm certs renew all", comment="then restart the static pods")
 
-    def _format_labels(self) -> str:
-        """Format the options of crictl that select the container."""
-        return f"--label {NAMESPACE_LABEL}={SYSTEM_NAMESPACE} --label io.kubernetes.container.name={self.container}"
-
     def _stop(self, seen: NodeState) -> tuple[Command, ...]:
         """Stop the container; the kubelet would give it 30 s. If no pod is known yet, the next probe finds it."""
-        pod = self.seen(seen).pod
-        return (Command(("sh", "-c", stop_container(self.container, pod, self.grace_s))),) if pod else ()
+        uids = self.seen(seen).pod_uids
+        return (build_container_stop(self.container, uids, self.grace_s),) if uids else ()
 
     def _back(self) -> tuple[Command, ...]:
         return self._move(self.parked, self.manifest)

@@ -18,6 +18,7 @@ from quorate.node.supervision.rke2_unit import Rke2Unit
 from quorate.node.supervision.static_pod import StaticPod
 from quorate.node.supervision.systemd import SystemdUnit, merge_acts
 from quorate.remote.command import Command
+from quorate.text.released_strings import RELEASED_POD_STOP
 
 # Every kind of process. A name is of the first kind that recognizes it, so a special kind stands first.
 type SupervisedProcess = Rke2Unit | K0sUnit | K3sUnit | SystemdUnit | StaticPod
@@ -122,4 +123,4 @@ class NodeServices:
 
 def is_stop_command(act: str) -> bool:
     """Whether a command in a receipt stops processes."""
-    return any(kind.stop_words in act for kind in PROCESS_KINDS)
+    return RELEASED_POD_STOP in act or any(kind.stop_words in act for kind in PROCESS_KINDS)

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from deploy.lab.lab import Lab
+from quorate.node.facts.node_pods import STOP_MARK
 from quorate.node.facts.static_pod_state import get_parked_path
 from quorate.node.supervision.systemd import FENCE_DIRECTORY
 from quorate.remote.disk_sync import get_parent
@@ -130,7 +131,7 @@ def list_pod_moments(calls: tuple[Call, ...], manifest: str) -> Iterator[Moment]
         if each.name in RENAMES and normalize_path(each.names[0]) == get_parked_path(manifest):
             yield Moment("start", frozenset(disk.volatile))
         disk.apply(each)
-        if each.name == "execve" and each.names[1:3] == ("crictl", "stop"):
+        if each.name == "execve" and STOP_MARK in each.names:
             yield Moment("stop", frozenset(disk.volatile))
     yield Moment("end", frozenset(disk.volatile))
 

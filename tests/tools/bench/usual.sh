@@ -53,9 +53,9 @@ stop() {
     everywhere "! sudo test -e $(manifest "$name") || sudo mv $(manifest "$name") $(aside "$name")"
   done
   everywhere "for name in $*; do
-    while test -n \"\$(sudo crictl pods --quiet --state ready --name ^\$name-)\"; do
+    while test -n \"\$(sudo /opt/crictl/crictl pods --quiet --state ready --name ^\$name-)\"; do
       test \$(date +%s) -lt $limit || for each in $*; do
-        sudo crictl ps --quiet --name ^\$each\$ | xargs -r sudo crictl stop --timeout 0 >&2
+        sudo /opt/crictl/crictl ps --quiet --name ^\$each\$ | xargs -r sudo /opt/crictl/crictl stop --timeout 0 >&2
       done
       sleep 0.2
     done
@@ -74,7 +74,7 @@ wait_for() {
     if [[ -z $MANIFESTS ]]; then
       everywhere "until systemctl is-active -q $name; do sleep 0.2; done"
     else
-      everywhere "until test -n \"\$(sudo crictl ps --quiet --state running --name '^$name\$')\"; do sleep 0.2; done"
+      everywhere "until test -n \"\$(sudo /opt/crictl/crictl ps --quiet --state running --name '^$name\$')\"; do sleep 0.2; done"
     fi
   done
   # A unit of an API server is active when it is ready; of a pod nobody but the API server itself says so.
@@ -189,7 +189,7 @@ start_with_flags() {
 ORIGINAL=/var/tmp/etcd.yaml.original
 replace_pod() {
   on "$1" "sudo systemctl stop kubelet && $2 \
-    && sudo crictl pods --quiet --name ^etcd- | xargs -r sudo crictl rmp --force >&2 && sudo systemctl start kubelet"
+    && sudo /opt/crictl/crictl pods --quiet --name ^etcd- | xargs -r sudo /opt/crictl/crictl rmp --force >&2 && sudo systemctl start kubelet"
 }
 
 start_pod_with_flags() {

@@ -15,7 +15,6 @@ from quorate.node.facts.probe import NodeState
 from quorate.remote.command import Node, format_root_shell, format_ssh_address
 from quorate.remote.sudo_log import SUDO_LOG_PAGE, describe_sudo_log
 from quorate.restore.disk_space import compute_space_needs, list_tool_space, sum_space
-from quorate.restore.environment_gates import is_crictl_missing, list_static_pods
 from quorate.text.quantities import format_size
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, advise_editing_inventory, advise_login, build_warning, run_check
@@ -51,7 +50,6 @@ def check_node(
     yield from check_distribution_unit(cluster, name, node_state)
     if cluster.is_managed("restore"):  # else the distribution restores with its own program
         yield from check_supervision(cluster, name, node_state)
-        yield from check_crictl_installed(node, cluster, survey)
         yield from check_node_disk_space(cluster, name, survey)
         yield from check_restore_writes(wiring, node, cluster, node_state)
         yield check_restore_tool(wiring, node, cluster, survey)
@@ -88,26 +86,6 @@ def build_no_root_check(node: Node, reason: str) -> DoctorCheck:
         )
     return DoctorCheck(
         "shell", node.name, ok=False, evidence=reason, advice=advise("page", "shell", comment="says what to try")
-    )
-
-
-def check_crictl_installed(node: Node, cluster: Cluster, survey: ClusterState) -> Iterator[DoctorCheck]:
-    """Check for `crictl` on nodes where etcd or the control plane are static pods: it stops their containers."""
-    node_state = survey.nodes[node.name]
-    if not list_static_pods(cluster) or not isinstance(node_state, NodeState):
-        return
-    ok = not is_crictl_missing(cluster, node_state)
-    message = (
-        "crictl is installed, so Quorate can stop static pods"
-        if ok
-        else "crictl is missing, so Quorate cannot stop static pods"
-    )
-    yield DoctorCheck(
-        "crictl",
-        node.name,
-        ok=ok,
-        evidence=message,
-        advice=NO_ADVICE if ok else advise_login(node, comment="install cri-tools there"),
     )
 
 

@@ -23,6 +23,7 @@ from quorate.node.programs.restore_tool import (
     find_restore_tool,
 )
 from quorate.node.programs.sample_restore import SAMPLE_RESTORE_BYTES, build_sample_restore, build_sample_writes
+from quorate.node.programs.temporary_etcd import can_use_sent_etcd
 from quorate.remote.command import Node
 from quorate.remote.disk_sync import get_parent
 from quorate.restore.gates import get_newest_version
@@ -99,10 +100,12 @@ def check_restore_tool(wiring: Wiring, node: Node, cluster: Cluster, survey: Clu
     except QuorateError as error:
         return build_failure("restore-tool", name, error, advise("page", "restore-tool", comment="says what to do"))
     evidence = f"the tool {version} from {source} has restored a sample"
-    if is_local:
-        return build_warning("restore-tool", name, f"{evidence}, but the store has it only after the next backup")
-    if not etcd_version:
-        return build_warning("restore-tool", name, f"{evidence}, but etcd's version is unknown")
+    if not cluster.distribution and can_use_sent_etcd(cluster, state) and not state.stored_etcd:
+        lack = "but the node has no etcd with which Quorate can read its stopped member, or let it join"
+        return build_warning("restore-tool", name, f"{evidence}, {lack}", advise_fetch(node.cluster))
+    if is_local or not etcd_version:
+        doubt = "the store has it only after the next backup" if is_local else "etcd's version is unknown"
+        return build_warning("restore-tool", name, f"{evidence}, but {doubt}")
     return DoctorCheck("restore-tool", name, ok=True, evidence=evidence)
 
 

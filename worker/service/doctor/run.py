@@ -47,7 +47,6 @@ GATES_BY_CHECK = {
     **dict.fromkeys(("ssh", "sudo", "shell"), tuple(SILENCE_GATES)),
     "restore-tool": ("no-tool", "tool-unsigned", "version"),
     "space": ("no-space",),
-    "crictl": ("no-crictl",),
     "forwarding": ("not-forwarded",),
     "clock": ("clock-skew",),
 }

@@ -79,6 +79,9 @@ def advise_after_refused_replacement(plan: Plan) -> NextCommand:
     repair = next((way.advice for way in plan.ways if way.id != "replace-member"), None)
     if repair:
         return NextCommand(repair)
+    is_pod = any(each.etcd.runs_from_image for each in plan.chosen.shares)
+    if is_pod and [gate.id for gate in plan.refusals] == ["no-program"]:
+        return NextCommand(advise_fetch(plan.chosen.cluster))
     concerns_quorum = any(gate.id in {"no-quorum", "quorum-at-risk"} for gate in plan.refusals)
     command = "inspect" if concerns_quorum or has_only_overridable_gates(plan) else "doctor"
     return NextCommand(advise(command, plan.chosen.cluster))

@@ -9,17 +9,20 @@ from typing import Any
 
 from activities.adapters.downloads import DOWNLOAD_BYTES_MAX, download_file
 from activities.adapters.local.release_files import unpack_programs
-from activities.backup.tool_upload import RestoreToolUpload
+from activities.backup.image_program_upload import ImageProgramUpload
+from activities.backup.tool_upload import RestoreToolUpload, drop_progress
 from activities.cluster.survey import get_running_version
 from activities.path_checks import is_regular_file, path_exists
 from activities.user_files import read_user_file
 from quorate.advice import advise
+from quorate.backup.image_programs import ImageProgram
 from quorate.backup.restore_tools import NodeTool
 from quorate.cluster.state import ClusterState
 from quorate.errors import BadInput, Corrupt, QuorateError, Unreachable
 from quorate.etcd.published_release import PublishedArchive, ReleaseSource
 from quorate.node.programs.installed_version import parse_etcd_version
-from quorate.node.programs.restore_tool import RestoreTool, check_release_tool
+from quorate.node.programs.restore_tool import IMAGE_ETCD, RestoreTool, check_release_tool
+from quorate.ports import ObjectStore
 from quorate.remote.command import Node, Ticket, build_node
 from worker.runtime.proxies import find_proxy
 from worker.runtime.wiring import Wiring
@@ -97,7 +100,7 @@ class ReleaseFetch:
         self.fields["archives"].append({"source": location, "sha256": sha256, "architecture": archive.architecture})
 
     def keep_programs(self, archive: PublishedArchive, copy: str, node: Node) -> None:
-        """Try the restore tool on a node, and keep it. In an incident, `etcd.programs` alone is enough."""
+        """Try the restore tool on a node, and keep it and etcd. In an incident, `etcd.programs` alone is enough."""
         wiring, location, releases = self.wiring, archive.find_location(self.source), self.wiring.releases
         program = releases.find_program(copy, RestoreTool("", archive.version).program)
         read = partial(releases.read_program, copy, program)
@@ -108,7 +111,12 @@ class ReleaseFetch:
             RestoreToolUpload(wiring.services),
         )
         store = wiring.open_audited_store(node.cluster, "", self.ticket)
-        places = {"the store": partial(upload.store_fetched_tool, store, tool, read, node.cluster, self.ticket)}
+
+        def store_programs() -> None:
+            upload.store_fetched_tool(store, tool, read, node.cluster, self.ticket)
+            self._store_etcd(store, copy, ImageProgram(node, location, IMAGE_ETCD, version, archive.architecture))
+
+        places: dict[str, Callable[[], None]] = {"the store": store_programs}
         if directory := self._choose_directory(node.cluster):
             places[directory] = partial(self._unpack_programs, copy, directory)
         errors: dict[str, QuorateError] = {}
@@ -120,6 +128,12 @@ class ReleaseFetch:
         if len(errors) == len(places):
             raise errors["the store"]
         self.fields["findings"] += [f"{place} has not got the programs: {error}" for place, error in errors.items()]
+
+    def _store_etcd(self, store: ObjectStore, copy: str, etcd: ImageProgram) -> None:
+        releases = self.wiring.releases
+        read = partial(releases.read_program, copy, releases.find_program(copy, IMAGE_ETCD))
+        upload = ImageProgramUpload(self.wiring.services, store, etcd.node.cluster, (), self.ticket)
+        upload.store_program(etcd, read, drop_progress)
 
     def _choose_directory(self, cluster: str) -> str:
         """Return `etcd.programs`, unless it is an archive, or has an etcd that another cluster may need."""

@@ -129,7 +129,7 @@ def describe_restore_actions(plan: Plan, node_plan: NodePlan) -> Iterator[str]:
         is_joining = plan.chosen.first_member and plan.chosen.first_member.member != node_plan.member
         arrival = "lets the member join as a learner" if is_joining else "puts the restored data in its place"
         yield f"It renames and keeps {data_dir}, and {arrival}."
-    if tool := node_plan.pushed:
+    for tool in node_plan.uploads:
         origin = "Quorate's machine" if tool.is_local else "the store"
         yield f"temporarily gets {tool.program} {tool.version} from {origin}: {tool.key}"
     if node_plan.image:
