@@ -17,6 +17,7 @@ METADATA_RECORD, ENTRY_RECORD, STATE_RECORD = 1, 2, 3
 FRAME_BYTES = 8
 RECORD_BYTES_MAX = 1 << 28
 LOG_FILE_BYTES_MAX = 1 << 30  # etcd begins a new file after 64 MB
+LOG_SILENCE_S = 120.0  # a script prints nothing while it reads the zeros of a file, which a slow node does slowly
 HEAD_BYTES = 512  # of a file, with the ids
 OWNER_BYTES = 64  # the frames of the checksum and of the ids have at most 56
 RECORD_START = re.compile(rb"\0\0\0[\0\x81-\x87]\x08[\x01-\x05]\x10")  # half of the length, and the type
@@ -75,7 +76,8 @@ def build_last_segment_command(directory: str) -> Command:
     Gzip is used on a node without zstd.
     """
     pack = 'if command -v zstd >/dev/null; then zstd -1 -q -c "$f"; else gzip -1 -c "$f"; fi'
-    return Command(("sh", "-c", FIND_LAST_FILE + pack, directory), limit_bytes=LOG_FILE_BYTES_MAX, is_secret=True)
+    argv = ("sh", "-c", FIND_LAST_FILE + pack, directory)
+    return Command(argv, limit_bytes=LOG_FILE_BYTES_MAX, silence_s=LOG_SILENCE_S, is_secret=True)
 
 
 def build_log_owner_command(directory: str) -> Command:
@@ -89,6 +91,7 @@ def build_log_ends_command(directory: str) -> Command:
         ("sh", "-c", FIND_LAST_FILE + PRINT_ENDS, directory),
         prints_much=True,
         limit_bytes=OUTPUT_BYTES_MAX,
+        silence_s=LOG_SILENCE_S,
         is_secret=True,
     )
 

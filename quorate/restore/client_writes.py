@@ -8,7 +8,7 @@ Source in etcd: InternalRaftRequest in etcdserverpb/raft_internal.proto.
 from collections.abc import Iterable
 from itertools import islice
 
-from quorate.database.wal import ENTRY_RECORD, LOG_FILE_BYTES_MAX, read_log_records
+from quorate.database.wal import ENTRY_RECORD, LOG_FILE_BYTES_MAX, LOG_SILENCE_S, read_log_records
 from quorate.etcd.own_keys import OWN_PREFIX
 from quorate.kubernetes.admission_fence import BINDING_KEY
 from quorate.protobuf import read_protobuf_fields, read_protobuf_integers, read_protobuf_message
@@ -25,7 +25,7 @@ exec 3>&1; failed=$({ { cat "$@" || echo cat >&4; } | $p -1 -c >&3; } 4>&1) && [
 
 def build_whole_log_command(directory: str) -> Command:
     """Print all files of a log as one, compressed. Only the last file ends with zeros."""
-    return Command(("sh", "-c", _PRINT_LOG, directory), limit_bytes=LOG_FILE_BYTES_MAX)
+    return Command(("sh", "-c", _PRINT_LOG, directory), limit_bytes=LOG_FILE_BYTES_MAX, silence_s=LOG_SILENCE_S)
 
 
 def count_client_writes(log: Iterable[bytes]) -> int:
