@@ -4,6 +4,7 @@ import shlex
 from collections.abc import Iterator
 
 from quorate.node.facts import containers, diagnostics, effective_flags, file_listing, processes, static_pod_state
+from quorate.node.facts.needed_programs import PACKAGES_SCRIPT
 from quorate.node.facts.probe import CONTROL_PATH, STAT_MARK, UNIT_PROPERTIES, Probe
 from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.node.facts.secret_mask import MASK_SECRETS
@@ -61,6 +62,7 @@ def _build_process_lines(probe: Probe) -> Iterator[str]:
 
 def _build_system_lines(probe: Probe) -> Iterator[str]:
     """Build the more expensive queries; mostly a survey needs them."""
+    yield from [PACKAGES_SCRIPT] if probe.spaces or probe.programs else []
     if probe.spaces:
         yield r"printf 'now\t'; date +%s.%N; printf 'architecture\t'; uname -m"
         yield diagnostics.MACHINE_SCRIPT

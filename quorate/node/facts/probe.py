@@ -10,6 +10,7 @@ from quorate.node.facts import containers, diagnostics, effective_flags, file_li
 from quorate.node.facts.diagnostics import DiagnosticsRequest, NodeDiagnostics
 from quorate.node.facts.file_listing import TextSearch
 from quorate.node.facts.flag_values import normalize_path
+from quorate.node.facts.needed_programs import parse_missing_packages
 from quorate.node.facts.processes import NodePrograms, PodManifest
 from quorate.node.facts.stored_tool import StoredTool
 from quorate.node.facts.unit_command import is_program, resolve_unit_command
@@ -209,6 +210,7 @@ class NodeState:
     release_problem: str = ""  # why `etcd.programs` gives none
     keepalived_units: dict[str, str] = field(default_factory=dict)  # by pid
     noexec_tools: frozenset[str] = frozenset()  # tools that lie on a file system with that mount option
+    missing_packages: frozenset[str] = frozenset()  # by Debian's names; read with spaces and with programs
     read_only: frozenset[str] = frozenset()  # the paths of `spaces` whose file system takes no writes
     has_broken_nft: bool = False  # systemd could not load a rule with it; only the survey of a plan tries that
     api_ports: tuple[int, ...] = ()  # in the configuration of k0s; only the survey of a plan reads them
@@ -277,6 +279,7 @@ def parse_probe_output(output: str) -> NodeState:
         images=frozenset(r[1] for r in rows if r[0] == "image" and len(r) == 2),
         keepalived_units={r[1]: processes.parse_service_name(r[2]) for r in rows if r[0] == "keepalived"},
         noexec_tools=frozenset(r[1] for r in rows if r[0] == "noexec" and len(r) == 2),
+        missing_packages=parse_missing_packages(rows),
         read_only=frozenset(r[1] for r in rows if r[0] == "read-only" and len(r) == 2),
         runtimes=containers.parse_runtimes(rows),
         unsupervised=frozenset(each.flags.get("name", "default") for each in unsupervised.values()),

@@ -46,7 +46,7 @@ AREAS = {
         program leased_keys patroni recovery restore robustness same_cluster shared_reads site tidy tool wiped
         link_watch power_cut staged_digest virtual_address write_stop""",
     "ssh": """batch converge distance far_link forwarding host machines node_output node_scripts noisy_nodes openssh
-        proxy ssh test_guard""",
+        needed_programs proxy ssh test_guard""",
     "stores": "azure cache directory_marker far_link object_lock s3 store upload",
     "undelete": """authors browse.py decoding deletions exact_way extract mistakes_on object_handover record_keys
         revert test_changes undelete""",

@@ -34,6 +34,7 @@ from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
 from quorate.inventory.writer import format_inventory, list_decisions
 from quorate.kubernetes.kubeconfig import find_server_url
+from quorate.node.facts.needed_programs import MissingPackage, list_missing_packages
 from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.remote.command import Node
 from quorate.text.encoding import decode_file_text
@@ -92,6 +93,7 @@ class InitResult:
     key_advice: str = ""  # what to do so that the copy of the age key names the signer of this machine
     silences: tuple[str, ...] = ()  # findings about members that do not answer
     is_empty: bool = False  # etcd serves, and Kubernetes has nothing but what it creates by itself
+    missing_packages: tuple[MissingPackage, ...] = ()
 
     @property
     def is_incident(self) -> bool:
@@ -160,6 +162,9 @@ def create_inventory(
         draft_input.protection,
         is_lacking,
         silences=draft.silences,
+        missing_packages=tuple(
+            list_missing_packages({each.name: each.there.missing_packages for each in nodes if each.there})
+        ),
     )
     if options.plan and draft_input.protection:  # last, so that an init that fails leaves the key file as it was
         result = replace(result, key_advice=record_signer(options.plan.keys[0], draft_input.protection.trust[0]))

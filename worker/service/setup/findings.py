@@ -30,6 +30,7 @@ def list_setup_findings(options: InitOptions, result: InitResult) -> Iterator[st
             "without its data, and you need a restore. If the cluster is new, run `quorate up --detach`."
         )
     yield from result.findings
+    yield from (each.describe() for each in result.missing_packages if each.package.is_required)
     if result.protection and result.protection.why_unscheduled:
         yield (
             f"{result.protection.why_unscheduled}. It may have lost its data, so the schedule is off. Write "
@@ -53,6 +54,7 @@ def list_notes(options: InitOptions, result: InitResult) -> Iterator[str]:
     elif result.lacks_kubeconfig:  # a draft is not meant to be complete, so this is no finding there
         yield describe_missing_kubeconfig(options)
     yield from result.notes
+    yield from (each.describe() for each in result.missing_packages if not each.package.is_required)
 
 
 def describe_missing_kubeconfig(options: InitOptions) -> str:

@@ -19,6 +19,7 @@ from quorate.inventory.fields import format_setting_duration, list_repeated, par
 from quorate.inventory.models import Cluster
 from quorate.inventory.writer import InventoryEntry, build_entry
 from quorate.node.facts.diagnostics import DiagnosticsRequest
+from quorate.node.facts.needed_programs import MissingPackage, list_missing_packages
 from quorate.node.facts.probe import Probe
 from quorate.site.bundle_choice import find_older_backup, has_usable_bundle
 from quorate.site.bundle_contents import BundleContents, parse_bundle
@@ -59,7 +60,7 @@ def create_site_inventory(
     bundle = open_newest_bundle(plan)
     wiring, access = open_node_access(options, destinations, dialog, operation, actor)
     with record_init(wiring, options), write_secret_files() as files:
-        machines, doubts = survey_machines(options, bundle.settings, wiring, access)
+        machines, doubts, missing = survey_machines(options, bundle.settings, wiring, access)
         entry = build_new_entry(
             bundle,
             machines,
@@ -82,7 +83,8 @@ def create_site_inventory(
         *access.list_notes(),
     )
     key_advice = record_signer(plan.keys[0], signing_key)
-    return InitResult(content, (), (), tuple(filter(None, findings)), notes, protection, key_advice=key_advice)
+    result = InitResult(content, (), (), tuple(filter(None, findings)), notes, protection, key_advice=key_advice)
+    return replace(result, missing_packages=missing)
 
 
 def open_newest_bundle(plan: ProtectionPlan) -> BundleContents:
@@ -106,15 +108,16 @@ def open_newest_bundle(plan: ProtectionPlan) -> BundleContents:
 
 def survey_machines(
     options: InitOptions, old: Cluster, wiring: InitWiring, access: NodeAccess
-) -> tuple[list[BlankMachine], list[str]]:
-    """Log in to each machine. Return them, and a finding for each one whose address is a guess."""
+) -> tuple[list[BlankMachine], list[str], tuple[MissingPackage, ...]]:
+    """Log in to each machine. Return them, a finding for each guessed address, and the packages that they lack."""
     unnamed = {address: address for address in options.unnamed_addresses}
     hosts = access.locate_named_hosts({**unnamed, **options.addresses_by_member})
     names_by_host = {hosts[name]: name for name in options.addresses_by_member}
     access.open_hosts({access.first_host: ""})
     access.open_hosts({host: name for name, host in hosts.items()})
     data_dir, machines, doubts = old.etcd.data_dir, list[BlankMachine](), list[str]()
-    probe = Probe(
+    missing_by_name: dict[str, frozenset[str]] = {}
+    probe = Probe(spaces=("/",)) | Probe(
         paths=(f"{data_dir}/member/snap/db",), texts=(HOSTNAME_FILE,), signs=DiagnosticsRequest(old.etcd.process)
     )
     for host in dict.fromkeys((access.first_host, *hosts.values())):
@@ -127,6 +130,7 @@ def survey_machines(
         address, *others = list_usable_addresses(host, seen.signs.addresses, old)
         name = names_by_host.get(host) or seen.texts.get(HOSTNAME_FILE, host).strip().lower()
         machines.append(BlankMachine(name, host, address))
+        missing_by_name[name] = seen.missing_packages
         if others:
             doubts.append(
                 f"The URLs of {name} have the address {address}, but the machine also has {', '.join(others)}. If "
@@ -137,7 +141,7 @@ def survey_machines(
             f"several machines have the name {', '.join(repeated)}; nothing was written",
             next=advise_repeat(comment="after you gave each machine a host name of its own"),
         )
-    return machines, doubts
+    return machines, doubts, tuple(list_missing_packages(missing_by_name))
 
 
 def use_new_ssh(entry: dict[str, Any], access: NodeAccess, old: Cluster) -> None:
