@@ -40,6 +40,7 @@ BUILDS = (
     Build("ECK and CloudNativePG", 830, ("test_undelete_among_operators.py",)),
     Build("the KMS plugin", 40, ("kms",)),
     Build("the image of Ceph", 90, ("radosgw",)),
+    Build("the image of the virtual machines", 260, ("test_virtual_machine.py",)),
     Build("the Temporal server", 200, ("test_company_temporal.py", "test_compose.py")),
     Build("the images of Compose", 100, ("test_compose.py",)),
     Build("the image of Quorate", 120, ("test_compose.py", "test_container_image.py", "test_helm_chart.py")),
