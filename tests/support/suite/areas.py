@@ -44,7 +44,7 @@ AREAS = {
         failures far_link file_users firewall freeze from_member gate image installed_version kept_data
         key_lists kubernetes_corrections lay left_out lost_ mounts plan point_of_no_return port_waits process_kinds
         program leased_keys patroni recovery restore robustness same_cluster shared_reads site tidy tool wiped
-        link_watch power_cut staged_digest virtual_address write_stop""",
+        link_watch power_cut staged_digest virtual_address virtual_machine write_stop""",
     "ssh": """batch converge distance far_link forwarding host machines node_output node_scripts noisy_nodes openssh
         needed_programs proxy ssh test_guard""",
     "stores": "azure cache directory_marker far_link object_lock s3 store upload",
