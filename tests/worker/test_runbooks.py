@@ -135,7 +135,7 @@ class TestConsole:
 
     def test_make_runbooks_changes_only_the_marked_section_of_a_file(self) -> None:
         text = (RUNBOOKS / "tidy.md").read_text().replace("## By hand\n", "## By hand\n```console\n$ kept\n```\n")
-        spoilt = text.replace("$ sync -d /var/lib/etcd\n", "")
+        spoilt = text.replace(" && sync -d /var/lib/etcd\n", "\n")
         assert spoilt != text
         assert rewrite_file(spoilt, "steps/tidy", make_console_blocks()["steps/tidy"]) == text
 
@@ -222,7 +222,7 @@ class TestManualSteps:
         empty.files.clear()
         wiped = StepRunner(tmp_path, empty)
         by_key = {step.key: step for step in restore.RESTORE_STEPS}
-        for key in ("claim", "stage"):
+        for key in ("claim", "stage", "bar", "fence"):
             wiped.run(by_key[key], by_key[key].verb)
         mark = wiped.run(by_key["swap"], by_key["swap"].verb)[0]
         unmark = wiped.run(by_key["swap"], by_key["swap"].undo)[1]
