@@ -4,6 +4,7 @@ from quorate.errors import Refusal
 from quorate.inventory.models import Cluster
 from quorate.node.facts.containers import NEEDS_PAGE
 from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.supervision.supervised_processes import get_etcd_process
 
 
 def explain_unsupervised(settings: Cluster, member: str, node: NodeState) -> str:
@@ -13,6 +14,8 @@ def explain_unsupervised(settings: Cluster, member: str, node: NodeState) -> str
         return f"{unit.unit} starts etcd in a container of {runtime}"
     if unit.pid and member in node.unsupervised:
         return f"etcd runs outside {unit.unit}, as it does in a container"
+    if get_etcd_process(settings).is_run_by_kubelet and (unit.load, unit.state) == ("loaded", "unknown"):
+        return f"the pod of {unit.unit} cannot be found among the processes of the node"
     return ""
 
 

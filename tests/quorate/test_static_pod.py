@@ -2,14 +2,16 @@
 
 import base64
 import json
+import subprocess
 from dataclasses import replace
 
 import pytest
 
+from quorate.cluster.supervision import explain_unsupervised
 from quorate.converge import Wait
 from quorate.errors import Refusal
 from quorate.node.facts import static_pod_state
-from quorate.node.facts.node_pods import build_container_stop
+from quorate.node.facts.node_pods import PODS_SCRIPT, build_container_stop, parse_node_pods
 from quorate.node.facts.probe import NodeState, PathState, Probe, UnitState, parse_probe_output
 from quorate.node.probe_script import build_probe_script
 from quorate.node.supervision.port_waits import build_accept_wait
@@ -17,6 +19,7 @@ from quorate.node.supervision.static_pod import PORT_WAIT_S, StaticPod
 from quorate.node.supervision.supervised_processes import NodeServices
 from quorate.node.supervision.systemd import SystemdUnit
 from tests.support.node_pods import ListedPod, format_pods
+from tests.support.rolling_states import settings
 
 ETCD = StaticPod("etcd", "/etc/kubernetes/manifests/etcd.yaml", (2379,))
 FILE = PathState("regular file", "root:root", "600", "1", 2732)
@@ -219,7 +222,9 @@ class TestSeen:
     def test_static_etcd_without_logs_is_not_stopped_and_gets_no_signal(self) -> None:
         seen = read_pod(replace(POD, has_logs=False), is_parked=True)
         assert (seen.state, seen.pod_uids) == ("deactivating", ())
-        assert acts(ETCD.fence(NodeState(paths={PARKED: FILE}, units={ETCD.manifest: seen}), 4.0)) == [RESTART]
+        fenced = NodeState(paths={PARKED: FILE}, units={ETCD.manifest: seen})
+        assert isinstance(ETCD.fence(fenced, 30.0), Wait)  # the kubelet ends it within its grace period
+        assert acts(ETCD.fence(fenced, 34.0)) == [RESTART]
 
     def test_static_pod_of_another_kubelet_is_ignored(self) -> None:
         assert read_pod(is_parked=True, more=f"pod-process\t{POD.uid}\tetcd").gone
@@ -246,6 +251,41 @@ class TestSeen:
     def test_probe_script_lists_the_pods_once(self) -> None:
         text = build_probe_script(Probe(pods=(ETCD.manifest, API.manifest)))
         assert (text.count("pod-process"), text.count("printf 'pod\\t")) == (1, 2)
+
+
+@pytest.mark.parametrize(
+    ("comm", "has_mount", "containers"),
+    [
+        ("sh", True, {"etcd"}),
+        ("etcd", False, {"etcd"}),
+        ("kube-controller", False, {"kube-controller-manager"}),
+        ("pause", False, set()),
+    ],
+)
+def test_container_is_found_by_its_mount_or_else_by_its_program(tmp_path, comm, has_mount, containers) -> None:
+    (process := tmp_path / "proc/7").mkdir(parents=True)
+    (tmp_path / f"var/log/pods/kube-system_{POD.name}_{POD.uid}").mkdir(parents=True)
+    (process / "cgroup").write_text(f"0::/kubepods.slice/kubepods-burstable-pod{POD.uid}.slice/crio-1.scope\n")
+    (process / "mountinfo").write_text(f"1 1 8:1 /var/lib/kubelet/pods/{POD.uid}/containers/etcd/1 /x\n" * has_mount)
+    (process / "comm").write_text(f"{comm}\n")
+    script = PODS_SCRIPT.replace("/proc/", "./proc/").replace("/var/", "./var/")
+    printed = subprocess.run(["sh", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=True).stdout
+    rows = [line.split("\t") for line in printed.splitlines()]
+    assert [(pod.name, pod.containers) for pod in parse_node_pods(rows)] == [(POD.name, containers)]
+    assert parse_node_pods(rows[:-1]) is None  # awk has failed
+
+
+@pytest.mark.parametrize(("flag", "is_refused"), [("--data-dir=/var/lib/etcd", True), ("--data-dir=/events", False)])
+def test_etcd_that_runs_in_no_known_pod_is_refused(flag: str, is_refused: bool) -> None:
+    cluster = settings()
+    cluster = cluster.model_copy(update={"etcd": cluster.etcd.model_copy(update={"manifest": ETCD.manifest})})
+    container = {"name": "etcd", "image": "etcd", "command": ["etcd", "--data-dir=/var/lib/etcd"]}
+    pod = json.dumps({"kind": "Pod", "metadata": {"name": "etcd"}, "spec": {"containers": [container]}})
+    printed = (
+        f"pod\t{ETCD.manifest}\tthere\t\n{format_pods()}\nargv\t7\tetcd\x1f{flag}\n"
+        f"manifest\t/etc/kubernetes/manifests\t{ETCD.manifest}\t{base64.b64encode(pod.encode()).decode()}\n"
+    )
+    assert bool(explain_unsupervised(cluster, "a", parse_probe_output(printed))) == is_refused
 
 
 def test_fenced_manifest_is_beside_kubelet_directory() -> None:

@@ -22,7 +22,7 @@ class ListedPod:
 
 def format_pods(*pods: ListedPod) -> str:
     """Format the listing of a node with systemd's cgroups and CRI-O, which keeps no process for an empty pod."""
-    lines = ["pod-logs\t/var/log/pods/*_*_*"]
+    lines = ["pod-logs\t/var/log/pods/*_*_*", "pod-end\t1"]
     for pod in pods:
         cgroup = f"/sys/fs/cgroup/kubepods.slice/kubepods-pod{pod.uid.replace('-', '_')}.slice"
         lines += [f"pod-home\t/var/lib/kubelet/pods/{pod.uid}"]

@@ -3,7 +3,8 @@
 The kubelet leaves the same traces with every runtime:
 
 - The cgroup of each process of a pod has the pod's UID in its name. One process holds the pod's sandbox.
-- Each container has a mount of its termination log, from a path with the UID and the container's name.
+- Each container has a mount of its termination log, from a path with the UID and the container's name. On a full
+  disk the kubelet leaves that mount out. The containers of the control plane have the names of their programs.
 - The directory of a pod's logs is named `NAMESPACE_NAME_UID`.
 - The UID of a static pod is a hash. Those that an API server gives have dashes.
 """
@@ -28,8 +29,12 @@ match($0, /[-\/]pod[0-9a-f][0-9a-f_-]+/) && !seen[$3]++ {
   mark = "/" uid "/containers/"; mounts = "/proc/" $3 "/mountinfo"; name = ""
   while (name == "" && (getline line <mounts) > 0)
     if (at = index(line, mark)) { name = substr(line, at + length(mark)); sub(/\/.*/, "", name) }
-  close(mounts); print "pod-process\t" uid "\t" name
-}"""
+  close(mounts); comm = "/proc/" $3 "/comm"
+  if (name == "" && uid !~ /-/ && (getline line <comm) > 0 && line ~ /^(etcd$|kube-)/)
+    name = line == "kube-controller" ? line "-manager" : line
+  close(comm); print "pod-process\t" uid "\t" name
+}
+END { print "pod-end\t1" }"""
 # CRI-O keeps no process for a sandbox. There the pod's cgroup counts, which the kubelet removes about a second later.
 PODS_SCRIPT = rf"""{_FIND_LOGS}
 printf 'pod-logs\t%s\n' "$logs"/*_*_*
@@ -47,7 +52,9 @@ RESTARTS_SCRIPT = (
 # The processes are listed anew for each signal, so that a process id that was used again gets none.
 _STOP = r"""name=$1 tenths=$2; shift 2
 list() { for uid; do for f in $(grep -lsF "pod$uid" /proc/[0-9]*/cgroup); do
-  f=${f%/*}; grep -qsF "/$uid/containers/$name/" "$f/mountinfo" && echo "${f#/proc/}"
+  f=${f%/*}
+  { grep -qsF "/$uid/containers/$name/" "$f/mountinfo" || grep -qsxF "$(printf %.15s "$name")" "$f/comm"; } &&
+    echo "${f#/proc/}"
 done; done; }
 wait_for_end() { for p in $pids; do
   while [ -e "/proc/$p" ] && [ $((tenths -= 1)) -ge 0 ]; do sleep 0.1; done
@@ -86,8 +93,9 @@ def parse_node_pods(rows: list[list[str]]) -> tuple[NodePod, ...] | None:
     def list_names(kind: str) -> list[str]:
         return [row[1].rpartition("/")[2] for row in rows if row[0] == kind and len(row) == 2]
 
-    if not (directories := list_names("pod-logs")):
+    if not list_names("pod-end"):
         return None
+    directories = list_names("pod-logs")
     names = {parts[2]: (parts[0], parts[1]) for each in directories if len(parts := each.split("_")) == 3}
     cgroups = filter(None, map(_CGROUP_UID.search, list_names("pod-cgroup")))
     processes = [(row[1], row[2]) for row in rows if row[0] == "pod-process" and len(row) == 3]
@@ -121,10 +129,15 @@ def format_log_advice(namespace: str, pod: str, container: str = "*") -> str:
 
 
 def format_restart_advice(namespace: str, pod: str) -> str:
-    """Format shell text for a person that kills the containers of a pod. The kubelet starts them again."""
+    """Format shell text for a person that ends the containers of a pod. The kubelet starts them again.
+
+    The mounts of a pod can propagate to the host, so they only tell its containers from its other processes.
+    """
     directories = f"{POD_LOGS}/{shlex.quote(f'{namespace}_{pod}')}_*"
-    mounts = 'grep -lsF "/${d##*_}/containers/" /proc/[0-9]*/mountinfo'  # as a regex, `*` for no pod would match all
-    return f"for d in {directories}; do {mounts}; done | cut -d/ -f3 | xargs -r kill -KILL"
+    in_pod = 'grep -ls "pod$(echo "${d##*_}" | tr - .)" /proc/[0-9]*/cgroup | sed s/cgroup/mountinfo/'
+    in_container = 'xargs -r grep -lsF "/${d##*_}/containers/"'
+    pids = f"p=$(for d in {directories}; do {in_pod} | {in_container}; done | cut -d/ -f3)"
+    return f"{pids}; kill $p || exit; sleep 5; kill -KILL $p 2>/dev/null || true"
 
 
 def _quote_pattern(pattern: str) -> str:

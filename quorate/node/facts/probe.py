@@ -416,6 +416,8 @@ def _parse_pod(
     pid = process_flags.of_pod(pod) if static_pod_state.get_container_name(manifest) == processes.ETCD_PROGRAM else ""
     would = written.get(manifest)
     argv = process_flags.argv[pid] if pid else would.argv if would else ()
+    if argv[1:] and not pod.running and any(each[1:] == argv[1:] for each in process_flags.argv.values()):
+        pod = replace(pod, running=None)  # its process runs, in no pod that is known
     return UnitState(
         unit=manifest,
         load="loaded" if pod.there or pod.parked else "not-found",

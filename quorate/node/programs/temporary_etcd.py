@@ -312,8 +312,8 @@ def describe_missing_etcd(settings: Cluster, name: str, node: NodeState) -> str:
     else:
         reason = f"{process} has it built in" if settings.distribution else f"{process} does not start it directly"
     return (
-        f"{name} has no etcd program, since {reason}, and neither etcd.programs nor the store has one of its "
-        "version: `quorate fetch-etcd` stores one"
+        f"{name} has no etcd program, since {reason}, and Quorate could read none of its version from "
+        "etcd.programs or the store: `quorate fetch-etcd` stores one"
     )
 
 

@@ -52,6 +52,7 @@ STOPPED_STATES = frozenset({"inactive", "failed", FROZEN_STATE})  # values of `b
 POD_STOP_S = 4.0
 POD_START_S = 10.0
 PORT_WAIT_S = 6  # a longer start is polled
+KUBELET_GRACE_S = 30.0
 KUBELET_RESTART_COMMAND = Command(("systemctl", "restart", KUBELET_UNIT))
 
 # `ours` is a shell function of the diagnostics, which lists the node's own processes of a program.
@@ -149,7 +150,9 @@ class StaticPod(ProcessKind):
         if there:
             return *self._move(self.manifest, self.parked), *self._stop(seen)
         pod = self.seen(seen)
-        if pod.state == "deactivating" and (pod.pod_uids or pod.stale) and waited_s >= POD_STOP_S:
+        # Only the kubelet ends the container of a pod without a name, and an early restart would make it forget that.
+        patience_s = POD_STOP_S if pod.pod_uids or pod.sub != "running" else POD_STOP_S + KUBELET_GRACE_S
+        if pod.state == "deactivating" and (pod.pod_uids or pod.stale) and waited_s >= patience_s:
             return *((KUBELET_RESTART_COMMAND,) if pod.stale else ()), *self._stop(seen)
         if pod.state != "inactive" or self.answers(seen):
             return Wait(f"{self.manifest} was moved away, its pod is {pod.state}", POLL_S)

@@ -74,6 +74,7 @@ def plan_json(plan: Plan, format_advice: AdviceFormat) -> dict[str, Any]:
                 "copied": list(each.programs),
                 "image": each.image or None,
                 "pushed": each.pushed.sha256 if each.pushed else None,
+                "pushed_etcd": each.pushed_etcd.sha256 if each.pushed_etcd else None,
             }
             for each in chosen.shares
         ],

@@ -289,6 +289,7 @@ PLAN = JsonObject(
                     "string?",
                     "The SHA-256 of the restore tool that Quorate sends to the node, if it sends one.",
                 ),
+                Field("pushed_etcd", "string?", "The same for an etcd, which reads stopped data or joins."),
             ),
         ),
         Field("people", "integer", "The number of people who have to approve."),
