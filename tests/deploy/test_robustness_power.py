@@ -61,7 +61,7 @@ def build_trail(kind: str, keys: str, *acts: tuple[str, int, str]) -> Trail:
     ids=["it only waits", "it acts", "it leaves no record", "it is undone"],
 )
 def test_step_has_begun_with_its_first_act(trail: Trail, begun: list[str]) -> None:
-    assert [step for step, _ in list_begun_steps(trail)] == begun
+    assert list(dict(list_begun_steps(trail))) == begun
 
 
 @pytest.mark.parametrize(

@@ -66,13 +66,15 @@ def list_steps(operation: str, scenario: str, control_plane: str) -> tuple[str, 
     def with_api(*steps: str) -> tuple[str, ...]:
         return () if control_plane == "none" else steps
 
+    def on_pods(*steps: str) -> tuple[str, ...]:
+        return steps if control_plane == "static-pods" else ()
+
     def for_each_member(*steps: str) -> tuple[str, ...]:
         return tuple(f"{step}:{number}" for number in MEMBERS for step in steps)
 
-    kubelets = ("kubelets",) if control_plane == "static-pods" else ()
     first, last = NOTING
     usual = OF_SHAPE["none" if control_plane == "none" else "systemd"]
-    restore = (*usual[:3], first, *usual[3:-2], *kubelets, last, *usual[-2:])
+    restore = (*usual[:3], first, *usual[3:-2], *on_pods("kubelets"), last, *usual[-2:])
     back = ("swap", "fence", *with_api("fence-api"), "bar")
     if scenario:
         own, inner = SCENARIOS[scenario]
@@ -82,13 +84,14 @@ def list_steps(operation: str, scenario: str, control_plane: str) -> tuple[str, 
         SURVIVOR: list_survivor_steps(control_plane),
         UNDO: tuple(f"undo-{step}" for step in (*back, "stage", "claim")),
         ROLLBACK: (HOLD, *(f"undo-{step}" for step in ("start", *back, "claim"))),
-        REPLACEMENT: REPLACEMENT_STEPS,
-        ROTATION: ("claim", "sign", "own", *for_each_member("lay", "check"), *with_api("verify-api"), "release"),
+        REPLACEMENT: (*REPLACEMENT_STEPS[:-2], *with_api("start-api"), *REPLACEMENT_STEPS[-2:]),
+        ROTATION: ("claim", "sign", "own", *for_each_member("lay", "check"), *with_api("ready"), "release"),
         SET_FLAGS: (
             "claim",
             *for_each_member("restart"),
+            *on_pods("record"),
             "verify",
-            *with_api("verify-api"),
+            *with_api("ready"),
             "backup-again",
             "release",
         ),

@@ -28,16 +28,16 @@ def find_cut(steps: Sequence[str], trails: Sequence[Trail]) -> tuple[str, str] |
 
 
 def list_begun_steps(trail: Trail) -> Iterator[tuple[str, str]]:
-    """Yield the name and the place of each step that acts. The second turn of a step is its undo."""
+    """Yield the name and the place of each step that acts. A further turn of a step may be its undo."""
     keys = [step["key"] for step in trail.read_plan().get("steps", ())]
     names = dict(zip(keys, name_steps(keys, trail.kind), strict=True))
     intents = [each for each in trail.records if each["event"] == "intent" and each["step"] != APPROVAL]
     first_turns: dict[str, Any] = {}
     for each in sorted(intents, key=lambda each: each.get("turn", 0)):
         name, turn = names.get(each["step"], each["step"]), each.get("turn")
-        is_undo = first_turns.setdefault(name, turn) != turn
+        is_undo = first_turns.setdefault(name, turn) != turn and trail.kind == RESTORE
         if each["argv"] != ["look"] or name in ONLY_LOOKING:
-            yield f"undo-{name}" if is_undo and trail.kind == RESTORE else name, each["place"]
+            yield from ((step, each["place"]) for step in (name, f"undo-{name}")[: 1 + is_undo])
     is_quiet = time.monotonic() - trail.grown_at > QUIET_S
     for earlier, key in pairwise(keys):
         acts = [each for each in trail.begun() if each["step"] == earlier]
