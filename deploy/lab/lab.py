@@ -187,6 +187,8 @@ def assemble_lab(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
 
 
 def finish_kubeadm(lab: Lab) -> Lab:
+    for node in lab.nodes if lab.spec.disks else ():  # or it would run again after a loss of power
+        await_kubeadm(lab, node)
     if lab.spec.shape == "moved":
         leave_old_data(lab)
     if lab.spares or lab.agents:
@@ -226,11 +228,15 @@ def join_worker(lab: Lab, node: Node) -> None:
     run_checked(lab, node, "timeout", str(READY_S), "sh", "-c", join)
 
 
+def await_kubeadm(lab: Lab, node: Node) -> None:
+    wait = f"until [ -e {kubeadm.INITIALISED} ]; do sleep 0.2; done"
+    run_checked(lab, node, "timeout", str(READY_S), "sh", "-c", wait)
+
+
 def allow_joins(lab: Lab) -> None:
     """Leave kubeadm's record as `init` on one node and `join` on the others do, and let tokens work."""
     for node in lab.nodes:
-        wait = f"until [ -e {kubeadm.INITIALISED} ]; do sleep 0.2; done"
-        run_checked(lab, node, "timeout", str(READY_S), "sh", "-c", wait)
+        await_kubeadm(lab, node)
         config = kubeadm.format_init_config(lab.spec, node, lab.nodes, for_joins=True)
         put_files(lab, node, [machine.NodeFile(kubeadm.CONFIG, config.encode(), 0o600)])
     for phase in (("upload-config", "kubeadm"), ("bootstrap-token",)):

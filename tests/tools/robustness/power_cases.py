@@ -74,7 +74,10 @@ def list_steps(operation: str, scenario: str, control_plane: str) -> tuple[str, 
 
     first, last = NOTING
     usual = OF_SHAPE["none" if control_plane == "none" else "systemd"]
-    restore = (*usual[:3], first, *usual[3:-2], *on_pods("kubelets"), last, *usual[-2:])
+    restore = (
+        *(usual[0], *on_pods("equip"), *usual[1:3], first, *usual[3:-2]),
+        *(*on_pods("kubelets", "record"), last, *on_pods("unequip"), *usual[-2:]),
+    )
     back = ("swap", "fence", *with_api("fence-api"), "bar")
     if scenario:
         own, inner = SCENARIOS[scenario]
@@ -82,7 +85,7 @@ def list_steps(operation: str, scenario: str, control_plane: str) -> tuple[str, 
     return {
         RESTORE: restore,
         SURVIVOR: list_survivor_steps(control_plane),
-        UNDO: tuple(f"undo-{step}" for step in (*back, "stage", "claim")),
+        UNDO: tuple(f"undo-{step}" for step in (*back, "stage", *on_pods("equip"), "claim")),
         ROLLBACK: (HOLD, *(f"undo-{step}" for step in ("start", *back, "claim"))),
         REPLACEMENT: (*REPLACEMENT_STEPS[:-2], *with_api("start-api"), *REPLACEMENT_STEPS[-2:]),
         ROTATION: ("claim", "sign", "own", *for_each_member("lay", "check"), *with_api("ready"), "release"),
