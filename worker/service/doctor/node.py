@@ -18,6 +18,7 @@ from quorate.restore.disk_space import compute_space_needs, list_tool_space, sum
 from quorate.text.quantities import format_size
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, advise_editing_inventory, advise_login, build_warning, run_check
+from worker.service.doctor.packages import check_packages
 from worker.service.doctor.restore import check_restore_tool, check_restore_writes
 
 SSH_KINDS = {"unreachable", "denied", "host-key-changed", "host-key-unknown"}
@@ -46,6 +47,7 @@ def check_node(
         return
     yield DoctorCheck("ssh", name, ok=True, evidence=format_ssh_address(node))
     yield check_sudo(node, node_state)
+    yield from check_packages(node, node_state)
     yield check_forwarding(node, survey)
     yield from check_distribution_unit(cluster, name, node_state)
     if cluster.is_managed("restore"):  # else the distribution restores with its own program
