@@ -1,6 +1,6 @@
 """What a power cut could still take of a node's files, told by the system calls of whatever came in by SSH.
 
-The page cache outlives a container, so no lab can lose it: what counts is which calls were made, and in which order.
+A real cut of a lab's disks tests one moment. This checks the order of all calls.
 """
 
 import re
