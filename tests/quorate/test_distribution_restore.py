@@ -218,7 +218,7 @@ def test_replay_needs_etcd_from_the_daemons_machine() -> None:
     unit = replace(node.units["k3s.service"], merged_flags={"client-transport-security.cert-file": "/tls/server.crt"})
     node = replace(node, units={"k3s.service": unit})
     assert build_temporary_etcd(settings, settings.members[0], node).release == "/opt/etcd"
-    with pytest.raises(BadInput, match=r"neither etcd\.programs nor the store"):
+    with pytest.raises(BadInput, match=r"none of its version from etcd\.programs or the store"):
         build_temporary_etcd(parse_cluster(), settings.members[0], node)
 
 
