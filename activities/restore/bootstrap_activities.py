@@ -16,7 +16,6 @@ from quorate.advice import advise
 from quorate.converge import Heartbeat, Receipt, RemainingActs, converge, require_success
 from quorate.distributions.bootstrap_data import STORED_PREFIXES, StoredData, parse_stored_data
 from quorate.distributions.old_token import (
-    RELOAD,
     TokenFiles,
     assume_token,
     build_secret_write,
@@ -29,6 +28,7 @@ from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.errors import Refusal
 from quorate.node.data.bootstrap_files import LIST_FILE, FilesAside, parse_differing_files
 from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.supervision.systemd import RELOAD_COMMAND
 from quorate.remote.command import Command, Ticket
 from quorate.remote.disk_sync import list_missing_syncs
 
@@ -78,7 +78,7 @@ class BootstrapActivities:
         assert distribution
         host = self.services.hosts.at(task.share.node, Probe(), ticket)
         host.look()
-        require_success(host.do((RELOAD,), tick))  # an earlier attempt may have edited the unit
+        require_success(host.do((RELOAD_COMMAND,), tick))  # an earlier attempt may have edited the unit
         token, server = self._read_sent_token(task, ticket), self._read_server(task.share, distribution.id, ticket)
         files, kept = build_token_files(server, token), f"{server.settings.server_dir}/token.before-{task.operation}"
         host = self.services.hosts.at(task.share.node, Probe(paths=(*files, kept)), ticket)
@@ -89,7 +89,7 @@ class BootstrapActivities:
             files = {kept: format_present_tokens(server), **files}
         for path, content in files.items():
             send_to_node(host, build_secret_write(path, len(content)), (content,), path, tick)
-        ran += require_success(host.do((RELOAD,), tick)).ran
+        ran += require_success(host.do((RELOAD_COMMAND,), tick)).ran
         if (laid := self._read_server(task.share, distribution.id, ticket).token).value != token:
             raise Refusal(f"{task.share.member} still takes another token from {laid.source}")
         return Receipt(ran, started, self.services.clock.time() - started)

@@ -294,12 +294,12 @@ class NodeActivities:
         process = task.share.etcd
         etcd = NodeServices((process,))
 
-        def rename(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+        def decide_renames(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             renames = decide(seen, waited_s)
             is_running = renames and (not process.seen(seen).gone or process.answers(seen))  # a pod outlives RKE2
             return (etcd.fence(seen, waited_s) if is_running else ()) or renames
 
-        return self._durably(task, look | task.data_dir.look() | etcd.look(), rename, task.data_dir.folders)
+        return self._durably(task, look | task.data_dir.look() | etcd.look(), decide_renames, task.data_dir.folders)
 
     @define_activity("nodes.count_writes")
     def count_writes(self, task: NodeStepInput) -> Receipt:

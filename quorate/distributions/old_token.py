@@ -5,10 +5,10 @@ from dataclasses import dataclass, replace
 from quorate.distributions.server_settings import Setting, replace_setting_text
 from quorate.distributions.server_state import ServerState
 from quorate.errors import Refusal
+from quorate.node.supervision.systemd import RELOAD_COMMAND
 from quorate.remote.command import Command
 
 BUNDLE_SOURCE = "the bundle of the backup"
-RELOAD = Command(("systemctl", "daemon-reload"))
 _KEEP = """umask 077; [ ! -e "$0" ] || exit 0
 readlink -ez -- "$@" | tar -cPf "$0.part" --null -T - && sync -d "$0.part" && mv "$0.part" "$0" &&
 sync -d "${0%/*}" """
@@ -73,7 +73,7 @@ class TokenFiles:
         return Command(("sh", "-c", _KEEP, self.archive, *paths))
 
     def build_undo_commands(self) -> tuple[Command, ...]:
-        return Command(("sh", "-c", _PUT_BACK, self.archive)), RELOAD
+        return Command(("sh", "-c", _PUT_BACK, self.archive)), RELOAD_COMMAND
 
 
 def build_secret_write(path: str, size_bytes: int) -> Command:

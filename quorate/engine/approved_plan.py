@@ -165,7 +165,7 @@ class NodePlan:
 
     @property
     def needs_programs(self) -> bool:
-        """Whether the node gets programs for the time of the operation."""
+        """Tell whether the node gets programs for the time of the operation."""
         return bool(self.image or self.uploads)
 
     @property

@@ -13,6 +13,7 @@ from quorate.converge import RemainingActs
 from quorate.errors import CommandFailed
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.facts.static_pod_state import get_parked_path
+from quorate.node.supervision.systemd import RELOAD_COMMAND
 from quorate.node.tar_archive import TAR_END, PackedFile, write_tar_member
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import build_file_sync, get_parent
@@ -119,11 +120,7 @@ class MissingFiles:
         return bool(there and second and (there.device, there.inode) == (second.device, second.inode))
 
     def reload(self, paths: Iterable[str]) -> tuple[Command, ...]:
-        return (
-            (Command(("systemctl", "daemon-reload")),)
-            if any(each.startswith(UNIT_DIRECTORIES) for each in paths)
-            else ()
-        )
+        return (RELOAD_COMMAND,) if any(each.startswith(UNIT_DIRECTORIES) for each in paths) else ()
 
     def check(self, held: Mapping[str, PackedFile], seen: NodeState, sums: Mapping[str, str]) -> None:
         """Raise CommandFailed with each file that is missing or differs from the bundle in owner, mode or content."""

@@ -15,7 +15,7 @@ from quorate.node.data.data_directory import NodeClaim
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.node.supervision.supervised_processes import NodeServices, SupervisedProcess
-from quorate.node.supervision.systemd import FENCE_DIRECTORY
+from quorate.node.supervision.systemd import FENCE_DIRECTORY, RELOAD_COMMAND
 from quorate.remote.command import Command, Node, format_root_ssh, quote_script
 from quorate.remote.disk_sync import build_rename_command, format_durable, get_parent
 from quorate.remote.guard import format_claim_test, parse_claim_holder
@@ -26,7 +26,6 @@ DRILL_TABLE = "inet quorate_drill"
 REPLACED_FILE_NOTE = "was another one: "  # printed if the file in place differs from the one that was put aside
 TIMER_MARGIN_S = 30.0  # how much longer the timer waits than the drill
 UNIT_DIRECTORY = "/etc/systemd/system"
-RELOAD_COMMAND = Command(("systemctl", "daemon-reload"))
 
 # $1 is the live directory, $2 its hidden name, and $3 the list of earlier swaps. `grep` exits with 2 on an error.
 _HIDE = r'''printf '%s\n' "$1".before-* >"$3" && sync -d "$3" && mv -T "$1" "$2" && sync -d "${1%/*}/"'''

@@ -96,7 +96,7 @@ def test_survey_reads_etcd_image_and_available_images() -> None:
 def test_restore_tool_is_copied_from_image_and_its_version_checked() -> None:
     acts = IMAGE_PROGRAMS.copy(here(""), 0)
     assert isinstance(acts, tuple)
-    assert [str(act).split()[0] for act in acts] == ["rm", "sh", "mkdir", "unshare", "sh", "mv", "sync"]
+    assert [str(act).split()[0] for act in acts] == ["rm", "sh", "mkdir", "unshare", "sh", "mv"]
     assert IMAGE_PROGRAMS.copy(here("3.6.9", IMAGE_PROGRAMS.folder), 0) == ()
 
 

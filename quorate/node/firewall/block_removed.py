@@ -18,7 +18,7 @@ from quorate.node.facts.file_listing import TextSearch
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.firewall.client_firewall import NFT_PATH, build_rule_load, build_rule_trial
 from quorate.node.supervision.supervised_processes import NodeServices, get_process
-from quorate.node.supervision.systemd import FENCE_DIRECTORY
+from quorate.node.supervision.systemd import FENCE_DIRECTORY, RELOAD_COMMAND
 from quorate.remote.command import Command
 
 BLOCK_TABLE = "inet quorate-absent"
@@ -109,7 +109,7 @@ class BlockRule:
             *build_table_deletion(seen),
             Command(("rm", "-f", drop_in)),  # first: without its rules, it would make the start of etcd fail
             Command(("rm", "-f", BLOCK_RULES_FILE)),
-            Command(("systemctl", "daemon-reload")),
+            RELOAD_COMMAND,
         )
 
     def _lay(self, *rules: Command) -> tuple[Command, ...]:
@@ -121,7 +121,7 @@ class BlockRule:
                 stdin=f"[Service]\nExecStartPre=+{build_rule_load(BLOCK_RULES_FILE)}\n",
             ),
             build_rule_load(BLOCK_RULES_FILE),
-            Command(("systemctl", "daemon-reload")),
+            RELOAD_COMMAND,
         )
 
     def _rules(self) -> str:

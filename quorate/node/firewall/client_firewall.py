@@ -16,7 +16,7 @@ from quorate.converge import RemainingActs
 from quorate.digest_fields import Added, NotApproved
 from quorate.inventory.distributions import find_unit_distribution
 from quorate.node.facts.probe import NodeState, Probe, UnitState
-from quorate.node.supervision.systemd import FENCE_DIRECTORY
+from quorate.node.supervision.systemd import FENCE_DIRECTORY, RELOAD_COMMAND
 from quorate.remote.command import Command
 
 NFT_PATH = "/usr/sbin/nft"
@@ -60,7 +60,7 @@ class ClientFirewall:
         unit = seen.units.get(self.unit, UnitState(self.unit))
         shut = build_table_removal(seen, CLIENT_TABLE, PEER_TABLE, WITNESS_TABLE)
         lifted = not any(seen.has(self.rules, self.drop_in)) and self.drop_in not in unit.drop_ins
-        return shut if lifted else (*shut, *self._build_removal(), Command(("systemctl", "daemon-reload")))
+        return shut if lifted else (*shut, *self._build_removal(), RELOAD_COMMAND)
 
     def admit_soon(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         """Admit the clients during an outage. The kubelet's unit is reloaded later, by `admit`.
@@ -132,7 +132,7 @@ class ClientFirewall:
             Command(("install", "-D", "-m", "0644", "/dev/stdin", self.rules), stdin=self.format_rules()),
             build_rule_trial(self.rules),
             Command(("install", "-D", "-m", "0644", "/dev/stdin", self.drop_in), stdin=text),
-            Command(("systemctl", "daemon-reload")),
+            RELOAD_COMMAND,
         )
 
 

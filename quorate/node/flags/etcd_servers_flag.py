@@ -15,6 +15,7 @@ from quorate.node.facts.effective_flags import parse_arguments
 from quorate.node.facts.file_listing import TextSearch
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.supervision.supervised_processes import get_process
+from quorate.node.supervision.systemd import RELOAD_COMMAND
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import format_replacement
 
@@ -47,7 +48,6 @@ def get_etcd_servers(unit: UnitState) -> tuple[str, ...]:
     return tuple(filter(None, parse_arguments(unit.written_argv).get(ETCD_SERVERS_FLAG, "").split(",")))
 
 
-RELOAD_COMMAND = Command(("systemctl", "daemon-reload"))
 _COPY = format_replacement('cp -a -- "$2" "$p"')
 _EDIT = format_replacement('cp -aL -- "$f" "$p"; sed "$2" "$f" >"$p"')  # `sed -i` renames a file that is not synced
 

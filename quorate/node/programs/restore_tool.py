@@ -223,7 +223,6 @@ class ImagePrograms:
             Command(copy, given=(self.part,)),
             Command(("sh", "-c", 'sync -d "$0"/*', self.part), given=(self.part,)),
             Command(("mv", "-T", self.part, self.folder), given=(self.part, f"!{self.folder}")),
-            Command(("sync", "-d", self.home)),
         )
 
 
@@ -259,7 +258,6 @@ class UploadedTool:
             Command(("sync", "-d", arriving), given=(arriving,)),
             Command(("mv", "-T", arriving, self.path), given=(arriving, f"!{self.path}")),
             Command(("rm", "-rf", self.arrivals)),
-            Command(("sync", "-d", self.home)),
         )
 
     def proved(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:

@@ -17,6 +17,7 @@ from quorate.remote.command import Command
 from quorate.remote.disk_sync import SYNC_PROGRAM
 
 FENCE_DIRECTORY = "/var/lib/quorate/fence"
+RELOAD_COMMAND = Command(("systemctl", "daemon-reload"))
 START_POLL_S = 0.2  # a probe takes CPU time that etcd needs for its start
 START_WAIT_S = 10  # a longer start is polled: the node stays locked as long as a command runs
 RESTART_POLL_S = 0.5
@@ -276,13 +277,13 @@ class SystemdUnit(ProcessKind):
         return (
             Command(("install", "-D", "-m", "0644", "/dev/stdin", self.drop_in), stdin=text),
             Command(("install", "-D", "-m", "0644", "/dev/null", self.flag)),
-            Command(("systemctl", "daemon-reload")),
+            RELOAD_COMMAND,
         )
 
     def _unbar(self, seen: NodeState) -> tuple[Command, ...]:
         return (
             Command(("rm", "-f", *dict.fromkeys((self.drop_in, self.flag, *self.laid(seen))))),
-            Command(("systemctl", "daemon-reload")),
+            RELOAD_COMMAND,
         )
 
 
@@ -374,4 +375,4 @@ def merge_acts(lefts: list[RemainingActs[Command]]) -> RemainingActs[Command]:
 
 def _build_reload(acts: tuple[Command, ...]) -> tuple[Command, ...]:
     """One reload for all units, after their files are written."""
-    return (Command(("systemctl", "daemon-reload")),) if any(a.argv[-1] == "daemon-reload" for a in acts) else ()
+    return (RELOAD_COMMAND,) if any(a.argv[-1] == "daemon-reload" for a in acts) else ()

@@ -145,11 +145,12 @@ def list_undone_removals(calls: tuple[Call, ...]) -> set[str]:
 
 
 def list_lost_paths(made: Lab, moment: Moment) -> set[str]:
-    """What a power cut would take then, but for the turn of the claim and its release."""
+    """What a power cut would take then, but for the lock file, which the guard opens before each command."""
     ours = f"/var/lib/quorate/{made.name}"
-    counted = {path for path in moment.volatile if path.startswith(("/var/lib", "/etc", "/srv"))}
-    released = {path for path in counted if path.endswith("/released")}
-    return counted - {ours, f"{ours}/claim", f"{ours}/lock", *released, *map(get_parent, released)}
+    return {path for path in moment.volatile if path.startswith(("/var/lib", "/etc", "/srv"))} - {
+        ours,
+        f"{ours}/lock",
+    }
 
 
 @contextmanager
