@@ -88,7 +88,7 @@ class NodeActivities:
 
     @define_activity("nodes.release")
     def release(self, task: NodeStepInput) -> Receipt:
-        """Release the node. As the last step there, it also reports which services ran before and do not run now."""
+        """Release the node. As the last step there, it also reports which services should run and do not."""
         self._start_exited_member(task, has_own_bar=False)
         token_copy = TokenFiles(task.claim.home).archive
         arrivals = (task.data_dir.arrivals,) if task.undoes_restore else ()  # `take` and `fold` send to the nodes too
@@ -109,8 +109,15 @@ class NodeActivities:
                 [() if frozen else task.freeze_note.remove(seen, waited_s), task.claim.release(seen, waited_s)]
             )
 
-        done = self.converge_node(task, self.open_node(task, look), left)
-        down = task.all_services.down(done.seen)
+        etcd = replace(task.share.etcd, before="active") if task.has_started_etcd else task.share.etcd
+        host = self.open_node(task, look)
+        seen: NodeState | None = host.look()
+        if task.has_started_etcd and seen and NodeServices((etcd,)).down(seen):  # a reboot has stopped it since
+            with suppress(CommandFailed, DidNotConverge, Refusal):
+                self.start(replace(task.with_open_ports(), patience_s=min(task.patience_s, START_WAIT_S)))
+            seen = None
+        done = self.converge_node(task, host, left, seen)
+        down = NodeServices((etcd, *task.share.control)).down(done.seen)
         return replace(
             done.receipt, facts=NodeRelease(f"{task.share.node.name}: {', '.join(down)}" if down else None).encode()
         )

@@ -26,10 +26,19 @@ from quorate.node.facts.certificates import Certificate, list_in_use, normalize_
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.node.facts.tls_files import is_self_signed_file
+from quorate.node.firewall.block_removed import (
+    BLOCK_RULES_FILE,
+    BlockedAddresses,
+    is_block_rule_damaged,
+    list_blocked_addresses,
+    list_member_addresses,
+)
 from quorate.node.flags.unknown_flags import list_unknown_flags
 from quorate.node.supervision.log_errors import format_log_line
 from quorate.node.supervision.supervised_processes import SupervisedProcess, get_etcd_process
-from quorate.remote.command import format_root_shell, quote_script
+from quorate.node.supervision.systemd import RELOAD_COMMAND
+from quorate.remote.command import Command, format_root_shell, quote_script
+from quorate.remote.disk_sync import format_durable
 
 DISK_BYTES_MIN = 64 * 1024 * 1024  # etcd preallocates its log in files of 64 MB and does not start without the space
 UNDEFINED_FLAG_ERROR = r"flag provided but not defined: -+([\w-]+)"
@@ -274,15 +283,17 @@ def find_blocked_ports(suspect: SuspectMember) -> Iterator[OutageCause]:
     """Find ports on which etcd listens but that other nodes cannot reach.
 
     While an operation claims the node it is skipped, since Quorate itself blocks ports then. An etcd that is stopping
-    closes its ports between the survey and the test.
+    closes its ports between the survey and the test. Nodes that Quorate has blocked on purpose do not count.
     """
     shut: dict[str, list[str]] = {}
     if suspect.node.claim or suspect.unit.state == "deactivating":
         return
+    blocked = set(list_blocked_addresses(suspect.node))
+    left_out = {each.name for each in suspect.settings.members if blocked & set(list_member_addresses((each,)))}
     for other, results in get_connection_results(suspect.seen, suspect.member).items():
         for host, port in list_member_ports(suspect.member):
             how = results.get(f"{host}:{port}", "open")
-            if port in suspect.node.listening and how not in {"open", "untried"}:
+            if port in suspect.node.listening and how not in {"open", "untried"} and other not in left_out:
                 shut.setdefault(f"{host}:{port}", []).append(f"{other} {DIAL_ANSWERS[how]}")
     if shut:
         what = "; ".join(f"it listens on {at}, but {', '.join(names)}" for at, names in sorted(shut.items()))
@@ -291,6 +302,17 @@ def find_blocked_ports(suspect: SuspectMember) -> Iterator[OutageCause]:
             what,
             Advice("nft list ruleset", comment="find the rule that blocks it, here or on the network"),
         )
+
+
+def find_damaged_block_rule(suspect: SuspectMember) -> Iterator[OutageCause]:
+    """Find a rule against left-out nodes that nft cannot load. The start of the unit then fails."""
+    if suspect.silent and is_block_rule_damaged(suspect.node):
+        unit = suspect.process.starting_unit
+        removal = Command(("rm", "-f", BlockedAddresses((), (), unit).drop_in, BLOCK_RULES_FILE))
+        script = f"{format_durable(removal)} && {RELOAD_COMMAND} && systemctl restart --no-block {unit}"
+        what = f"{unit} cannot start, because Quorate's rule {BLOCK_RULES_FILE} is empty or cut"
+        comment = "this node then does not block the nodes that a restore has left out, so keep them stopped"
+        yield suspect.cause("block-rule", what, Advice(quote_script(script), comment=comment))
 
 
 CAUSE_RULES: tuple[Callable[[SuspectMember], Iterator[OutageCause]], ...] = (
@@ -302,6 +324,7 @@ CAUSE_RULES: tuple[Callable[[SuspectMember], Iterator[OutageCause]], ...] = (
     find_oom_kill,
     find_downgrade,
     find_invalid_flags,
+    find_damaged_block_rule,
     find_blocked_ports,
 )
 

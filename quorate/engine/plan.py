@@ -237,8 +237,7 @@ class Plan:
         for each in self.build_step_inputs(start, turn, actor):
             assert isinstance(each, NodeStepInput)
             task = replace(each, step=step.key, bump=0)
-            share = replace(task.share, peers=None, clients=replace(task.share.clients, firewall=False))
-            yield replace(task, share=share, silent_ports=()) if is_open else task
+            yield task.with_open_ports() if is_open else task
 
     def build_undo_inputs(
         self, step: Step, turn: int, actor: str, *, kept: bool
@@ -390,7 +389,13 @@ class Plan:
             silent_ports=self.silent_ports,
             bundle=self.chosen.bundle,
             swaps_data=any((each.verb, each.member) == ("nodes.swap", step.member) for each in self.chosen.steps),
+            has_started_etcd=step.verb == "nodes.release" and self._starts_new_data(node_plan),
         )
+
+    def _starts_new_data(self, node_plan: NodePlan) -> bool:
+        starts = (each for each in self.chosen.steps if each.verb == "nodes.start" and each.roles != "control-plane")
+        has_new_data = self.moves_data or bool(self.chosen.replaced)
+        return has_new_data and any(node_plan in self.list_step_nodes(each) for each in starts)
 
     def _adapt_to_first_member(self, step: Step, task: NodeStepInput) -> NodeStepInput:
         """Only the first start needs closed ports, and begins a history. No member starts beside a starting peer."""

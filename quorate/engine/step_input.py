@@ -58,6 +58,7 @@ class NodeStepInput:
     is_waiting: bool = False  # the node gets its data by a join, after another member has started
     voters: tuple[EtcdTarget, ...] = ()  # whose quorum such a join needs
     last_answer: LastAnswer | None = None
+    has_started_etcd: bool = False  # an earlier step has; the release then sees to it that it still runs
 
     @property
     def operation_files(self) -> OperationFiles:
@@ -155,6 +156,11 @@ class NodeStepInput:
     @property
     def renewals(self) -> NodeRenewals:
         return NodeRenewals(self.share.renews, self.operation)
+
+    def with_open_ports(self) -> NodeStepInput:
+        """Return the input for a start that is repeated after clients were admitted."""
+        share = replace(self.share, peers=None, clients=replace(self.share.clients, firewall=False))
+        return replace(self, share=share, bump=0, silent_ports=())
 
     @property
     def step_services(self) -> NodeServices:

@@ -103,7 +103,7 @@ class ApiVerification(StepResult):
 
 @dataclass(frozen=True)
 class NodeRelease(StepResult):
-    down: str | None = None  # the node, and what ran on it before and does not run now
+    down: str | None = None  # the node, and what should run on it and does not
 
 
 @dataclass(frozen=True)

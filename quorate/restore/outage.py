@@ -63,7 +63,7 @@ def measure_restore(receipts: Mapping[str, Sequence[Receipt]]) -> RestoreMeasure
             *hints,
             *(describe_retired_nodes(api.retired, distribution) if api.retired else ()),
             *(line for each in Leftover.read_each(corrections) for line in (each.left or "").splitlines()),
-            *((f"ran before the restore and does not run now: {down}",) if down else ()),
+            *((f"should run, and does not: {down}",) if down else ()),
         ),
         hints=hints,
         differences=after.differs,

@@ -14,6 +14,8 @@ from quorate.errors import NoAnswer
 from quorate.node.facts.certificates import Certificate
 from quorate.node.facts.diagnostics import NodeDiagnostics
 from quorate.node.facts.probe import NodeState, PathState, UnitState
+from quorate.node.firewall.block_removed import BLOCK_RULES_FILE, BlockedAddresses, BlockRule
+from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.node.supervision.log_errors import format_log_line
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
@@ -213,6 +215,24 @@ def test_log_line_is_reduced_to_its_message(word: str, message: str) -> None:
 def test_certificate_name_matching_equals_that_of_go(host: str, covered: bool) -> None:
     names = ("a.example", "*.wild.example", "10.0.0.1", "fd00:0::1")
     assert Certificate("", 0, 1, names).covers(host) is covered
+
+
+def format_block_rule(address: str) -> str:
+    rule = BlockRule(BlockedAddresses((address,), (1, 2), "etcd.service"), "/home")
+    return rule.shut_out(NodeState(paths={NFT_PATH: PathState("file", "root:root", "755", "1", 1)}), 0)[0].stdin
+
+
+@pytest.mark.parametrize(("blocked", "causes"), [("127.0.0.1", []), ("127.0.0.9", ["firewall"])])
+def test_own_rule_against_a_left_out_node_is_no_cause(tmp_path: Path, blocked: str, causes: list[str]) -> None:
+    seen = with_b(replace(LISTENS, texts={BLOCK_RULES_FILE: format_block_rule(blocked)}), dials=SILENT_PEER)
+    assert [each.id for each in find_outage_causes(inventory(tmp_path).clusters["demo"], seen)] == causes
+
+
+@pytest.mark.parametrize("size_bytes", [0, 100, -3])
+def test_damaged_rule_against_left_out_nodes_is_a_cause(tmp_path: Path, size_bytes: int) -> None:
+    seen = with_b(replace(LISTENS, texts={BLOCK_RULES_FILE: format_block_rule("127.0.0.9")[:size_bytes]}))
+    (cause,) = find_outage_causes(inventory(tmp_path).clusters["demo"], seen)
+    assert (cause.id, "02-quorate-absent.conf" in cause.advice.command) == ("block-rule", True)
 
 
 def test_member_that_is_restarting_is_awaited_and_not_taken_for_a_firewall(tmp_path: Path) -> None:

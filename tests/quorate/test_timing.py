@@ -51,7 +51,7 @@ def test_restore_of_stopped_cluster_has_no_outage() -> None:
 def test_member_down_after_operation_is_a_finding() -> None:
     released = [Receipt(), Receipt(facts={"down": "b: etcd.service is failed"})]
     assert measure_restore({"undo-claim": released}).findings == (
-        "ran before the restore and does not run now: b: etcd.service is failed",
+        "should run, and does not: b: etcd.service is failed",
     )
     assert measure_restore({"release": [Receipt()]}).findings == ()
 

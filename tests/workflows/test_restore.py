@@ -170,7 +170,7 @@ async def test_full_disk_undoes_restore_and_names_stopped_member(fakes: RestoreO
     before = fakes.state
     result = await fakes.restore()
     assert (result.outcome, result.error and result.error.kind) == (Outcome.UNDONE, "no-space")
-    assert result.findings == ("ran before the restore and does not run now: b: etcd.service is failed",)
+    assert result.findings == ("should run, and does not: b: etcd.service is failed",)
     assert fakes.state == before
     assert not [line for line in fakes.machines["b"].ran if "default" in line]
 
@@ -233,6 +233,21 @@ async def test_retry_starts_what_a_reboot_has_stopped_and_closes_no_port(fakes: 
         await resolve_hold(handle, 1, HoldChoice.RETRY)
         assert (await handle.result()).outcome == Outcome.RESTORED
     assert {(each.units["etcd.service"].state, *each.tables) for each in fakes.machines.values()} == {("active",)}
+
+
+@pytest.mark.parametrize("can_start", [True, False])
+async def test_member_that_stops_after_the_verification_is_started_or_named(fakes: RestoreOnFakes, can_start) -> None:
+    machine, fakes.before = fakes.machines["b"], {"b": "failed"}
+    machine.units["etcd.service"].state, machine.stalls = "failed", "rm -f /etc/systemd/system/etcd.service.d/00-"
+    async with fakes.worker():
+        handle = await fakes.begin()
+        assert await asyncio.to_thread(machine.frozen.wait, 60)
+        machine.units["etcd.service"].state, machine.breaks = "inactive", "" if can_start else "systemctl start"
+        machine.thaw.set()
+        result = await handle.result()
+    assert (result.outcome, machine.claim, machine.tables) == (Outcome.RESTORED, None, set())
+    assert (machine.units["etcd.service"].state == "active") == can_start
+    assert any("b: etcd.service is inactive" in each for each in result.findings) != can_start
 
 
 async def test_undo_that_a_node_refuses_is_held(fakes: RestoreOnFakes) -> None:

@@ -23,6 +23,7 @@ from quorate.remote.command import Command
 
 BLOCK_TABLE = "inet quorate-absent"
 BLOCK_RULES_FILE = f"{FENCE_DIRECTORY}/absent.nft"
+PROBED_TEXT_BYTES = 2048
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,7 +142,7 @@ class BlockRule:
 
 def flatten_text(text: str) -> str:
     """Format a text file as a probe prints it: the first 2 KiB in one line, with single spaces."""
-    return " ".join(text[:2048].split())
+    return " ".join(text[:PROBED_TEXT_BYTES].split())
 
 
 def build_table_deletion(seen: NodeState) -> tuple[Command, ...]:
@@ -151,6 +152,13 @@ def build_table_deletion(seen: NodeState) -> tuple[Command, ...]:
 def has_block_rule(node: NodeState) -> bool:
     """Whether an earlier operation blocks addresses on this node."""
     return BLOCK_RULES_FILE in node.paths or BLOCK_TABLE in node.tables
+
+
+def is_block_rule_damaged(node: NodeState) -> bool:
+    """Tell whether the file of the rule is empty or cut. A probe shows only the beginning of a long one."""
+    text, file = node.texts.get(BLOCK_RULES_FILE), node.paths.get(BLOCK_RULES_FILE)
+    is_complete_text = text is not None and (file is None or file.size_bytes <= PROBED_TEXT_BYTES)
+    return is_complete_text and not flatten_text(text or "").endswith("} }")
 
 
 def list_blocked_addresses(node: NodeState) -> tuple[str, ...]:
