@@ -351,6 +351,7 @@ VALUES: dict[str, Sequence[Figure | Choice]] = {
 RUNS_WITH_FAULTS = (
     "robustness",
     "robustness-runs-30",
+    "robustness-runs-30-only-power",
     "robustness-runs-100",
     "robustness-runs-10-link-edge",
     "year",
