@@ -7,6 +7,7 @@ import sys
 
 import pytest
 
+from quorate.text.released_strings import RETIRED_GATE_IDS
 from tests.support.page_ids import list_findings, list_gates
 from tests.support.repository import ROOT
 from worker.__main__ import run_command_line
@@ -69,7 +70,10 @@ def test_json_lists_every_page_gate_and_finding(capsys: pytest.CaptureFixture[st
     listed = json.loads(capsys.readouterr().out)
     stems = {path.stem for path in (ROOT / "runbooks").rglob("*.md")}
     assert {name.rpartition("/")[2] for name in listed["pages"]} >= {*stems, "restore-moment"}
-    assert (listed["gates"], listed["findings"]) == (sorted(list_gates()), sorted(list_findings()))
+    assert (listed["gates"], listed["findings"]) == (
+        sorted((*list_gates(), *RETIRED_GATE_IDS)),
+        sorted(list_findings()),
+    )
 
 
 def test_list_has_every_name_in_a_group(capsys: pytest.CaptureFixture[str]) -> None:

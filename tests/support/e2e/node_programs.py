@@ -44,9 +44,9 @@ def without_etcd_program(product: QuorateCli, node: Node) -> Iterator[None]:
 
 STAGED_MARK = "/run/staged"
 PAUSING_TOOL = f"""#!/bin/sh
-[ "$2" = status ] || exec {TOOL_PATH}.real "$@"
+[ "$2" = restore ] || exec {TOOL_PATH}.real "$@"
+{TOOL_PATH}.real "$@" || exit
 touch {STAGED_MARK}; while [ -e {STAGED_MARK} ]; do sleep 0.1; done
-exec {TOOL_PATH} "$@"
 """
 
 
