@@ -181,7 +181,8 @@ def describe_own_data(
     An entry that changes no record does not always reach the database, so a lower index alone proves no loss.
     """
     revision, answer = parse_status_revision(seen.texts[database.data.digest]), task.last_answer
-    if answer and index < answer.applied_index and revision < answer.revision:
+    # For a database without a key, the restore tool says 0 and etcd says 1.
+    if answer and index < answer.applied_index and max(revision, 1) < answer.revision:
         raise DidNotConverge(
             f"the files of {task.share.member} have revision {revision}, but it has answered with {answer.revision}"
         )
