@@ -11,6 +11,7 @@ from tests.support.e2e.k3s_lab import HEALTHY, K3S_MARKS
 from tests.support.e2e.labs import run_lab
 from tests.support.e2e.new_machine import set_up_machine
 from tests.support.e2e.quorate_cli import run_on_node
+from tests.support.e2e.rolling_work import edit_cluster, temporary_inventory
 from tests.support.etcd_mirror import serve_etcd_release
 from worker.daemon.monitoring import credential_watch
 from worker.inventory_file import load_settings
@@ -97,3 +98,15 @@ def test_doctor_names_the_agent_of_rancher(machine):
         assert "the gate rancher-agent" in machine.type("quorate doctor prod --verbose", exit_code=3).said
     finally:
         run_on_node(machine.lab, "systemctl stop rancher-system-agent")
+
+
+def test_stopped_server_is_read_with_the_etcd_of_the_store(machine, tmp_path):
+    cli = machine.cli
+    with temporary_inventory(cli), serve_etcd_release(tmp_path, ETCD_VERSION) as mirror:
+        with edit_cluster(cli) as cluster:
+            del cluster["etcd"]["programs"]
+        machine.type(f"quorate fetch-etcd prod {mirror.options}")
+        run_on_node(machine.lab, "k3s kubectl create configmap late && systemctl stop k3s")
+        result = cli.json("restore", "prod", "--from-member", cluster["members"][0]["name"], "--confirm", "prod")
+    assert result["outcome"] == "restored"
+    assert run_on_node(machine.lab, "k3s kubectl get configmap late -o name") == "configmap/late"

@@ -129,6 +129,7 @@ def test_printed_command_puts_back_manifest_moved_aside(
     run_on_node(made, f"mv {scheduler} /etc/kubernetes/kube-scheduler.yaml.quorate-fenced", 2)
     wait_until(lambda: not run_on_node(made, "pidof kube-scheduler || true", 2), poll_s=0.2)
     found = kubeadm.json("inspect", made.name, exit_code=3)["findings"]
+    assert [each["id"] for each in found].count("control-plane") == 1, found
     (finding,) = (each for each in found if each["id"] == "control-plane")
     moved = type_command(kubeadm, finding["next"])
     assert moved.exit_code == 0, moved
