@@ -19,11 +19,13 @@ from quorate.etcd.members import EtcdStatus, HashKV
 from quorate.etcd.membership import order_leader_last
 from quorate.etcd.own_keys import build_canary_key
 from quorate.etcd.readiness import MemberReading, find_unrest, get_statuses
-from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.facts.probe import NodeState, Probe, merge_probes
+from quorate.node.supervision.supervised_processes import list_units_left_stopped
 from quorate.ports import DiskStatsReader, EtcdClient, RemoteNode
 from quorate.remote.command import Command, Ticket
 
 POLL_S = 1.0
+REPAIR_S = 10.0  # between two looks at the node of a silent member
 BACK_S = 180.0  # for a member to serve again and to catch up
 
 
@@ -94,8 +96,18 @@ class RollingCluster:
     def record_step(self) -> None:
         """Write the step into the claims, and learn there whether another operation has adopted this one."""
         for name in self.node_plans:
-            with suppress(Unreachable):  # a node that is lost must not prevent an undo
-                self.claim(name, Probe())
+            self.repair_reboot(name)
+
+    def repair_reboot(self, name: str) -> None:
+        """Start what ran on a member's node at the survey, if a reboot has left it stopped."""
+        with suppress(Unreachable):  # a node that is lost must not prevent an undo
+            boot, node_plan = self.claim(name, Probe()).boot, self.node_plans[name]
+            if boot == self.task.boots.get(name, boot):
+                return
+            processes, database = (node_plan.etcd, *node_plan.control), f"{node_plan.data_dir}/member/snap/db"
+            seen = self.claim(name, merge_probes(each.look() for each in processes) | Probe(paths=(database,)))
+            if database in seen.paths and (units := list_units_left_stopped(processes, seen)):
+                self.run_commands(name, Command(("systemctl", "start", "--no-block", *units)))
 
     def get_home(self, name: str = "") -> str:
         """Return the operation's directory on a node."""
@@ -159,7 +171,7 @@ class RollingCluster:
         Time in which one of them is still defragmented, by a call that was cut off, does not count.
         """
         clock = self.services.clock
-        until, since = clock.monotonic() + within_s, None
+        until, repair_at, since = clock.monotonic() + within_s, clock.monotonic() + REPAIR_S, None
         while True:
             now = self.look()
             unrest, self.before = find_unrest(now, self.before), now
@@ -173,6 +185,10 @@ class RollingCluster:
                 raise DidNotConverge(
                     f"{unrest or 'the members serve only now and then'}; no other member was touched"
                 )
+            if at >= repair_at:
+                repair_at = at + REPAIR_S
+                for name in now.keys() - get_statuses(now).keys():
+                    self.repair_reboot(name)
             self.tick(unrest or "all members serve")
             clock.sleep(POLL_S)
 

@@ -108,6 +108,7 @@ class Plan:
     is_automatic: bool = False  # a remedy or a schedule has asked, so the steps leave out the scans that they can
     silent_ports: tuple[str, ...] = ()  # `host:port` of members that a restore cannot stop; they must stay silent
     answering: tuple[str, ...] = ()  # the members that have answered the survey of a restore
+    boots: dict[str, str] = field(default_factory=dict)  # by node, the id of its boot at the survey
     # The next three are only for a restore of one member first.
     log_positions: dict[str, LogPosition] = field(default_factory=dict)  # at the survey
     last_answer: LastAnswer | None = None  # of the member whose data is restored
@@ -451,6 +452,7 @@ class Plan:
             voters=self._list_voter_targets(step),
             last_answer=self.last_answer,
             log_positions=self.log_positions,
+            boots=self.boots,
             saves_keys=self.had_quorum and any(each.key == "list" for each in self.chosen.steps),
             bundle=self.chosen.bundle,
             starts=tuple(task for start in starts for task in self.build_restart_inputs(start, step, turn, actor)),

@@ -207,6 +207,7 @@ class ClusterStepInput:
     log_positions: dict[str, LogPosition] = field(default_factory=dict)  # as the plan has seen them
     saves_keys: bool = True  # otherwise `list` does nothing, and `differ` reads the former keys from the kept data
     starts: tuple[NodeStepInput, ...] = ()  # they start a member again that has stopped during the verification
+    boots: dict[str, str] = field(default_factory=dict)  # by node, the id of its boot at the survey
 
     def get_node_plan(self, name: str = "") -> NodePlan:
         """Return the plan of a node; by default of the one that the step is about."""

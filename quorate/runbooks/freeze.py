@@ -118,6 +118,7 @@ def build_fence_plan(
         chosen,
         seen=tuple(describe_members(seen)),
         had_quorum=seen.has_quorum,
+        boots={name: node.boot for name, node in seen.reachable.items() if node.boot},
         ways=list_ways_after_timeouts(request, seen),
         incident=request.incident,
         reason=request.reason,

@@ -15,6 +15,7 @@ from deploy.lab.wreck import run_checked
 from tests.support.e2e.new_machine import NewMachine
 from tests.support.e2e.next_commands import follow_next_lines, format_session, list_advised_overrides
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers
+from tests.support.e2e.rolling_work import begin_runbook, on_node, override
 from tests.support.loop_disks import require_loop_disks
 from tests.tools.robustness.__main__ import prepare_lab
 from tests.tools.robustness.machine_cases import END, RESTORE, ROLLBACK, UNDO, MachineCase
@@ -107,6 +108,19 @@ class TestOnXfs:
     @pytest.mark.long
     def test_restore_goes_on_after_a_cut_of_quorates_machine(self, xfs: World) -> None:
         assert cut_restore(xfs, "swap", fault=QUORATE_POWER_CUT) == ["restored"]
+
+    @pytest.mark.long
+    def test_maintenance_starts_a_member_that_a_cut_has_left_stopped(self, xfs: World) -> None:
+        quorate, node = get_cli(xfs), xfs.lab.nodes[2]
+        on_node(quorate, node, "systemctl disable etcd; sync")
+        try:
+            with begin_runbook(quorate, "maintain", *override("not-worth-it")) as running:
+                assert running.reach("compact")
+                wreck(xfs.lab, "power-cut", node.name)
+                assert running.finish()["outcome"] == "maintained"
+        finally:
+            on_node(quorate, node, "systemctl enable --now etcd; sync")
+        assert (node.name, "systemctl start --no-block etcd.service") in quorate.acts(running.operation)
 
 
 @pytest.mark.long

@@ -124,3 +124,9 @@ class NodeServices:
 def is_stop_command(act: str) -> bool:
     """Whether a command in a receipt stops processes."""
     return RELEASED_POD_STOP in act or any(kind.stop_words in act for kind in PROCESS_KINDS)
+
+
+def list_units_left_stopped(processes: Iterable[SupervisedProcess], seen: NodeState) -> tuple[str, ...]:
+    """List the units that start processes which ran at the survey, and that are stopped, but not failed or barred."""
+    units = (each.starting_unit for each in processes if each.before == "active" and each.may_revive(seen))
+    return tuple(dict.fromkeys(each for each in units if each in seen.units and seen.units[each].state == "inactive"))
