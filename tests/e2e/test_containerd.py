@@ -13,14 +13,7 @@ from deploy.lab.process import poll_until
 from deploy.lab.ready import connect_etcd
 from tests.support.e2e.labs import run_daemon_with_backup, run_lab
 from tests.support.e2e.quorate_cli import run_on_node
-from tests.support.e2e.rolling_work import (
-    BUSY_MACHINE,
-    assert_whole,
-    edit_cluster,
-    enlist,
-    list_refusals,
-    run_runbook,
-)
+from tests.support.e2e.rolling_work import edit_cluster
 from tests.support.etcd_mirror import serve_etcd_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.kubeadm]
@@ -94,13 +87,14 @@ def test_member_joins_and_stopped_data_is_read_with_the_fetched_etcd(cli_without
         assert not run_on_node(cli.lab, "find /var/lib/quorate -type f -name 'etcd*' -size +1M", number)
 
 
-def test_new_members_join_with_the_etcd_of_the_inventory():
-    for lab in run_lab("noctr", members=1, spares=2, control_plane="static-pods"):
-        for number in range(len(lab.machines)):
-            run_on_node(lab, "rm /usr/bin/ctr", number)
+def test_stopped_member_is_read_with_the_etcd_of_the_inventory():
+    for lab in run_lab("noctr", members=1, control_plane="static-pods"):
+        run_on_node(lab, "rm /usr/bin/ctr")
         for cli in run_daemon_with_backup(lab):
-            enlist(cli, 2)
-            assert list_refusals(cli, "scale", *BUSY_MACHINE) == ["no-program"]
             with edit_cluster(cli) as cluster:
                 cluster["etcd"]["programs"] = str(ETCD["3.6"].folder)
-            assert_whole(cli, run_runbook(cli, "scale", *BUSY_MACHINE), "scaled")
+            etcd, late = connect_etcd(lab, lab.nodes[0].client_url), {"key": "bGF0ZQ=="}
+            etcd.call("POST", "/v3/kv/put", {**late, "value": "MQ=="})
+            wreck(lab, "stop", lab.nodes[0].name)
+            assert cli.restore("--from-member", lab.nodes[0].name)["outcome"] == "restored"
+            assert etcd.call("POST", "/v3/kv/range", late)["count"] == "1"
