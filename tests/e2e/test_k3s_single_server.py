@@ -3,6 +3,7 @@
 import shutil
 
 import pytest
+import yaml
 
 from deploy.lab.k3s_files import CONFIG, ROOT
 from deploy.lab.k3s_program import ETCD_VERSION
@@ -11,7 +12,7 @@ from tests.support.e2e.k3s_lab import HEALTHY, K3S_MARKS
 from tests.support.e2e.labs import run_lab
 from tests.support.e2e.new_machine import set_up_machine
 from tests.support.e2e.quorate_cli import run_on_node
-from tests.support.e2e.rolling_work import edit_cluster, temporary_inventory
+from tests.support.e2e.rolling_work import temporary_inventory
 from tests.support.etcd_mirror import serve_etcd_release
 from worker.daemon.monitoring import credential_watch
 from worker.inventory_file import load_settings
@@ -103,8 +104,10 @@ def test_doctor_names_the_agent_of_rancher(machine):
 def test_stopped_server_is_read_with_the_etcd_of_the_store(machine, tmp_path):
     cli = machine.cli
     with temporary_inventory(cli), serve_etcd_release(tmp_path, ETCD_VERSION) as mirror:
-        with edit_cluster(cli) as cluster:
-            del cluster["etcd"]["programs"]
+        inventory = yaml.safe_load(cli.config.read_text())
+        cluster = inventory["clusters"]["prod"]
+        del cluster["etcd"]["programs"]
+        cli.config.write_text(yaml.safe_dump(inventory))
         machine.type(f"quorate fetch-etcd prod {mirror.options}")
         run_on_node(machine.lab, "k3s kubectl create configmap late && systemctl stop k3s")
         result = cli.json("restore", "prod", "--from-member", cluster["members"][0]["name"], "--confirm", "prod")
