@@ -1,5 +1,6 @@
 """The members of a cluster during rolling work: one is blocked or restarted while the others serve."""
 
+import hashlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -99,15 +100,22 @@ class RollingCluster:
             self.repair_reboot(name)
 
     def repair_reboot(self, name: str) -> None:
-        """Start what ran on a member's node at the survey, if a reboot has left it stopped."""
+        """Start what ran on a member's node at the survey, if a reboot has left it stopped.
+
+        That happens once after each boot, so a process that a person stops later stays stopped.
+        """
         with suppress(Unreachable):  # a node that is lost must not prevent an undo
             boot, node_plan = self.claim(name, Probe()).boot, self.node_plans[name]
             if boot == self.task.boots.get(name, boot):
                 return
             processes, database = (node_plan.etcd, *node_plan.control), f"{node_plan.data_dir}/member/snap/db"
-            seen = self.claim(name, merge_probes(each.look() for each in processes) | Probe(paths=(database,)))
-            if database in seen.paths and (units := list_units_left_stopped(processes, seen)):
-                self.run_commands(name, Command(("systemctl", "start", "--no-block", *units)))
+            mark = f"{self.get_home(name)}/repaired-{hashlib.sha256(boot.encode()).hexdigest()[:16]}"
+            files = Probe(paths=(database, mark), directories=(node_plan.data_dir,) if node_plan.data_dir else ())
+            seen = self.claim(name, merge_probes(each.look() for each in processes) | files)
+            if database in seen.paths and mark not in seen.paths and not seen.unmounted:
+                units = list_units_left_stopped(processes, seen)
+                starts = [Command(("systemctl", "start", "--no-block", *units))] if units else []
+                self.run_commands(name, *starts, Command(("install", "-D", "-m", "0644", "/dev/null", mark)))
 
     def get_home(self, name: str = "") -> str:
         """Return the operation's directory on a node."""
