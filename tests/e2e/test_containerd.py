@@ -93,8 +93,8 @@ def test_stopped_member_is_read_with_the_etcd_of_the_inventory():
         for cli in run_daemon_with_backup(lab):
             with edit_cluster(cli) as cluster:
                 cluster["etcd"]["programs"] = str(ETCD["3.6"].folder)
-            etcd, late = connect_etcd(lab, lab.nodes[0].client_url), {"key": "bGF0ZQ=="}
-            etcd.call("POST", "/v3/kv/put", {**late, "value": "MQ=="})
+            url, late = lab.nodes[0].client_url, {"key": "bGF0ZQ=="}
+            connect_etcd(lab, url).call("POST", "/v3/kv/put", {**late, "value": "MQ=="})
             wreck(lab, "stop", lab.nodes[0].name)
             assert cli.restore("--from-member", lab.nodes[0].name)["outcome"] == "restored"
-            assert etcd.call("POST", "/v3/kv/range", late)["count"] == "1"
+            assert connect_etcd(lab, url).call("POST", "/v3/kv/range", late)["count"] == "1"
