@@ -3,7 +3,7 @@
 import pytest
 
 from worker.cli.views.format import TextColours
-from worker.cli.views.tables import format_terminal_table
+from worker.cli.views.tables import format_table
 from worker.cli.views.terminal import measure_text, prepare_for_terminal
 
 STATUS = [
@@ -23,22 +23,21 @@ CHECKS = [
 
 
 def test_table_that_fits_is_aligned() -> None:
-    assert format_terminal_table([["A", "B"], ["xx", "1"]], columns=80) == "A   B\nxx  1"
+    assert format_table([["A", "B"], ["xx", "1"]], columns=80) == "A   B\nxx  1"
 
 
-def test_too_wide_table_becomes_blocks_without_empty_cells() -> None:
-    text = format_terminal_table(STATUS, columns=80)
-    assert text.splitlines()[:4] == [
-        "journey",
-        "  state          OK",
-        "  quorum         holds, 3 of 3 answer",
-        "  newest backup  12 min ago",
+def test_columns_that_do_not_fit_move_below_their_row_without_empty_cells() -> None:
+    assert format_table(STATUS, columns=80).splitlines() == [
+        "CLUSTER  STATE  QUORUM                NEWEST BACKUP  RPO  RPO NOW         PROVED",
+        "journey  OK     holds, 3 of 3 answer  12 min ago     1 h  at most 12 min  -",
+        "    last drill: never",
+        "other    FAIL   LOST, 1 of 3 answer   none           -    -               -",
+        "    running: restore-01M8MTEGPE1PQFFZBR1VV98APX",
     ]
-    assert "last drill     -" not in text
 
 
 def test_long_last_table_cell_is_wrapped() -> None:
-    first, second, *more = format_terminal_table(CHECKS, columns=80).splitlines()
+    first, second, *more = format_table(CHECKS, columns=80).splitlines()
     at = first.index("/usr/local")
     assert second.index("a few words") == at
     assert more
@@ -50,15 +49,15 @@ def test_long_last_table_cell_is_wrapped() -> None:
 def test_table_lines_fit_terminal_without_broken_words(rows: list[list[str]], columns: int) -> None:
     colour = TextColours(on=True)
     painted = [[colour(cell, "red") if cell in {"OK", "FAIL"} else cell for cell in row] for row in rows]
-    text = format_terminal_table(painted, columns=columns)
+    text = format_table(painted, columns=columns)
     assert max(map(measure_text, text.splitlines())) <= columns
     cells = {cell for row in rows[1:] for cell in row} - {"-"}
     assert {word for cell in cells for word in cell.split()} <= {
-        word
+        word.removesuffix(";")
         for line in prepare_for_terminal(text).splitlines()
         for word in line.replace("\x1b[31m", "").replace("\x1b[0m", "").split()
     }
 
 
 def test_table_without_terminal_is_not_wrapped() -> None:
-    assert len(format_terminal_table(STATUS).splitlines()) == len(STATUS)
+    assert len(format_table(STATUS).splitlines()) == len(STATUS)

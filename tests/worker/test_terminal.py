@@ -21,12 +21,12 @@ from worker.__main__ import report_error
 from worker.cli.common.context import CliContext
 from worker.cli.common.output import print_document, print_json, print_text, print_warning
 from worker.cli.views.findings import render_whole_finding
-from worker.cli.views.format import TextColours, ViewStyle, format_table
+from worker.cli.views.format import TextColours, ViewStyle
 from worker.cli.views.manifest import render_bundle_files
 from worker.cli.views.open_operation import format_approval, format_waiting
 from worker.cli.views.plan import render_plan
 from worker.cli.views.results import render_operation_result
-from worker.cli.views.tables import format_terminal_table
+from worker.cli.views.tables import format_table
 from worker.daemon.process.logging_setup import escape_control_characters
 from worker.runtime.operations_client import OperationRun, OperationStatus
 
@@ -51,9 +51,8 @@ def test_only_our_own_colours_are_printed_as_escape_sequences(capsys: Capture, w
     assert "".join(capsys.readouterr()) == "\x1b[31m" + SHOWN.replace(r"\u000a", "") + "\x1b[0m\n"
 
 
-@pytest.mark.parametrize("table", [format_table, format_terminal_table])
-def test_cell_adds_no_line_and_keeps_the_columns_aligned(table) -> None:
-    heading, row = table([["ACTOR", "STEP"], [HOSTILE, "fence"]]).split("\n")
+def test_cell_adds_no_line_and_keeps_the_columns_aligned() -> None:
+    heading, row = format_table([["ACTOR", "STEP"], [HOSTILE, "fence"]]).split("\n")
     assert (row, heading.index("STEP")) == (f"{SHOWN}  fence", row.index("fence"))
 
 

@@ -13,8 +13,9 @@ from quorate.advice import NO_ADVICE, Advice
 from quorate.errors import QuorateError, Refusal
 from worker.cli.common.command_line import rebuild_command_line
 from worker.cli.common.moment_options import MOMENT_PARAMETERS, find_offered_revision
-from worker.cli.common.output import OutputForm, get_colours, get_columns, print_json, print_warning
+from worker.cli.common.output import OutputForm, get_colours, print_json, print_warning
 from worker.cli.views.format import ViewStyle
+from worker.cli.views.terminal import get_columns
 from worker.service.json.values import error_json
 from worker.service.operations.sandbox_advice import complete_advice
 from worker.service.settings import open_settings, read_settings

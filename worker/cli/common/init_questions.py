@@ -5,9 +5,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from quorate.errors import BadInput, Detached
-from worker.cli.common.output import get_columns, print_warning
+from worker.cli.common.output import print_warning
 from worker.cli.views.format import wrap_text
-from worker.cli.views.terminal import prepare_for_terminal
+from worker.cli.views.terminal import get_columns, prepare_for_terminal
 
 ATTEMPTS = 3
 

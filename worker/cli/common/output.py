@@ -27,13 +27,6 @@ def get_colours() -> TextColours:
     return TextColours(can_redraw() and "NO_COLOR" not in os.environ)
 
 
-def get_columns() -> int:
-    """Return the width of the terminal; 0 if there is none, so that nothing is wrapped."""
-    import shutil
-
-    return shutil.get_terminal_size().columns if sys.stdout.isatty() else 0
-
-
 def print_text(text: str = "") -> None:
     with STATUS_LINE.lock:
         STATUS_LINE.erase()

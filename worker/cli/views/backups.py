@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 from quorate.advice import Advice, advise
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_seconds, format_size
-from worker.cli.views.format import ViewStyle, format_table
+from worker.cli.views.format import ViewStyle
+from worker.cli.views.tables import format_table
 from worker.cli.views.terminal import join_lines
 
 if TYPE_CHECKING:

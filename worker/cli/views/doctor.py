@@ -8,7 +8,8 @@ from quorate.advice import Advice
 from quorate.inventory.fields import join_some
 from quorate.text.control_characters import show_on_one_line
 from worker.cli.views.findings import format_page_hint
-from worker.cli.views.format import ViewStyle, format_table, wrap_text
+from worker.cli.views.format import ViewStyle, wrap_text
+from worker.cli.views.tables import format_table
 from worker.cli.views.terminal import format_next
 from worker.inventory_file import Settings
 from worker.service.doctor.check import DoctorCheck, InventoryLine

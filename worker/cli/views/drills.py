@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING
 from quorate.advice import advise
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_seconds
-from worker.cli.views.format import TextColours, ViewStyle, format_table
+from worker.cli.views.format import TextColours, ViewStyle
+from worker.cli.views.tables import format_table
 from worker.cli.views.terminal import format_next
 
 if TYPE_CHECKING:
@@ -61,7 +62,7 @@ def render_drill_list(scenarios: Sequence[Scenario], drills: Sequence[DrillCover
 
 def render_last_drills(drills: Sequence[DrillCoverage], paint: TextColours) -> str:
     if not drills:
-        return "no drill was ever held, and the inventory requires none"
+        return "no drill has run yet, and the inventory requires none"
     rows = [
         [
             each.cluster,

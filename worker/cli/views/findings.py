@@ -8,7 +8,7 @@ from quorate.diagnosis.finding import Finding
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.text.control_characters import show_on_one_line
 from worker.cli.views.format import ViewStyle, wrap_text
-from worker.cli.views.tables import format_terminal_table
+from worker.cli.views.tables import format_table
 from worker.cli.views.terminal import mark_further_lines
 from worker.cli.views.ways_table import render_ways
 from worker.service.text.remedies import describe_remedy
@@ -57,7 +57,7 @@ def format_heading(place: str, finding: Finding, style: ViewStyle) -> str:
 def render_facts(place: str, finding: Finding, style: ViewStyle) -> str:
     """Render a finding with the states of its members, or else with its evidence."""
     facts = finding.facts or (("", finding.evidence),)
-    members = format_terminal_table([each for each in facts if each[0]], "  ", style.columns)
+    members = format_table([each for each in facts if each[0]], "  ", style.columns)
     remarks = (wrap_quoted_lines(f"  {text}", style.columns, "  ") for subject, text in facts if text and not subject)
     return "\n".join(filter(None, (format_heading(place, finding, style), members, *remarks)))
 

@@ -1,10 +1,8 @@
-"""What all views use: colours, the style of a terminal, aligned tables and wrapped text."""
+"""What all views use: colours, the style of a terminal, and wrapped text."""
 
-from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from quorate.advice import Advice, AdviceFormat
-from worker.cli.views.tables import format_terminal_table
 from worker.cli.views.terminal import OWN_ESCAPE, format_next, measure_text
 
 COLOURS = {"red": 31, "green": 32, "yellow": 33, "cyan": 36, "bold": 1, "dim": 2}
@@ -44,11 +42,6 @@ class ViewStyle:
 
     def emphasize_advice(self, advice: Advice) -> str:
         return self.paint(self.format_advice(advice), "bold")
-
-
-def format_table(rows: Iterable[Sequence[str]], indent: str = "") -> str:
-    """Align columns to their widest cell. The first row is the heading."""
-    return format_terminal_table(rows, indent, columns=0)
 
 
 def wrap_text(text: str, columns: int, into: str = "   ") -> str:

@@ -2,7 +2,8 @@
 
 from activities.cluster.host_key_trust import HostKeyComparison
 from quorate.advice import AdviceFormat, advise
-from worker.cli.views.format import ViewStyle, format_table
+from worker.cli.views.format import ViewStyle
+from worker.cli.views.tables import format_table
 from worker.cli.views.terminal import format_next
 from worker.service.host_keys import TrustResult, advise_trust
 from worker.service.json.host_keys import format_node_name

@@ -6,9 +6,9 @@ from pathlib import Path
 from quorate.backup.store_costs import describe_month_costs
 from quorate.discovery.backup_settings import RETENTION_TEXT, Protection
 from quorate.ssh_signatures import format_fingerprint
-from worker.cli.views.format import ViewStyle, format_table
+from worker.cli.views.format import ViewStyle
 from worker.cli.views.status import render_overview
-from worker.cli.views.tables import format_terminal_table
+from worker.cli.views.tables import format_table
 from worker.cli.views.terminal import join_lines
 from worker.service.doctor.diagnosis import has_outage
 from worker.service.health.overview import Overview
@@ -47,7 +47,7 @@ def render_short_setup(options: InitOptions, result: InitResult, style: ViewStyl
         *(("finding", each) for each in list_setup_findings(options, result)),
         *(("note", each) for each in list_notes(options, result)),
     ]
-    return f"{format_heading(options)}\n{format_terminal_table(rows, '  ', style.columns)}"
+    return f"{format_heading(options)}\n{format_table(rows, '  ', style.columns)}"
 
 
 def format_heading(options: InitOptions) -> str:

@@ -4,7 +4,7 @@ from quorate.diagnosis.advisor import RUNNING_DAEMON, DaemonPresence, choose_nex
 from quorate.text.quantities import format_seconds, format_size
 from worker.cli.views.findings import render_ending, render_findings, render_whole_finding
 from worker.cli.views.format import TextColours, ViewStyle, wrap_text
-from worker.cli.views.tables import format_terminal_table
+from worker.cli.views.tables import format_table
 from worker.service.health.cluster_health import ClusterHealth, summarize_health
 from worker.service.text.health import (
     BACKUPS_SHOWN,
@@ -23,9 +23,9 @@ def render_cluster(health: ClusterHealth, style: ViewStyle, daemon: DaemonPresen
     parts = [render_header(health, paint)]
     for headings, *rows in build_health_tables(health).values():
         cells = [[format_cell(each, paint) for each in row] for row in rows]
-        parts.append(format_terminal_table([[str(each).upper() for each in headings], *cells], columns=columns))
+        parts.append(format_table([[str(each).upper() for each in headings], *cells], columns=columns))
     if survey.manifests:
-        parts.append(format_terminal_table(build_backup_rows(health), columns=columns))
+        parts.append(format_table(build_backup_rows(health), columns=columns))
     else:
         parts.append(explain_missing_backups(health))
     if health.state == "FAIL" and health.notes and not style.is_verbose:

@@ -2,7 +2,7 @@
 
 from quorate.runbooks.tidy import LeftoverDecision
 from quorate.text.quantities import format_seconds, format_size
-from worker.cli.views.format import format_table
+from worker.cli.views.tables import format_table
 from worker.service.operations.plans import sum_freed_bytes
 
 

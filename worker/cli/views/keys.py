@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from quorate.advice import AdviceFormat
-from worker.cli.views.format import format_table
+from worker.cli.views.tables import format_table
 from worker.cli.views.terminal import format_next
 
 if TYPE_CHECKING:

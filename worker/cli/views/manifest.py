@@ -10,7 +10,7 @@ from quorate.backup.untrusted_backups import UntrustedBackup
 from quorate.kubernetes.storage_names import REGISTRY_PREFIX, name_resource, rank_kind
 from quorate.text.released_strings import mark_unproved
 from worker.cli.views.backups import format_proof
-from worker.cli.views.format import format_table
+from worker.cli.views.tables import format_table
 from worker.cli.views.terminal import join_lines
 from worker.service.json.backups import snapshot_json
 

@@ -8,8 +8,8 @@ from typing import Any
 from quorate.advice import AdviceFormat
 from quorate.text.quantities import format_seconds
 from quorate.text.released_strings import mark_unproved
-from worker.cli.views.format import format_table
 from worker.cli.views.open_operation import format_waiting
+from worker.cli.views.tables import format_table
 from worker.service.json.operations import operation_rows_json
 from worker.service.operations.open_operation import APPROVAL, CHOICE
 from worker.service.operations.operations_list import OperationList

@@ -11,7 +11,7 @@ from quorate.text.released_strings import reword_step_title
 from worker.cli.views.facts import format_fact, measure_labels, wrap_beside
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.plan_details import format_refusals, render_plan_details
-from worker.cli.views.tables import format_terminal_table
+from worker.cli.views.tables import format_table
 from worker.service.text.plan import show_line_breaks
 from worker.service.text.plan_summary import OtherWay, PlanSummary, describe_other_way, summarize_plan
 
@@ -37,7 +37,7 @@ def format_phases(plan: Plan, summary: PlanSummary, style: ViewStyle) -> Iterato
     """Yield a row for each phase, and what happens after a failure."""
     rows = [(f"{each.number} {each.name}", each.duration, each.summary) for each in summary.phases]
     if rows:
-        yield format_terminal_table(rows, "  ", style.columns)
+        yield format_table(rows, "  ", style.columns)
     steps = f"all {len(plan.chosen.steps)} steps" if plan.chosen.steps[1:] else "all details"
     hint = "--verbose lists each object." if plan.chosen.undeletion else f"--verbose lists {steps}."
     yield from wrap_beside("  ", " ".join((*summary.failure_notes, hint)), style.columns, "  ")

@@ -6,7 +6,8 @@ from quorate.engine.plan import Plan
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.released_strings import reword_step_title
 from worker.cli.views.findings import format_page_hint, render_recovery_options
-from worker.cli.views.format import TextColours, ViewStyle, format_table
+from worker.cli.views.format import TextColours, ViewStyle
+from worker.cli.views.tables import format_table
 from worker.service.operations.plans import get_replaced_member, list_step_hosts
 from worker.service.text.plan import (
     PlanSection,

@@ -4,7 +4,8 @@ from collections.abc import Sequence
 
 from quorate.rolling.preflight import PreflightPlan
 from quorate.rolling.speed_limits import SpeedFigure, format_ms
-from worker.cli.views.format import TextColours, format_table
+from worker.cli.views.format import TextColours
+from worker.cli.views.tables import format_table
 from worker.service.preflight import list_speed_findings
 
 

@@ -13,9 +13,10 @@ from quorate.errors import QuorateError
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_seconds
 from quorate.text.released_strings import reword_step_title
-from worker.cli.views.format import ViewStyle, format_table
+from worker.cli.views.format import ViewStyle
 from worker.cli.views.plan import render_plan
 from worker.cli.views.results import format_facts, render_result, render_result_details
+from worker.cli.views.tables import format_table
 from worker.cli.views.terminal import format_error_lines, join_lines, mark_further_lines
 from worker.service.records.record_lookup import compute_plan_digest, describe_damage
 from worker.service.records.results import advise_after_failure, is_done_by_command, read_recorded_result

@@ -11,7 +11,8 @@ from quorate.advice import NO_ADVICE, Advice, advise, decode_advice
 from quorate.runbooks import get_result_runbook
 from quorate.text.quantities import format_seconds
 from worker.cli.views.facts import format_fact, measure_labels, wrap_beside
-from worker.cli.views.format import ViewStyle, format_table
+from worker.cli.views.format import ViewStyle
+from worker.cli.views.tables import format_table
 from worker.cli.views.terminal import join_lines
 from worker.service.records.results import is_operation_result, is_restore
 from worker.service.text.results import (

@@ -4,7 +4,8 @@ from collections.abc import Sequence
 
 from quorate.advice import AdviceFormat
 from quorate.text.control_characters import show_on_one_line
-from worker.cli.views.format import TextColours, ViewStyle, format_table
+from worker.cli.views.format import TextColours, ViewStyle
+from worker.cli.views.tables import format_table
 from worker.cli.views.terminal import format_next
 from worker.service.json.schedules import format_optional_time
 from worker.service.schedules.schedule_actions import ScheduleEntry, TriggeredRun
@@ -14,7 +15,7 @@ from worker.service.schedules.schedule_status import ScheduleRun
 def render_schedules(entries: Sequence[ScheduleEntry], style: ViewStyle) -> str:
     if not entries:
         return "nothing is scheduled: for backups, write `schedule: on` under `backup` in the inventory"
-    heading = ["CLUSTER", "WHAT", "WHEN", "NEXT", "LAST", "", "MISSED", "OVERLAPS"]
+    heading = ["CLUSTER", "WHAT", "WHEN", "NEXT", "LAST", "OUTCOME", "MISSED", "OVERLAPS"]
     table = format_table([heading, *(list_schedule_cells(each, style.paint) for each in entries)])
     return "\n".join(
         [table, *(line for each in entries for line in format_schedule_notes(each, style.format_advice))]

@@ -9,7 +9,7 @@ from quorate.text.quantities import format_seconds
 from worker.cli.views.findings import render_ending, render_findings, wrap_quoted_lines
 from worker.cli.views.format import ViewStyle, wrap_text
 from worker.cli.views.open_operation import format_waiting
-from worker.cli.views.tables import format_terminal_table
+from worker.cli.views.tables import format_table
 from worker.service.health.cluster_summary import (
     UNKNOWN,
     ClusterSummary,
@@ -150,9 +150,7 @@ def render_table(
     headings: Sequence[str], clusters: Sequence[ClusterSummary], overview: Overview, style: ViewStyle
 ) -> str:
     rows = (dict(zip(HEADINGS, build_cluster_row(each, overview, style), strict=True)) for each in clusters)
-    return format_terminal_table(
-        [headings, *([row[each] for each in headings] for row in rows)], columns=style.columns
-    )
+    return format_table([headings, *([row[each] for each in headings] for row in rows)], columns=style.columns)
 
 
 def build_cluster_row(cluster: ClusterSummary, overview: Overview, style: ViewStyle) -> tuple[str, ...]:

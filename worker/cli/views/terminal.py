@@ -6,6 +6,7 @@ begin with `OWN_ESCAPE`, which others cannot know, and become real ones only aft
 
 import os
 import re
+import sys
 from collections.abc import Callable, Iterable
 
 from quorate.advice import explain_decisions, split_comment
@@ -14,6 +15,13 @@ from quorate.text.control_characters import show_invisible, show_on_one_line
 OWN_ESCAPE = f"\ue000{os.urandom(8).hex()}"
 OWN_COLOUR = re.compile(rf"{OWN_ESCAPE}\[[0-9;]*m")
 CLEAR_SCREEN = f"{OWN_ESCAPE}[H{OWN_ESCAPE}[2J"
+
+
+def get_columns() -> int:
+    """Return the width of the terminal; 0 if there is none, so that nothing is wrapped."""
+    import shutil
+
+    return shutil.get_terminal_size().columns if sys.stdout.isatty() else 0
 
 
 def prepare_for_terminal(text: str) -> str:

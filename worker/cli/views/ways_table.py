@@ -7,8 +7,9 @@ from quorate.advice import Advice, advise
 from quorate.backup.catalogue import LATEST
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.text.control_characters import show_on_one_line
+from worker.cli.views.facts import wrap_beside
 from worker.cli.views.format import ViewStyle, wrap_text
-from worker.cli.views.tables import GAP, LAST_MIN, align_row, wrap_lines
+from worker.cli.views.tables import GAP, LAST_MIN, align_row
 
 HEADINGS = ("restore from", "loses", "option")
 INDENT, MARK = "  ", "> "
@@ -48,7 +49,7 @@ def render_sources(ways: Sequence[RecoveryOption], advised: RecoveryOption | Non
     is_stacked = room - widths[2] - GAP < min(LAST_MIN, widths[1])
     widths[1] = min(widths[1], room if is_stacked else room - widths[2] - GAP)
     for way, (name, loses, option) in zip((None, *ways), rows, strict=True):
-        first, *further = wrap_lines(loses, widths[1]).split("\n")
+        first, *further = wrap_beside("", loses, widths[1], "")
         is_advised = way is not None and way is advised
         line = align_row((name, first, "" if is_stacked else option), widths, MARK if is_advised else INDENT)
         yield style.paint(line, "bold") if is_advised else line
