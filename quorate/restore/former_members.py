@@ -1,7 +1,7 @@
 """How the members have changed since a backup, and which role their Nodes need after its restore."""
 
 import shlex
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
@@ -49,9 +49,9 @@ def list_url_hosts(urls: Iterable[str]) -> set[str]:
     return {urlsplit(url).hostname or "" for url in urls}
 
 
-def describe_member_changes(changes: MemberChanges) -> Iterator[str]:
-    for name in changes.added:
-        yield f"{name} has joined, or has got its address, after the backup; it stays a member"
+def describe_member_changes(changes: MemberChanges, left_out: Collection[str]) -> Iterator[str]:
+    for name in (each for each in changes.added if each not in left_out):
+        yield f"the backup does not know {name} at its present address; it stays a member"
     for name in changes.removed:
         yield f"{name} was a member at the backup; it does not become one again"
 

@@ -56,6 +56,7 @@ from quorate.node.firewall.block_removed import (
     list_return_risks,
 )
 from quorate.node.firewall.client_firewall import NFT_PATH
+from quorate.node.flags.etcd_servers_flag import list_flag_followups
 from quorate.node.supervision.supervised_processes import (
     build_process_probe,
     get_etcd_process,
@@ -340,7 +341,7 @@ def plan_restore(
         chosen=chosen,
         refusals=refusals,
         overridden=overridden,
-        losses=(*describe_restore_costs(aim, now), *list_return_risks(aim.settings, aim.gone, open_nodes)),
+        losses=(*describe_restore_costs(aim, now), *list_return_risks(aim.settings, aim.gone)),
         seen=tuple(describe_members(aim.seen)),
         high_water=aim.seen.high_water(),
         had_quorum=aim.seen.has_quorum,
@@ -348,7 +349,7 @@ def plan_restore(
         mark=compute_revision_mark(aim.seen) if needs_canary_writes(aim) else 0,
         taken=build_snapshot_ref(file.backup, aim.settings.backup.identities) if file and file.backup else None,
         changes=(
-            *describe_member_changes(aim.member_changes),
+            *describe_member_changes(aim.member_changes, chosen.without),
             *describe_newer_etcd(aim.settings, seen, aim.origin),
             *describe_key_changes(seen.restore.bootstrap),
         ),
@@ -358,13 +359,8 @@ def plan_restore(
         afterwards=(
             *moments.warn_of_deletions(request.cluster, aim.source, aim.seen),
             *(f"lost with this restore: {each}" for each in describe_v2_loss(aim)),
-            *list_removed_node_followups(
-                aim.settings,
-                request.cluster,
-                aim.gone,
-                {each.member: each.unlists for each in chosen.shares},
-                open_nodes,
-            ),
+            *list_removed_node_followups(aim.settings, request.cluster, aim.gone, open_nodes),
+            *list_flag_followups(aim.settings, aim.seen.reachable, aim.gone),
             *control_plane.list_external_api_followups(aim.settings),
             *distribution_notes.list_unit_followups(aim.settings, aim.gone),
             *([OLD_TOKEN_NOTICE] if aim.token_bundle else []),

@@ -121,7 +121,8 @@ def test_backup_from_before_an_upgrade_and_a_migration_leaves_record_and_role_tr
     )
     on_node(stacked, new, f"kubectl --kubeconfig /etc/kubernetes/admin.conf label node {new.name} rack=7")
 
-    assert f"{new.name} has joined" in stacked.run("plan", "restore", stacked.cluster, "--snapshot", snapshot).stdout
+    plan = stacked.run("plan", "restore", stacked.cluster, "--snapshot", snapshot).stdout
+    assert f"the backup does not know {new.name}" in plan
     result = stacked.restore("--snapshot", snapshot, *HEALTHY)
     assert [each["next"] for each in result["worse"]] == [f"kubectl label --overwrite node {new.name} rack=7"]
     assert [each.rpartition(": ")[2] for each in result["findings"]] == [f"`kubectl delete node {old.name}`"]

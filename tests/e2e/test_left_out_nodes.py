@@ -53,7 +53,7 @@ def test_returning_left_out_nodes_are_fenced_and_rejoin(whole: QuorateCli) -> No
     ]
     result = whole.restore("--from-member", first.name, *gone)
     assert result["outcome"] == "restored"
-    assert any("2 of the 3 members of the old cluster, and 2 are a quorum" in each for each in result["findings"])
+    assert any("2 of the 3 members of the old cluster" in each for each in result["findings"])
     assert set(left_out(whole)) == {second.name, third.name}
 
     for node in (second, third):

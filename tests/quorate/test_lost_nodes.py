@@ -21,12 +21,14 @@ from quorate.node.firewall.block_removed import (
     list_blocked_addresses,
     list_member_addresses,
     list_removed_node_followups,
-    list_return_risks,
 )
 from quorate.node.firewall.client_firewall import NFT_PATH
+from quorate.node.flags.etcd_servers_flag import list_flag_followups
+from quorate.restore.former_members import MemberChanges, describe_member_changes
 from quorate.runbooks.restore import plan_restore
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import plan_without_c
+from tests.support.lost_quorum import WHOLE
 from tests.support.request_changes import change_request
 from tests.support.stopped_clusters import BOTH_REASONS, CLUSTER_DOWN, RESTORABLE_NODE, TWO_NODES_GONE
 
@@ -159,27 +161,48 @@ def test_block_rule_covers_ipv4_ipv6_and_both_directions() -> None:
 
 
 @pytest.mark.parametrize(
-    ("without", "message"),
+    ("without", "risk"),
     [
-        (("c",), "c is left out: if it comes back, its etcd is alone in the old cluster and has no quorum"),
+        (("c",), "c is left out. If it comes back, it has no quorum in the old cluster"),
         (
             ("b", "c"),
-            "b, c are 2 of the 3 members of the old cluster, and 2 are a quorum: if they are all switched on",
+            "b, c are 2 of the 3 members of the old cluster. If they start again, they accept writes on the old data",
         ),
     ],
 )
-def test_restore_names_risk_of_left_out_nodes_returning(
-    without: tuple[str, ...], message: str, tmp_path: Path
+def test_left_out_nodes_are_one_loss_and_what_to_do_about_them_follows_afterwards(
+    without: tuple[str, ...], risk: str, tmp_path: Path
 ) -> None:
+    plan = made(tmp_path, *without)
+    assert [each for each in plan.losses if each not in made(tmp_path).losses] == [risk]
+    assert "Nothing stops them while no daemon runs" in str(plan.afterwards)
+    assert (risk in plan.afterwards) == (len(without) > 1)
+    assert ("`systemctl disable --now etcd.service`" in str(plan.afterwards)) == (len(without) > 1)
+
+
+def test_node_without_numeric_address_is_not_said_to_be_blocked(tmp_path: Path) -> None:
     settings = inventory(tmp_path).clusters["demo"]
-    gone = tuple(member for member in settings.members if member.name in without)
-    losses = list(list_return_risks(settings, gone))
-    assert losses[0].startswith(message)
-    assert "while no daemon runs, or after you remove a node from the inventory, nothing stops them" in losses[-1]
-    assert ("`systemctl disable --now etcd.service`" in losses[0]) == (len(without) > 1)
-    assert any(message in each for each in list_removed_node_followups(settings, "demo", gone, {"a": ()})) == (
-        len(without) > 1
-    )
+    urls = ("https://c.example:1",)
+    named = settings.members[2].model_copy(update={"host": "c.example", "peer_urls": urls, "client_urls": urls})
+    blocks = [each for each in list_removed_node_followups(settings, "demo", (named,)) if "blocked" in each]
+    assert blocks == ["c is not blocked, because it has no numeric address"]
+
+
+@pytest.mark.parametrize(
+    ("servers", "is_in_doubt"),
+    [("http://127.0.0.1:11", False), ("http://10.0.0.3:11", True), ("${SERVERS}", True), ("", True)],
+)
+def test_only_a_flag_that_may_name_the_lost_member_is_left_to_a_person(servers: str, is_in_doubt: bool) -> None:
+    api_server = UnitState("kube-apiserver.service", argv=("kube-apiserver", f"--etcd-servers={servers}"))
+    settings, node = WHOLE.cluster("demo"), NodeState(units={"kube-apiserver.service": api_server})
+    doubt = "Quorate cannot change --etcd-servers on a. If it has http://10.0.0.3:11, remove or replace that URL"
+    assert list(list_flag_followups(settings, {"a": node}, settings.members[2:])) == [doubt] * is_in_doubt
+
+
+def test_left_out_member_that_the_backup_does_not_know_is_not_said_to_stay() -> None:
+    assert list(describe_member_changes(MemberChanges(added=("b", "c")), left_out=("c",))) == [
+        "the backup does not know b at its present address; it stays a member"
+    ]
 
 
 def test_advice_for_left_out_static_pod_moves_manifest_to_fenced_path(
@@ -188,6 +211,6 @@ def test_advice_for_left_out_static_pod_moves_manifest_to_fenced_path(
     settings = inventory(tmp_path).clusters["demo"]
     manifest = "/etc/kubernetes/manifests/etcd.yaml"
     pods = settings.model_copy(update={"etcd": settings.etcd.model_copy(update={"manifest": manifest})})
-    assert f"`mv {manifest} /etc/kubernetes/etcd.yaml.quorate-fenced`" in next(
-        list_return_risks(pods, pods.members[1:])
+    assert f"`mv {manifest} /etc/kubernetes/etcd.yaml.quorate-fenced`" in " ".join(
+        list_removed_node_followups(pods, "demo", pods.members[1:])
     )

@@ -6,7 +6,7 @@ member and find no leader there.
 """
 
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from ipaddress import ip_address
 
@@ -14,7 +14,6 @@ from quorate.converge import RemainingActs
 from quorate.etcd.members import compute_quorum
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.facts.file_listing import TextSearch
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.firewall.client_firewall import NFT_PATH, build_rule_load, build_rule_trial
 from quorate.node.supervision.supervised_processes import NodeServices, get_process
@@ -182,48 +181,22 @@ def list_member_addresses(members: tuple[Member, ...]) -> Iterator[str]:
             continue
 
 
-def list_return_risks(settings: Cluster, gone: tuple[Member, ...], open_nodes: Collection[str] = ()) -> Iterator[str]:
-    """Say what unfenced nodes could do when they come back, and what to do first on their consoles.
-
-    `open_nodes` stay in the cluster, and get no firewall rule.
-    """
-    if not gone:
-        return
+def list_return_risks(settings: Cluster, gone: tuple[Member, ...]) -> Iterator[str]:
+    """Say what nodes that are left out could do when they come back."""
     names, voters = ", ".join(member.name for member in gone), len(settings.members)
-    if len(gone) >= compute_quorum(voters):
+    if is_old_quorum(settings, gone):
         yield (
-            f"{names} are {len(gone)} of the {voters} members of the old cluster, and {compute_quorum(voters)} "
-            "are a quorum: if they are all switched on, they form the old cluster again with its old data and "
-            "accept writes. Before they reach the network, run on the console of each: "
-            f"{format_disable_command(settings)}"
+            f"{names} are {len(gone)} of the {voters} members of the old cluster. If they start again, they accept "
+            "writes on the old data"
         )
     elif len(gone) == 1:
-        yield f"{names} is left out: if it comes back, its etcd is alone in the old cluster and has no quorum"
-    else:
-        yield (
-            f"{names} are left out: if they come back, they are {len(gone)} of the {voters} members of the old "
-            f"cluster and have no quorum, which needs {compute_quorum(voters)}"
-        )
-    for member in gone:
-        known = ", ".join(list_member_addresses((member,)))
-        shut = (
-            f"is blocked ({known}) on every other node{describe_open_nodes(open_nodes)}"
-            if known
-            else "cannot be blocked, since it has no numeric address"
-        )
-        yield f"{member.name} {shut}"
-    yield describe_daemon_fence(names)
+        yield f"{names} is left out. If it comes back, it has no quorum in the old cluster"
+    elif gone:
+        yield f"{names} are left out. If they come back, they have no quorum in the old cluster"
 
 
-def describe_daemon_fence(names: str) -> str:
-    return (
-        f"the restore cannot stop anything on {names}. The daemon stops etcd and the control plane there as soon as "
-        "SSH answers; while no daemon runs, or after you remove a node from the inventory, nothing stops them"
-    )
-
-
-def describe_open_nodes(names: Collection[str]) -> str:
-    return f" except {', '.join(names)}, where Quorate loads no firewall rule" if names else ""
+def is_old_quorum(settings: Cluster, gone: tuple[Member, ...]) -> bool:
+    return len(gone) >= compute_quorum(len(settings.members))
 
 
 def format_disable_command(settings: Cluster) -> str:
@@ -233,34 +206,30 @@ def format_disable_command(settings: Cluster) -> str:
 
 
 def list_removed_node_followups(
-    settings: Cluster,
-    cluster: str,
-    gone: tuple[Member, ...],
-    staying: Mapping[str, tuple[TextSearch, ...]],
-    open_nodes: Collection[str] = (),
+    settings: Cluster, cluster: str, gone: tuple[Member, ...], open_nodes: Collection[str] = ()
 ) -> Iterator[str]:
-    """List what is left to do by hand, for the report.
+    """List what keeps the nodes that are left out away, and what is left to do by hand.
 
-    `staying`: by member, the URLs removed from its API server's files.
+    `open_nodes` stay in the cluster, and get no firewall rule.
     """
-    if len(gone) >= compute_quorum(len(settings.members)):
-        yield from list(list_return_risks(settings, gone))[:1]
-        yield describe_daemon_fence(", ".join(member.name for member in gone))
-    blocking = ", ".join(name for name in staying if name not in open_nodes)
-    block = f"is blocked by {BLOCK_RULES_FILE} on {blocking}" if blocking else "is not blocked"
-    block += f", but can reach {', '.join(open_nodes)}" if blocking and open_nodes else ""
+    if not gone:
+        return
+    names = ", ".join(member.name for member in gone)
+    if is_old_quorum(settings, gone):
+        yield from list_return_risks(settings, gone)
+        yield f"before {names} reach the network, run on the console of each: {format_disable_command(settings)}"
+    yield (
+        f"the daemon stops etcd and the control plane on {names} as soon as SSH answers. "
+        "Nothing stops them while no daemon runs, or after you remove the node from the inventory"
+    )
+    blocking = ", ".join(each.name for each in settings.members if each not in gone and each.name not in open_nodes)
     for member in gone:
-        yield (
-            f"{member.name} ({member.host}) is no longer a member and {block}. "
-            f"When its node answers again, `quorate replace-member {cluster} "
-            f"{member.name}` makes it a member and removes the block"
-        )
-        for url in member.remote_client_urls if settings.control_plane else ():
-            out = {name: sorted(each.where for each in found if each.text == url) for name, found in staying.items()}
-            if done := [f"{name} ({', '.join(files)})" for name, files in out.items() if files]:
-                yield (
-                    f"{url} was removed from --etcd-servers on {', '.join(done)}; add it there again when the "
-                    "member is back"
-                )
-            if left := [name for name, files in out.items() if not files]:
-                yield f"{url} may still be in --etcd-servers on {', '.join(left)}: these nodes were not changed"
+        if not (addresses := ", ".join(list_member_addresses((member,)))):
+            yield f"{member.name} is not blocked, because it has no numeric address"
+        elif not blocking:
+            yield f"{member.name} is not blocked, because Quorate can load a firewall rule on no node"
+        else:
+            gap = f", but can reach {', '.join(open_nodes)}" if open_nodes else ""
+            yield f"{member.name} ({addresses}) is blocked by {BLOCK_RULES_FILE} on {blocking}{gap}"
+    for member in gone:
+        yield f"when {member.name} answers again, `quorate replace-member {cluster} {member.name}` makes it a member"

@@ -5,7 +5,7 @@ with its old data would be used again if no firewall rule blocked it.
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from quorate.converge import RemainingActs
@@ -35,13 +35,41 @@ def list_removed_urls(gone: tuple[Member, ...]) -> tuple[str, ...]:
 
 def find_listed_urls(settings: Cluster, node: NodeState, gone: tuple[Member, ...]) -> tuple[TextSearch, ...]:
     """List what to remove on a node; nothing if no other server would be left, or if the flag is unknown."""
-    keeper = next((each.process for each in settings.control_plane if each.role == API_SERVER_ROLE), "")
+    keeper = get_api_server_process(settings)
     left = set(get_etcd_servers(node.units.get(keeper, UnitState(keeper)))) - set(list_removed_urls(gone))
     if not left:
         return ()
     process = get_process(keeper)
     mentions = (TextSearch(process.locate_while_fenced(each.where), each.text) for each in node.mentions)
     return tuple(sorted(each for each in mentions if each.text in list_removed_urls(gone)))
+
+
+def get_api_server_process(settings: Cluster) -> str:
+    return next((each.process for each in settings.control_plane if each.role == API_SERVER_ROLE), "")
+
+
+def list_flag_followups(settings: Cluster, nodes: Mapping[str, NodeState], gone: tuple[Member, ...]) -> Iterator[str]:
+    """Say where a restore removes the URL of a lost member, and where that URL stays or may stay."""
+    if not (keeper := get_api_server_process(settings)):
+        return
+    for url in list_removed_urls(gone):
+        changed, unchanged = [], []
+        for name, node in nodes.items():
+            servers = get_etcd_servers(node.units.get(keeper, UnitState(keeper)))
+            if files := [each.where for each in find_listed_urls(settings, node, gone) if each.text == url]:
+                changed.append(f"{name} ({', '.join(files)})")
+            elif url in servers or not servers or any("$" in each for each in servers):
+                unchanged.append(name)
+        if changed:
+            yield (
+                f"{url} was removed from --etcd-servers on {', '.join(changed)}; "
+                "add it there again when the member is back"
+            )
+        if unchanged:
+            yield (
+                f"Quorate cannot change --etcd-servers on {', '.join(unchanged)}. "
+                f"If it has {url}, remove or replace that URL"
+            )
 
 
 def get_etcd_servers(unit: UnitState) -> tuple[str, ...]:
