@@ -1,4 +1,4 @@
-"""Track which drills were held on which cluster, and which are due: never held, too long ago, or failed."""
+"""Track which drills have run on which cluster, and which are due: never run, too long ago, or failed."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -44,7 +44,7 @@ class DrillCoverage:
 
 
 def list_drill_coverage(inventory: Inventory, held: Iterable[DrillRun], now: datetime) -> tuple[DrillCoverage, ...]:
-    """List every scenario that was held on a cluster of the inventory or that its policy names."""
+    """List every scenario that has run on a cluster of the inventory or that its policy names."""
     last: dict[tuple[str, str], DrillRun] = {}
     good: dict[tuple[str, str], DrillRun] = {}
     for each in sorted(held, key=lambda one: one.began):
@@ -82,11 +82,11 @@ def build_coverage_row(
 def find_due_reason(last: DrillRun | None, good: DrillRun | None, within_s: float | None, now: datetime) -> str:
     """Return why a drill is due, or "". A failed one is due whatever the policy says; one without policy never is."""
     if last and last.verdict == DrillVerdict.FAILED:
-        return "the last one failed: fix the cause and hold it again"
+        return "the last one failed: fix the cause, and run it again"
     if within_s is None:
         return ""
     if good is None:
-        return "it was never completed" if last else "it was never held"
+        return "it was never completed" if last else "it has never run"
     age_s = (now - good.began).total_seconds()
     return (
         f"the last good one is {format_age(age_s)} old, at most {format_age(within_s)} is allowed"

@@ -1,4 +1,4 @@
-"""The metrics about which drills were held and which are due."""
+"""The metrics about which drills have run and which are due."""
 
 from collections.abc import Iterable, Iterator
 

@@ -19,7 +19,13 @@ from quorate.report.html_environment import build_environment
 from quorate.report.html_style import PAGE_STYLE
 from quorate.report.input import get_operation_noun
 from quorate.report.objectives import JUDGEMENT_SIGNS
-from quorate.report.time_format import format_elapsed, format_interval, format_time
+from quorate.report.time_format import (
+    describe_time_shares,
+    format_elapsed,
+    format_interval,
+    format_offset,
+    format_time,
+)
 
 STYLE_HASH = base64.b64encode(hashlib.sha256(PAGE_STYLE.encode()).digest()).decode()
 PAGE_POLICY = f"default-src 'none'; style-src 'sha256-{STYLE_HASH}'; base-uri 'none'; form-action 'none'"
@@ -35,7 +41,8 @@ class LineJoiner(Extension):
 
 TEMPLATES = build_environment(Path(__file__).with_name("templates"))
 TEMPLATES.add_extension(LineJoiner)
-TEMPLATES.filters.update(elapsed=format_elapsed, time=format_time, noun=get_operation_noun)
+TEMPLATES.filters.update(elapsed=format_elapsed, offset=format_offset, time=format_time, noun=get_operation_noun)
+TEMPLATES.globals.update(describe_time_shares=describe_time_shares)
 TEMPLATES.globals.update(
     headings=SECTION_HEADINGS, signs=JUDGEMENT_SIGNS, format_interval=format_interval, layout=chart_layout
 )

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 
 from quorate.report.compliance import SECTION_HEADINGS
 from quorate.report.document import ObjectiveFigure, Report
-from quorate.report.time_format import format_elapsed, format_interval, format_time
+from quorate.report.time_format import describe_time_shares, format_elapsed, format_interval, format_time
 from quorate.text.control_characters import show_invisible
 
 MARKDOWN_CHARACTERS = re.compile(r"([\\`*_{}\[\]<>#|~])")
@@ -33,7 +33,7 @@ def render_markdown_lines(report: Report) -> Iterator[str]:
     readings = [(mark.name, mark.definition, format_time(mark.at) if mark.at else mark.why) for mark in report.clock]
     yield from render_markdown_table(("Reading", "Means", "At"), readings)
     yield f"\n## {SECTION_HEADINGS['people']}\n"
-    yield f"People {format_elapsed(report.people_s)}, machines {format_elapsed(report.machine_s)}.\n"
+    yield f"{describe_time_shares(report.people_s, report.machine_s)}\n"
     yield from render_markdown_table(("Who", "Part"), [(each.name, each.part) for each in report.people])
     yield from render_markdown_list(report.time_notes)
     steps = [

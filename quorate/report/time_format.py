@@ -29,6 +29,18 @@ def format_interval(least_s: float | None, most_s: float | None) -> str:
     return f"{format_elapsed(least_s) if least_s else '0'} to {format_elapsed(most_s)}"
 
 
+def format_offset(seconds: float) -> str:
+    """Format the distance from another time: `+9.4 s`, or `0.16 s earlier`."""
+    return f"{format_elapsed(-seconds)} earlier" if seconds < 0 else f"+{format_elapsed(seconds)}"
+
+
+def describe_time_shares(people_s: float | None, machine_s: float | None) -> str:
+    shares = {"people": people_s, "machines": machine_s}
+    known = (f"{who.title()} took {format_elapsed(each)}." for who, each in shares.items() if each is not None)
+    unknown = " and ".join(who for who, each in shares.items() if each is None)
+    return " ".join((*known, *([f"The time that {unknown} took was not recorded."] if unknown else [])))
+
+
 def format_time(at: float | None) -> str:
     return "-" if not at else f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M:%S}Z"
 

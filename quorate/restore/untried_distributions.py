@@ -41,7 +41,7 @@ def check_tried(case: UntriedCase) -> str:
         return ""
     return (
         f"{case.warning}. No drill with a restore has passed on a cluster of {case.distribution.title} in this "
-        "inventory. Hold one on a cluster for tests: `quorate drill start data-loss CLUSTER`"
+        "inventory. Run one on a cluster for tests: `quorate drill start data-loss CLUSTER`"
     )
 
 

@@ -372,7 +372,7 @@ def test_drill_list_shows_last_runs_and_due_scenarios(drilled: QuorateCli, tmp_p
     assert (rows["restore-sandbox"]["outcome"], rows["restore-sandbox"]["due"]) == ("passed", None)
     due = {each["scenario"]: each["due"] for each in other.json("drill", "due", exit_code=3)["due"]}
     due.pop("short", "")  # of another test, which had no second to become steady again
-    assert due == {"quarterly": "it was never held"}
+    assert due == {"quarterly": "it has never run"}
     assert {each["scenario"] for each in other.json("drill", "ls")["scenarios"]} == set(list_shipped_scenarios())
 
 

@@ -76,6 +76,13 @@ def test_report_of_recorded_operation_equals_golden_file(name: str, form: str) -
     assert make_file(REPORTS[name](), form) == (GOLDEN / f"{name}.{form}").read_text()
 
 
+def test_reading_before_the_first_one_is_called_earlier() -> None:
+    result = drill_result()
+    clock = replace(result.clock, detected=result.clock.declared - 0.16)
+    text = Seen(make_file(report_of_drill(replace(result, clock=clock)), "html")).text
+    assert ("0.16 s earlier" in text, "+-" in text) == (True, False)
+
+
 def test_golden_reports_include_real_restores_and_backups() -> None:
     assert {name.partition("-")[0] for name in RECORDS} >= {"restore", "backup"}
 

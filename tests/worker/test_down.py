@@ -68,8 +68,8 @@ def test_down_kills_hanging_daemon_and_names_what_it_waited_for(
     assert down(settings) == 0
     assert not daemon_status.is_daemon_running(settings)
     output = capsys.readouterr()
-    assert f"the daemon (pid {daemon.pid}) is stopping, and waits for " in output.err
-    assert "it will be killed" in output.err
+    assert f"(pid {daemon.pid}) is stopping, and waits for the Temporal server, which does not answer\n" in output.err
+    assert "so it is killed now" in output.err
     assert output.out.startswith("the daemon is down;")
 
 

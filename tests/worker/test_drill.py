@@ -421,7 +421,7 @@ class TestDue:
         return {each.scenario: each.why_due for each in list_drill_coverage(inventory(self.POLICY), held, NOW)}
 
     def test_drill_that_never_ran_is_due(self) -> None:
-        assert self.why() == {"leader-failover": "it was never held", "restore-sandbox": "it was never held"}
+        assert self.why() == {"leader-failover": "it has never run", "restore-sandbox": "it has never run"}
 
     def test_recently_passed_drill_is_not_due(self) -> None:
         found = self.why(self.held("restore-sandbox", "passed", 20), self.held("leader-failover", "passed", 99))

@@ -22,6 +22,7 @@ from quorate.runbooks.restore import build_backup_source
 from tests.support.command_lines import cluster_with_api_servers
 from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.sample_reports import drill_result
 from tests.support.state_changes import build_state, change_state
 from worker.__main__ import run_command_line
 from worker.cli.common.context import CliContext
@@ -139,3 +140,12 @@ def test_every_outcome_of_a_backup_leads_to_a_page(capsys: pytest.CaptureFixture
 def test_api_outage_after_a_lost_quorum_is_not_given_as_the_whole(outage_s, ending):
     result = OperationResult("restore-1", "restored", "demo/1", 41, outage_s=outage_s, api_outage_s=38.0)
     assert dict(list_result_facts(result))["API outage"] == f"38 s{ending}"
+
+
+def test_drill_says_what_it_has_measured_and_what_the_objectives_are() -> None:
+    result = drill_result()
+    facts = dict(list_result_facts(replace(result, lost=replace(result.lost, least_s=0.0, most_s=1.2))))
+    assert (facts["RTO"], facts["RPO"]) == (
+        "the recovery took 3 min 47 s; the objective is 15 min",
+        "at most 1.2 s of writes were lost; the objective is 15 min",
+    )

@@ -66,7 +66,7 @@ async def end_daemon_process(settings: Settings, warn: Callable[[str], None]) ->
     warn(f"the daemon (pid {pid}) is stopping, and waits for {reason}")
     if await wait_for_end(settings, timeout_s):
         return
-    warn(f"it will be killed in {timeout_s:.0f} s; then the next daemon repeats the interrupted step")
+    warn(f"it still runs after {timeout_s:.0f} s, so it is killed now; the next daemon repeats the interrupted step")
     for signal_number in (signal.SIGHUP, signal.SIGKILL):
         send_signal(pid, signal_number)
         if await wait_for_end(settings, KILL_S):
@@ -113,8 +113,8 @@ async def estimate_stop_time(settings: Settings) -> tuple[float, str]:
     """Return how long to wait, and for what: the steps that end first, or a server that does not answer."""
     try:
         runs = await query_server(settings, lambda client: client.list_open_runs())
-    except QuorateError as error:
-        return STOP_WITHOUT_SERVER_S, f"an answer: {error}"
+    except QuorateError:
+        return STOP_WITHOUT_SERVER_S, "the Temporal server, which does not answer"
     return STOP_S, ", ".join(f"a step of {run.operation}" for run in runs) or "its connections to close"
 
 

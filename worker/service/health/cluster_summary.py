@@ -116,7 +116,7 @@ class ClusterSummary:
             age = format_time_ago(proved_at.timestamp(), now)
         else:
             age = "never" if self.store.is_known else UNKNOWN
-        return f"{age} of {format_seconds(self.proof_objective_s)}" if self.proof_objective_s else age
+        return f"{age} (limit {format_seconds(self.proof_objective_s)})" if self.proof_objective_s else age
 
     def format_last_drill(self, now: float) -> str:
         """Describe the last drill of any scenario; drills that are due are among the findings."""

@@ -240,12 +240,17 @@ def list_drill_objectives(result: DrillResult) -> Iterator[Fact]:
     if result.outcome not in {DrillVerdict.PASSED, DrillVerdict.FINDINGS}:
         yield "RTO, RPO", "not counted: the drill did not prove what it was meant to prove"
         return
-    yield "RTO", " of ".join(map(format_optional_duration, (result.clock.rto_s, result.rto_objective_s)))
+    rto_s = result.clock.rto_s
+    recovery = "not measured" if rto_s is None else f"the recovery took {format_seconds(rto_s)}"
+    yield "RTO", add_objective(recovery, result.rto_objective_s)
     if result.lost.most_s is not None:
-        data_loss = " to ".join(
-            map(format_optional_duration, round_outwards(result.lost.least_s or 0, result.lost.most_s))
-        )
-        yield "RPO", f"{data_loss} of {format_optional_duration(result.rpo_objective_s)}"
+        least_s, most_s = round_outwards(result.lost.least_s or 0, result.lost.most_s)
+        span = f"{f'{format_seconds(least_s)} to' if least_s else 'at most'} {format_seconds(most_s)}"
+        yield "RPO", add_objective(f"{span} of writes were lost", result.rpo_objective_s)
+
+
+def add_objective(text: str, objective_s: float | None) -> str:
+    return text if objective_s is None else f"{text}; the objective is {format_seconds(objective_s)}"
 
 
 def list_probe_facts(result: DrillResult) -> Iterator[Fact]:
@@ -260,10 +265,6 @@ def list_drill_remarks(result: DrillResult) -> Iterator[Fact]:
     yield from (("to do", each) for each in result.hints)
     yield from (("ran", each) for each in result.operations)
     yield "took", format_seconds(result.duration_s)
-
-
-def format_optional_duration(seconds: float | None) -> str:
-    return "-" if seconds is None else format_seconds(seconds)
 
 
 def list_outcome_fields(outcome: dict[str, Any]) -> Iterator[Fact]:
