@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -11,9 +12,10 @@ from quorate.text.released_strings import RETIRED_GATE_IDS
 from tests.support.page_ids import list_findings, list_gates
 from tests.support.repository import ROOT
 from worker.__main__ import run_command_line
+from worker.cli.views.page import CODE_BLOCK, render_page, render_part
 from worker.service.kit.wheels import list_pages
 from worker.service.page_files import LINK, split_pages
-from worker.service.page_index import read_page_index
+from worker.service.page_index import PagePart, read_page_index
 
 pytestmark = pytest.mark.slow
 
@@ -31,9 +33,43 @@ pytestmark = pytest.mark.slow
     ],
 )
 def test_page_is_printed_by_name_or_path(capsys: pytest.CaptureFixture[str], name: str, file: str) -> None:
-    assert run_command_line(["page", name]) == 0
-    printed, text = capsys.readouterr().out, (ROOT / "runbooks" / file).read_text()
-    assert LINK.sub("", printed) == LINK.sub("", text).rstrip() + "\n"
+    assert run_command_line(["page", name, "-o", "json"]) == 0
+    printed, text = json.loads(capsys.readouterr().out)["text"], (ROOT / "runbooks" / file).read_text()
+    assert LINK.sub("", printed).rstrip() == LINK.sub("", text).rstrip()
+
+
+@pytest.mark.parametrize(
+    ("markdown", "words"),
+    [
+        ("[Restore](../restore.md)", "Restore (`quorate page restore`)"),
+        ("[this](../restore.md#if-it-fails)", 'this (`quorate page restore`, section "If it fails")'),
+        ("[`quorate page restore`](../restore.md)", "`quorate page restore`"),
+        ("[`quota`](../gates/all.md#quota)", "`quota` (`quorate page quota`)"),
+        ("[below](#the-end) and [the end](#the-end)", 'below (section "The end") and the end'),
+        ("[Schedules](../../docs/schedules.md)", "Schedules (docs/schedules.md)"),
+        ("`a[1](b)`\n```sh\necho [a](b)\n```", "`a[1](b)`\n```sh\necho [a](b)\n```"),
+    ],
+)
+def test_link_is_printed_as_the_way_to_its_target(tmp_path: Path, markdown: str, words: str) -> None:
+    texts = {
+        "guides/a.md": f"# A\n{markdown}\n## The end\n",
+        "restore.md": "# Restore\n## If it fails\n",
+        "gates/all.md": "# Gates\n## `quota`\n",
+    }
+    files = {path: tmp_path / Path(path).name for path in texts}
+    for path, file in files.items():
+        file.write_text(texts[path])
+    assert render_page(read_page_index(files), "a", 0) == f"# A\n{words}\n## The end"
+
+
+def test_no_page_is_printed_with_a_raw_link_or_a_changed_block_of_code() -> None:
+    index = read_page_index(list_pages())
+    for name, text in index.pages.items():
+        pieces = CODE_BLOCK.split(render_part(index, PagePart(name, text), 100))
+        assert pieces[1::2] == CODE_BLOCK.findall(text), name
+        lines = "".join(pieces[::2]).splitlines()
+        assert [each for each in lines if "](" in each or "<!--" in each] == [], name
+        assert [each for each in lines if len(each) > 100 and "`" not in each and len(each.split()) > 1] == [], name
 
 
 def test_marked_section_is_a_page_of_its_own_and_links_lead_to_it() -> None:

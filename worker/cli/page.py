@@ -6,6 +6,7 @@ import typer
 
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.views.terminal import get_columns
 
 PageName = Annotated[
     str,
@@ -22,7 +23,7 @@ def page(name: PageName = "", output: OutputOption = OutputForm.TABLE) -> int:
 
     An explanation says what it means, what to check and what to do. The command needs no inventory.
     """
-    from worker.cli.views.page import render_names
+    from worker.cli.views.page import render_names, render_page
     from worker.service.json.page import page_index_json, page_json
     from worker.service.kit.wheels import list_pages
     from worker.service.page_index import read_page_index
@@ -31,5 +32,5 @@ def page(name: PageName = "", output: OutputOption = OutputForm.TABLE) -> int:
     if output is OutputForm.JSON:
         print_json(page_json(index, name) if name else page_index_json(index))
     else:
-        print_text(index.find_text(name).rstrip() if name else render_names(index))
+        print_text(render_page(index, name, get_columns()) if name else render_names(index))
     return 0
