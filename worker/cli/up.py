@@ -65,13 +65,16 @@ def print_running_daemon(cli: CliContext, settings: Settings, output: OutputForm
     """Print the daemon's state, its warnings and the results of first backups. Return the exit code."""
     from worker.cli.views.daemon import describe_first_backup, format_daemon_state
     from worker.key_checks import list_trust_warnings
-    from worker.runtime.daemon_status import read_daemon_state
+    from worker.runtime.daemon_status import describe_missing_console, read_daemon_state
     from worker.service.daemon.missing_backups import find_missing_backups
     from worker.service.daemon.start import wait_for_first_backups
     from worker.service.doctor.unattended import describe_reboot_gap
     from worker.service.json.daemon import running_daemon_json
 
-    warnings = (*filter(None, (describe_reboot_gap(settings),)), *list_trust_warnings(settings))
+    warnings = (
+        *filter(None, (describe_reboot_gap(settings), describe_missing_console(settings))),
+        *list_trust_warnings(settings),
+    )
     if output is OutputForm.JSON:
         first_backups = wait_for_first_backups(settings, print_warning)
         missing = find_missing_backups(settings, cli.build_wiring, first_backups)

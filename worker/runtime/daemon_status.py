@@ -77,6 +77,12 @@ def describe_daemon(settings: Settings) -> str:
     return f"pid {record.get('pid')}, since {record.get('started')}, with {record.get('config')}"
 
 
+def describe_missing_console(settings: HasState) -> str:
+    """Say why the daemon does not serve the console that its inventory has; "" if it serves it or has none."""
+    error = read_daemon_record(settings).get("console_error") if is_daemon_running(settings) else ""
+    return f"the daemon does not serve the console: {error}" if error else ""
+
+
 def is_daemon_ready(settings: HasState) -> bool:
     """Whether the daemon that holds the lock polls for work and is not ending."""
     record = read_daemon_record(settings)

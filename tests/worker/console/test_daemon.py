@@ -1,5 +1,6 @@
 """The console of a real daemon: it follows the inventory, and it outlives the Temporal server."""
 
+import asyncio
 import json
 import socket
 
@@ -10,7 +11,9 @@ from tests.support.console import send_request
 from tests.support.demo_cluster import INVENTORY
 from tests.support.fast_command import run_quorate
 from tests.support.waiting import wait_until
+from worker.inventory_file import load_settings
 from worker.runtime.temporal_server import find_free_port, is_port_open
+from worker.service.doctor.machine import check_own_machine
 
 pytestmark = pytest.mark.server
 
@@ -47,8 +50,10 @@ def test_console_listens_only_while_the_inventory_has_it(installation):
     with socket.create_server(("127.0.0.1", port)):
         installation.write_inventory(f"console: {{listen: '127.0.0.1:{port}'}}\n")
         assert "no daemon runs" in installation.run("console", code=6)
-        installation.run("up", "--detach")
+        assert "warning: the daemon does not serve the console" in installation.run("up", "--detach")
         assert "Address already in use" in installation.run("console", code=6)
+        checks = asyncio.run(check_own_machine(load_settings(installation.config)))
+        assert [each.subject for each in checks if "Address already in use" in each.evidence] == ["console"]
     assert "demo" in installation.log_in()("/").text
     assert f"http://127.0.0.1:{port}/login?token=" in installation.run("console")
     assert "console.url" in installation.run("console", "--invite", "lee", code=2)

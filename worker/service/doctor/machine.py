@@ -23,6 +23,8 @@ async def check_own_machine(settings: Settings) -> list[DoctorCheck]:
     else:
         checks = await asyncio.to_thread(check_embedded_server, settings)
     checks.append(await check_daemon(settings))
+    if problem := daemon_status.describe_missing_console(settings):
+        checks.append(build_warning("daemon", "console", problem, advise("page", "checks/daemon")))
     for each in read_daemon_obstacles(settings):
         checks.append(DoctorCheck("daemon", "backups", ok=False, evidence=each.message, advice=each.advice))
     return [*checks, check_state_directory(settings)]
