@@ -339,13 +339,17 @@ class PlanExecution:
                 choices,
                 workflow.time(),
                 self.describe_data_locations(),
-                self.list_hold_notes(note),
+                self.list_hold_notes(self.describe_undo_cause() if previous_phase == "undoing" else note),
                 is_undoing=previous_phase == "undoing",
             )
         )
         choice = await self.hold_choice
         self.phase = previous_phase
         return choice
+
+    def describe_undo_cause(self) -> str:
+        cause = self.cancellation or (self.error.message.partition("\n")[0] if self.error else "")
+        return f"the undo began after this: {cause}" if cause else ""
 
     def list_hold_notes(self, note: str) -> tuple[str, ...]:
         """Return the notes that a person needs for the choice."""

@@ -16,6 +16,7 @@ from quorate.backup.image_programs import API_SERVER, list_api_server_minors
 from quorate.converge import Heartbeat, converge
 from quorate.errors import CommandFailed, DidNotConverge, QuorateError, Refusal, Unreachable
 from quorate.node.facts.probe import Probe
+from quorate.node.supervision.log_tail import build_journal_command
 from quorate.node.tar_archive import PackedFile, unpack_tar
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Node, Ticket
@@ -43,7 +44,7 @@ from quorate.sandbox.api_server import (
     parse_kubernetes_version,
     parse_object_page,
 )
-from quorate.sandbox.etcd_server import POLL_S, build_journal_command, build_version_command
+from quorate.sandbox.etcd_server import POLL_S, build_version_command
 from quorate.sandbox.member_files import build_socket_query, find_node_process, get_process_program, read_node_keys
 from quorate.sandbox.wording import NODE_KEYS, OWN_KEYS
 

@@ -29,6 +29,8 @@ from quorate.errors import BadInput, Busy, CommandFailed, Corrupt, DidNotConverg
 from quorate.etcd.members import get_minor_version
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.programs.restore_tool import UploadedTool
+from quorate.node.supervision.log_errors import quote_log
+from quorate.node.supervision.log_tail import build_journal_command
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Ticket
 from quorate.remote.sudo_log import build_sudo_log_refusal
@@ -48,7 +50,6 @@ from quorate.runbooks.verify import get_newest_counting_id
 from quorate.sandbox.cleanup_watch import CleanupWatch
 from quorate.sandbox.etcd_server import (
     START_S,
-    build_journal_command,
     build_version_command,
     check_etcd_version,
     compare_hash,
@@ -326,7 +327,7 @@ class SandboxActivities:
             (answer,) = require_success(host.do((trial.ask(revision),), tick)).ran
         except (DidNotConverge, CommandFailed) as error:
             said = host.do((build_journal_command(trial.unit),), tick).ran[0].tail
-            raise type(error)(f"{error}; its journal ends: {said}") from error
+            raise type(error)(quote_log(error, said)) from error
         found, wanted = parse_hash_answer(answer.tail, revision), manifest.hash_kv
         facts = {"hash": str(found.hash), "revision": str(found.revision)}
         if placement := task.request.placement:

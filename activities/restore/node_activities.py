@@ -33,7 +33,7 @@ from quorate.node.firewall.client_firewall import PEER_TABLE
 from quorate.node.join.member_join_trial import MemberJoinTrial
 from quorate.node.programs.etcd_release import ReleaseProgram, build_flag_trial
 from quorate.node.programs.restore_tool import IMAGE_ETCD, UploadedTool
-from quorate.node.supervision.log_errors import find_exit_reason
+from quorate.node.supervision.log_errors import find_exit_reason, quote_log
 from quorate.node.supervision.supervised_processes import NodeServices
 from quorate.node.supervision.systemd import merge_acts
 from quorate.operation_ids import parse_operation_time
@@ -229,7 +229,7 @@ class NodeActivities:
         if task.control:
             self._start_exited_member(task, has_own_bar=True)
             units = task.step_services
-            return self._durably(task, units.look(), units.resume, units.folders)
+            return self._start_processes(task, self.open_node(task, units.look()), units.resume)
         if task.frees_staged_data:
             self._free_staged_data(task)
         return self._resume_etcd(task)
@@ -270,7 +270,7 @@ class NodeActivities:
                 return resume_with_closed_peers(resumed, seen, waited_s)
             return clients.admit(seen, waited_s) or resumed.step_services.resume(seen, waited_s)
 
-        return self._durably(task, look, resume, units.folders)
+        return self._start_processes(task, self.open_node(task, look), resume)
 
     @define_activity("nodes.swap")
     def swap(self, task: NodeStepInput) -> Receipt:
@@ -343,11 +343,15 @@ class NodeActivities:
             starts = close_peers_first(task, seen, task.step_services.start(seen, waited_s))
             return load_client_block(task, seen) or starts or open_peers(task, seen)
 
+        return self._start_processes(task, host, start)
+
+    def _start_processes(self, task: NodeStepInput, host: RemoteNode, decide: Decide[NodeState, Command]) -> Receipt:
+        """Run a loop that starts the processes of the step. If it fails, the error quotes their log."""
         try:
-            done = self.converge_node(task, host, start)
+            done = self.converge_node(task, host, decide)
         except (DidNotConverge, CommandFailed) as error:
-            said = host.do((task.step_services.journal(),), self.services.tick).ran[0].tail
-            raise type(error)(f"{error}; its journal ends: {said}") from error
+            log = host.do((task.step_services.journal(),), self.services.tick).ran[0].tail
+            raise type(error)(quote_log(error, log)) from error
         return replace(done.receipt, ran=done.receipt.ran + self._settle(task.step_services.folders, host, done))
 
     @define_activity("nodes.kubelets")
@@ -383,7 +387,7 @@ class NodeActivities:
             queries = (task.data_replay.journal(), task.data_replay.build_fatal_query())
             journal, fatal_lines = (host.do((each,), self.services.tick).ran[0].tail for each in queries)
             damage = task.data_replay.explain_failure(task.share.node.name, fatal_lines)
-            raise damage or DidNotConverge(f"{error}; its journal ends: {fatal_lines or journal}") from error
+            raise damage or DidNotConverge(quote_log(error, fatal_lines or journal)) from error
 
     def _require_silent_ports(self, task: NodeStepInput) -> None:
         """Raise Refusal if a member has come back that the plan took for gone. Hours may have passed since."""
@@ -447,7 +451,7 @@ class NodeActivities:
             done = self.converge_node(task, host, joining.join)
         except (DidNotConverge, CommandFailed) as error:
             said = host.do((joining.journal(),), self.services.tick).ran[0].tail
-            raise DidNotConverge(f"{error}; its journal ends: {said}") from error
+            raise DidNotConverge(quote_log(error, said)) from error
         return replace(done.receipt, ran=done.receipt.ran + self._settle(task.data_dir.folders, host, done))
 
     @define_activity("nodes.unjoin")

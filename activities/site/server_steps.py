@@ -13,6 +13,7 @@ from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.errors import CommandFailed, DidNotConverge
 from quorate.node.controllers.controller_hold import ControllerHold
 from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.supervision.log_errors import quote_log
 from quorate.ports import CredentialFiles
 from quorate.remote.command import Command, get_reference_path
 from quorate.site.credentials import join_server_credentials
@@ -56,7 +57,7 @@ class ServerActivities:
             return converge(host, hold.release, task.patience_s, services.clock, services.tick).receipt
         except (DidNotConverge, CommandFailed) as error:
             journal = host.do((task.step_services.journal(),), services.tick).ran[0].tail
-            raise type(error)(f"{error}; its journal ends: {journal}") from error
+            raise type(error)(quote_log(error, journal)) from error
 
 
 def wait_for_files(paths: Collection[str], seen: NodeState) -> RemainingActs[Command]:

@@ -307,11 +307,6 @@ def format_quota_flag(size_bytes: int) -> str:
     return f"--quota-backend-bytes={2 * size_bytes + QUOTA_SPARE_BYTES}"
 
 
-def build_journal_command(unit: str) -> Command:
-    """Build the command that prints a unit's last log lines."""
-    return Command(("journalctl", "--no-pager", "-o", "cat", "-n", "6", "-u", unit))
-
-
 def build_version_command(path: str) -> Command:
     return Command((path, "--version"))
 

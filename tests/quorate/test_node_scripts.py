@@ -25,7 +25,7 @@ from tests.support.node_scripts import find_scripts, find_shell_constants
 POD = "/etc/kubernetes/manifests/etcd.yaml"
 PROCESSES = ("etcd.service", POD, "k3s.service", "rke2-server.service", "k0scontroller.service")
 # Other code builds the whole script of these, so `build_composed_scripts` has an example of each.
-COMPOSED = {"commands.look", "commands.do", "static_pod.build_log_tail", "fault.clear", "fault._run", "fault.compare"}
+COMPOSED = {"commands.look", "commands.do", "fault.clear", "fault._run", "fault.compare"}
 RUN_BY_BASH = ("speed_test._WRITES", "etcd_server.DISARM_SCRIPT", "etcd_server._RANGE")
 TEMPLATE_FIELDS = {"quorate.remote.guard._MOUNT_GUARD": {"script": build_mount_script(("/a b",)), "prefix": "a"}}
 ALLOWED = {

@@ -259,6 +259,7 @@ async def test_undo_that_a_node_refuses_is_held(fakes: RestoreOnFakes) -> None:
         await resolve_hold(handle, 1, HoldChoice.ROLLBACK)
         hold = await wait_for_hold(handle, 2)
         assert (hold.is_undoing, hold.reason) == (True, "c belongs to operation restore-other")
+        assert hold.notes[0].startswith("the undo began after this: b: `sh -c")
         await resolve_hold(handle, 2, HoldChoice.ABORT)
         assert (await handle.result()).outcome == Outcome.HELD
 

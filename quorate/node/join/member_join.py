@@ -27,6 +27,7 @@ from quorate.node.programs.temporary_etcd import (
     list_client_tls_flags,
 )
 from quorate.node.programs.transient_unit import build_unit_start
+from quorate.node.supervision.log_tail import build_journal_command
 from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import get_parent
@@ -145,7 +146,7 @@ class MemberJoin:
         return (Command(("systemctl", "reset-failed", self.unit)),) if failed else ()
 
     def journal(self) -> Command:
-        return Command(("journalctl", "--no-pager", "-o", "cat", "-n", "6", "-u", self.unit))
+        return build_journal_command(self.unit)
 
     def _rooms(self) -> Iterator[Command]:
         needed = compute_staging_bytes(self.size_bytes, arrived=True)

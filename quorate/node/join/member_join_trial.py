@@ -7,6 +7,7 @@ from quorate.node.data.directory_swap import DirectoryOwnership
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.programs.temporary_etcd import PEER_PORT
 from quorate.node.programs.transient_unit import OUTPUT_TO_FILE, build_unit_start
+from quorate.node.supervision.log_tail import build_journal_command
 from quorate.remote.command import Command
 
 TRIAL_S = 50
@@ -78,7 +79,7 @@ class MemberJoinTrial:
         return (*stop, *reset, *remove)
 
     def journal(self) -> Command:
-        return Command(("journalctl", "--no-pager", "-o", "cat", "-n", "20", "-u", self.unit))
+        return build_journal_command(self.unit)
 
     def _empty(self) -> Command:
         user, _, group = self.looks.owner.partition(":")

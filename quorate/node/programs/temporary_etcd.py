@@ -26,6 +26,7 @@ from quorate.node.programs.etcd_release import parse_program_version
 from quorate.node.programs.restore_tool import IMAGE_ETCD, find_local_image, find_restore_tool, get_etcd_image
 from quorate.node.programs.transient_unit import build_unit_start
 from quorate.node.supervision.log_errors import FATAL_MESSAGES, find_last_end, format_log_line, reports_damage
+from quorate.node.supervision.log_tail import build_journal_command
 from quorate.node.supervision.supervised_processes import build_process_probe, get_etcd_process
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import build_tree_sync, get_parent
@@ -166,7 +167,7 @@ class DataReplay:
         return Command(("systemctl", "stop", self.unit))
 
     def journal(self) -> Command:
-        return Command(("journalctl", "--no-pager", "-o", "cat", "-n", "6", "-u", self.unit))
+        return build_journal_command(self.unit)
 
     def build_fatal_query(self) -> Command:
         """Print why etcd has given up. The stacks of a panic push that line far from the end of the journal."""

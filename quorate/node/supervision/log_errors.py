@@ -51,6 +51,15 @@ def find_exit_reason(words: Sequence[str]) -> str:
     return format_log_line(telling[-1]) if telling else ""
 
 
+def quote_log(error: Exception, log: str) -> str:
+    """Add the end of a log to an error. A fatal message comes first, because alerts and lists show only one line."""
+    lines = log.splitlines()
+    fatal = find_last_end([each for each in lines if FATAL_MESSAGES.search(each)])
+    reason = f"the last fatal message in the log is: {format_log_line(fatal)}\n" if fatal else ""
+    ending = "".join(f"\n  {each}" for each in dict.fromkeys(map(format_log_line, lines)))
+    return f"{reason}{error}" + (f"\nthe log ends with:{ending}" if ending else "")
+
+
 def find_last_end(words: Sequence[str]) -> str:
     """Return the last line which says that the process has given up or was killed; "" if there is none."""
     *earlier, last = "", *(word for word in words if FATAL_MESSAGES.search(word) or KILL_MESSAGES.search(word))

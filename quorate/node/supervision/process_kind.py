@@ -9,6 +9,7 @@ from quorate.converge import RemainingActs
 from quorate.inventory.distributions import Distribution
 from quorate.node.facts.file_users import FileUser
 from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.node.supervision.log_tail import build_tail_command
 from quorate.remote.command import Command
 
 FROZEN_STATE = "frozen"  # value of `before` for a process that an earlier `quorate freeze` keeps from starting
@@ -192,9 +193,9 @@ class ProcessKind(ABC):
         """Build shell text that prints enough of the log to find the cause of a failed start."""
 
     @classmethod
-    @abstractmethod
     def build_log_tail(cls, processes: Sequence[Self]) -> Command:
         """Build the command that prints the last log lines of these processes, to quote them in a failure."""
+        return build_tail_command(*(each.build_log_query() for each in processes))
 
     # What a person reads and types
 

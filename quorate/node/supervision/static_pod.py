@@ -240,11 +240,6 @@ class StaticPod(ProcessKind):
         """The previous container is read too: a new one may have no log yet."""
         return build_log_script((self.container,), runs=2, lines=200)
 
-    @classmethod
-    def build_log_tail(cls, processes: Sequence[Self]) -> Command:
-        containers = tuple(each.container for each in processes)
-        return Command(("sh", "-c", build_log_script(containers, runs=1, lines=6)))
-
     def describe_bar(self) -> str:
         return f"moved to {self.parked}, so etcd cannot start"
 

@@ -12,6 +12,7 @@ from quorate.node.facts.file_listing import PRINT_FILES_SCRIPT
 from quorate.node.facts.file_users import FileUser
 from quorate.node.facts.probe import NodeState, Probe, UnitState, merge_probes
 from quorate.node.facts.processes import ETCD_PROGRAM
+from quorate.node.supervision.log_tail import format_journal_query
 from quorate.node.supervision.process_kind import FROZEN_STATE, ProcessGroup, ProcessKind
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import SYNC_PROGRAM
@@ -236,12 +237,7 @@ class SystemdUnit(ProcessKind):
         return _LAST_WORDS.replace("UNIT", shlex.quote(self.unit)).replace("TELLING", pattern)
 
     def build_log_query(self) -> str:
-        return f"journalctl --no-pager -o cat -n 200 -u {shlex.quote(self.unit)}"
-
-    @classmethod
-    def build_log_tail(cls, processes: Sequence[Self]) -> Command:
-        options = (word for each in processes for word in ("-u", each.unit))
-        return Command(("journalctl", "--no-pager", "-o", "cat", "-n", "6", *options))
+        return format_journal_query(self.unit)
 
     def describe_bar(self) -> str:
         return "kept from starting"

@@ -17,6 +17,7 @@ from worker.service.operations.open_operation import (
     list_remaining_signers,
     list_retried_activities,
     list_slow_steps,
+    name_held_step,
     needs_passkey,
 )
 from worker.service.text.steps import describe_slow_step, get_step_title
@@ -32,7 +33,7 @@ def format_waiting(status: OperationStatus, format_advice: AdviceFormat, console
         return
     if hold := status.hold:
         choices = format_advice(advise_hold_choices(status))
-        yield join_lines((f"is held at step {hold.step}: {hold.reason}", f"  {choices}"))
+        yield join_lines((f"is held at {name_held_step(hold)}: {hold.reason}", f"  {choices}"))
     yield from format_notes(status, format_advice, console_url)
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from quorate.advice import NO_ADVICE, Advice, advise
 
 if TYPE_CHECKING:
-    from quorate.engine.operation import AwaitedApproval
+    from quorate.engine.operation import AwaitedApproval, Hold
     from quorate.ssh_signatures import Signer
     from worker.runtime.operation_status import ActivityStatus
     from worker.runtime.operations_client import OperationStatus
@@ -62,6 +62,10 @@ def advise_while_unapproved(awaiting: AwaitedApproval, operation: str) -> Advice
 
 def describe_signing_keys(signers: Iterable[Signer]) -> str:
     return " or ".join(sorted({"a passkey" if each.has_passkey else "an SSH key" for each in signers}))
+
+
+def name_held_step(hold: Hold) -> str:
+    return f"the undo of step {hold.step}" if hold.is_undoing else f"step {hold.step}"
 
 
 def advise_hold_choices(status: OperationStatus) -> Advice:

@@ -13,6 +13,7 @@ from worker.service.operations.open_operation import (
     advise_hold_choices,
     advise_while_unapproved,
     measure_transfer_times,
+    name_held_step,
 )
 from worker.service.server_query import ignore, open_operations
 
@@ -111,4 +112,4 @@ def build_held_error(status: OperationStatus) -> Held:
     assert status.hold is not None
     choices = (f"{choice}: {describe_consequence(choice, status.hold)}" for choice in status.hold.choices)
     details = "\n".join((status.hold.reason, *status.hold.where, *status.hold.notes, *choices))
-    return Held(f"held at step {status.hold.step}: {details}", next=advise_hold_choices(status))
+    return Held(f"held at {name_held_step(status.hold)}: {details}", next=advise_hold_choices(status))
