@@ -27,7 +27,7 @@ from quorate.discovery.node_survey import (
     may_lack_members,
 )
 from quorate.distributions.server_state import read_server_state
-from quorate.errors import NoAnswer
+from quorate.errors import LoginRefused, NoAnswer
 from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember
 from quorate.etcd.members_in_database import StoredMembers, read_stored_members
 from quorate.node.facts.processes import ETCD_PROGRAM
@@ -85,6 +85,7 @@ class ClusterDiscovery:
     node: Callable[[str], Node]
     own: CertificateFiles | None = None
     require_log_consent: Callable[[str], None] = lambda _host: None  # before keys pass through the log of sudo
+    add_login: Callable[[EtcdTarget], EtcdTarget] = lambda target: target
 
     def walk(
         self,
@@ -190,6 +191,8 @@ class ClusterDiscovery:
                 at_home = urlsplit(outside).hostname in LOOPBACK_HOSTS
                 direct = not at_home and isinstance(try_asking(self._look, node, outside, files), EtcdStatus)
                 return replace(met, credential=credential, direct=direct)
+        if said.kind == LoginRefused.kind and self.add_login(EtcdTarget(node.name, url)).user:
+            raise LoginRefused(f"{said}. Correct ETCDCTL_USER and ETCDCTL_PASSWORD; no inventory was written")
         return replace(met, etcd=said)
 
     def _files(
@@ -206,11 +209,11 @@ class ClusterDiscovery:
     def _through(self, node: Node, url: str, files: CertificateFiles) -> EtcdStatus:
         """Query the member through its node, because the client port may be closed to other machines."""
         with (
-            tunnel_or_connect(self.tunnels, node, EtcdTarget(node.name, url, *files)) as target,
+            tunnel_or_connect(self.tunnels, node, self.add_login(EtcdTarget(node.name, url, *files))) as target,
             self.etcds.at(target) as etcd,
         ):
             return etcd.look()
 
     def _look(self, node: Node, url: str, files: CertificateFiles) -> EtcdStatus:
-        with self.etcds.at(EtcdTarget(node.name, url, *files)) as etcd:
+        with self.etcds.at(self.add_login(EtcdTarget(node.name, url, *files))) as etcd:
             return etcd.look()

@@ -44,7 +44,7 @@ from quorate.discovery.node_survey import (
     refuse_ordinary_pod,
 )
 from quorate.errors import NoAnswer, Refusal
-from quorate.etcd.members import EtcdStatus, ListedMember
+from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember
 from quorate.inventory.distributions import API_PORT, Distribution, describe_distribution_support
 from quorate.inventory.machines import OwnSsh, Ssh
 from quorate.inventory.writer import InventoryEntry, build_entry
@@ -81,6 +81,7 @@ class DraftInput:
     own_ssh: Mapping[str, OwnSsh] = field(default_factory=dict)  # by host, if a node differs from `ssh`
     protection: Protection | None = None  # without it, a person decides on the store and the keys
     ca_keys: bool = True  # the bundle has the keys of the authorities
+    login: EtcdTarget | None = None  # has the user of etcd, if there is one
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +110,13 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
     has_api_servers = bool(control or (own and get_kubeconfig_path(met[0]) and any(map(build_api_url, rows))))
     backup = build_backup_entries(given.protection)
     has_stored_tool = bool(given.protection and given.protection.has_stored_tool)
+    etcd = (
+        build_managed_etcd_entries(
+            given.tls, own, tuple(known.values()), f"{given.state_dir}/programs/{given.cluster.value}"
+        )
+        if own
+        else build_etcd_entries(given.tls, tuple(known.values()), has_stored_tool=has_stored_tool)
+    )
     # A protected cluster needs no edit, so its defaults are explained and not marked.
     explain = explain_default if given.protection else mark_default
     settings = (
@@ -119,14 +127,7 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
             else ()
         ),
         InventoryEntry("ssh", fields=(*build_ssh_entries(given.ssh), *build_forward_entries(given.ssh, met, rows))),
-        InventoryEntry(
-            "etcd",
-            fields=build_managed_etcd_entries(
-                given.tls, own, tuple(known.values()), f"{given.state_dir}/programs/{given.cluster.value}"
-            )
-            if own
-            else build_etcd_entries(given.tls, tuple(known.values()), has_stored_tool=has_stored_tool),
-        ),
+        InventoryEntry("etcd", fields=(*etcd, *build_auth_entries(given.login))),
         InventoryEntry(
             "members",
             items=tuple((*row.entries, *build_own_ssh_entries(given.own_ssh.get(row.host))) for row in rows),
@@ -174,6 +175,10 @@ def build_inventory_entries(
         InventoryEntry("stores", fields=(build_store_entry(protection, store_directory),)),
         InventoryEntry("clusters", fields=(cluster,)),
     )
+
+
+def build_auth_entries(login: EtcdTarget | None) -> tuple[InventoryEntry, ...]:
+    return (build_entry("auth", {"user": login.user, "password": login.password}),) if login and login.user else ()
 
 
 def explain_default(entry: InventoryEntry, comment: str) -> InventoryEntry:

@@ -13,7 +13,7 @@ from activities.engine.audited import AuditedHosts
 from quorate.audit import AuditedAct
 from quorate.converge import ActRun
 from quorate.discovery.node_survey import VisitedNode, build_roster
-from quorate.errors import Denied, NoAnswer, NotApproved, NotForwarded, Unreachable
+from quorate.errors import Denied, LoginRefused, NoAnswer, NotApproved, NotForwarded, Unreachable
 from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.node.facts.probe import NodeState, Probe, parse_probe_output
 from quorate.node.facts.processes import ETCD_PROGRAM
@@ -30,6 +30,7 @@ from tests.support.visited_nodes import (
     peer_url,
     probe_output,
 )
+from worker.service.setup.etcd_user import EtcdUser
 
 HOSTS = {node_address(name): name for name in "abc"}
 
@@ -45,6 +46,7 @@ class FakeNodes(AuditJournal):
     unforwarded: str = ""  # their sshd forwards no port
     begun_alone: bool = False  # each was told of itself alone when it began, as by `kubeadm init`
     database: bytes = b""  # of every member
+    user: str = ""  # etcd lets only this one in
     surveyed: list[str] = field(default_factory=list)
     trusted: list[tuple[str, ...]] = field(default_factory=list)
     happened: list[str] = field(default_factory=list)
@@ -106,8 +108,9 @@ class FakeNodes(AuditJournal):
         own: tuple[str, str, str] | None = None,
         elsewhere: Mapping[str, str] = MappingProxyType({}),
         ask: AskForHosts = lambda _: None,
+        user: str = "",
     ) -> tuple[VisitedNode, ...]:
-        discovery = ClusterDiscovery(self, self, self, node, own)  # type: ignore[arg-type]
+        discovery = ClusterDiscovery(self, self, self, node, own, add_login=EtcdUser(user).add_login)  # type: ignore[arg-type]
         return discovery.walk(
             node_address(first), elsewhere, lambda hosts: self.trusted.append(tuple(hosts)), "", ask
         )
@@ -127,6 +130,8 @@ class Member:
             raise Unreachable("it does not answer")
         if not self.target.cert.endswith(self.fake_nodes.opens):
             raise Denied("it does not open")
+        if self.target.user != self.fake_nodes.user:
+            raise LoginRefused("etcdserver: authentication failed")
         return listed_status(name, "abc")
 
 
@@ -261,3 +266,9 @@ def test_person_is_asked_for_the_members_that_no_node_can_name(nodes: FakeNodes,
     met = nodes.walk(ask=name_all)
     assert (questions, [each.name for each in met]) == (asked, list("abc"))
     assert [each.name for each in build_roster(met).members] == list("abc")
+
+
+def test_members_are_asked_as_the_given_user_and_a_refused_one_ends_the_walk() -> None:
+    assert build_roster(FakeNodes(user="root").walk(user="root")).proven
+    with pytest.raises(LoginRefused, match="Correct ETCDCTL_USER"):
+        FakeNodes(user="root").walk(user="app")

@@ -194,6 +194,18 @@ def test_login_needs_the_right_to_take_snapshots(shell: Shell, tmp_path: Path) -
         assert shell.read("inspect main", 3)["members"][0]["healthy"]
 
 
+def test_cluster_that_answers_but_takes_no_writes_is_a_finding_of_init(shell: Shell, tmp_path: Path) -> None:
+    cluster = prepare_etcd("3.6", tmp_path / "etcd", ("a",), tls=False, data=None)
+    cluster.first.argv.append("--quota-backend-bytes=65536")
+    try:
+        cluster.start()
+        url = cluster.first.target.url
+        shell.type(f"head -c 100000 /dev/zero | etcdctl --endpoints {url} put large", 1)
+        assert "NOSPACE" in str(shell.read(f"init {url} --store backups --cluster main", 3)["findings"])
+    finally:
+        cluster.kill()
+
+
 def test_keys_of_the_v2_api_are_found_through_the_client_port(shell: Shell, tmp_path: Path) -> None:
     cluster = prepare_etcd("3.5", tmp_path / "etcd", ("a",), tls=False, data=None)
     cluster.first.argv.append("--enable-v2")

@@ -22,6 +22,7 @@ class Sshd:
     logins: list[str] = field(default_factory=list)
     transports: list[paramiko.Transport] = field(default_factory=list)
     profile: str = ""
+    drops: int = 0  # so many further connections are closed at once, as by an sshd under load
 
 
 class Doorman(paramiko.ServerInterface):
@@ -88,6 +89,10 @@ def serve(server: socket.socket, running: Sshd) -> None:
     with suppress(OSError):
         while True:
             client, _ = server.accept()
+            if running.drops:
+                running.drops -= 1
+                client.close()
+                continue
             transport = ServerTransport(client)
             running.transports.append(transport)
             for key in running.keys:

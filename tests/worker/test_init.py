@@ -19,7 +19,8 @@ from tests.support.visited_nodes import visited_node
 from worker.__main__ import run_command_line
 from worker.cli.common.init_questions import TerminalDialog
 from worker.service.setup.discovery import InitOptions, build_draft_input, format_content
-from worker.service.setup.files import create_readable_file
+from worker.service.setup.etcd_user import read_etcd_user
+from worker.service.setup.files import create_readable_file, write_secret_files
 from worker.service.setup.host_keys import ask_about_host_keys
 
 pytestmark = pytest.mark.slow
@@ -175,6 +176,25 @@ def test_init_refuses_changed_host_key(init: Init, machine: Sshd) -> None:
     (init.home / "known_hosts").write_text(f"{name} {other.get_name()} {other.get_base64()}\n")
     code, _, err = init("--port", str(machine.port), "--fingerprint", FINGERPRINT)
     assert (code, "nothing was sent to it" in err, machine.logins) == (6, True, [])
+
+
+def test_host_key_that_could_not_be_read_is_not_called_unpinned(init: Init, machine: Sshd) -> None:
+    (init.home / "id").write_text(private())
+    machine.drops = 1
+    code, _, err = init("--port", str(machine.port), "--fingerprint", FINGERPRINT)
+    assert (code, "the host key could not be read" in err, "pinned" in err, machine.logins) == (6, True, False, [])
+
+
+def test_user_of_etcd_is_written_with_a_file_for_its_password(tmp_path: Path) -> None:
+    user, met = read_etcd_user({"ETCDCTL_USER": "root:top-secret"}), tuple(map(visited_node, "abc"))
+    paths = (tmp_path / name for name in ("quorate.yaml", "state", "pki", "known_hosts"))
+    options = InitOptions(DraftValue("prod"), *paths, etcd_user=user)
+    content = format_content(draft_inventory(build_draft_input(options, SSH, met), met), options)
+    with write_secret_files() as files:
+        user.save_password(options.pki, files)
+    auth, file = content.inventory.cluster("prod").etcd.auth, tmp_path / "pki/etcd-password"
+    assert (auth.user, auth.password, b"top-secret" in content.data) == ("root", f"file:{file}", False)
+    assert (file.read_text(), file.stat().st_mode & 0o777) == ("top-secret\n", 0o600)
 
 
 def test_init_confirms_jump_host_first(init: Init, machine: Sshd) -> None:

@@ -315,9 +315,10 @@ def init(
     needs no store, and the command ends with the ways to recover it. Nothing is changed on the nodes. The exit code
     is 0, or 3 with findings.
 
-    With a URL, Quorate uses only the API of etcd, and you restore by hand. It takes the certificates from the options
-    or from the variables of etcdctl, and the login from ETCDCTL_USER and ETCDCTL_PASSWORD.
+    If etcd asks for a password, set ETCDCTL_USER and ETCDCTL_PASSWORD. With a URL, Quorate uses only the API of etcd,
+    and you restore by hand. It then takes the certificates from the options or from the variables of etcdctl.
     """
+    from worker.service.setup.etcd_user import EtcdUser, read_etcd_user
     from worker.service.setup.options import InitFlags
     from worker.service.setup.store import StoreFlags
 
@@ -343,17 +344,18 @@ def init(
         ca_keys=ca_keys,
         lost_cluster=lost_cluster,
         release=release if fetch_etcd or release != ReleaseSource() else None,
+        etcd_user=EtcdUser() if lost_cluster else read_etcd_user(os.environ),
     )
     actor = get_actor(actor_option)
     if by_url:
-        from worker.service.setup.by_address import read_etcd_access, set_up_by_address
+        from worker.service.setup.by_address import read_certificate_files, set_up_by_address
 
         refuse_node_options(ctx)
-        access = read_etcd_access({"ca": ca, "cert": cert, "key": key}, os.environ)
+        certificates = read_certificate_files({"ca": ca, "cert": cert, "key": key}, os.environ)
         return run_setup(
             get_cli_context(ctx),
             lambda dialog, operation: set_up_by_address(
-                flags, address, access, dialog, operation=operation, actor=actor
+                flags, address, certificates, dialog, operation=operation, actor=actor
             ),
             output,
         )
@@ -384,7 +386,7 @@ def run_setup(
     from worker.inventory_file import Settings
     from worker.service.doctor.diagnosis import has_outage
     from worker.service.json.init import init_result_json
-    from worker.service.setup.cluster_setup import diagnose_new_cluster
+    from worker.service.setup.cluster_setup import add_outage, diagnose_new_cluster
     from worker.service.setup.findings import advise_after_init, is_default_inventory, list_findings
     from worker.service.setup.git_ignore import ignore_private_files
     from worker.service.setup.webhook import ask_for_webhook
@@ -399,6 +401,7 @@ def run_setup(
         raise
     ignore_private_files(options)
     overview = asyncio.run(diagnose_new_cluster(options, result, cli.timeout_s))
+    result = add_outage(options, result, overview)
     if overview and not has_outage(overview):
         result = ask_for_webhook(options, result, dialog)
     cli.config = None if is_default_inventory(options.inventory_path) else options.inventory_path

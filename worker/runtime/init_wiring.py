@@ -2,8 +2,8 @@
 
 import os
 import time
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
@@ -43,6 +43,8 @@ class InitWiring:
     actor: str
     build_node: Callable[[str], Node] = refuse_node  # from the address of a host
     client_certificate: tuple[str, str, str] | None = None  # the files that the person has named
+    add_login: Callable[[EtcdTarget], EtcdTarget] = lambda target: target
+    variables: Mapping[str, str] = field(default_factory=dict, repr=False)  # to which that login refers
 
     @cached_property
     def journals(self) -> FileJournals:
@@ -61,7 +63,8 @@ class InitWiring:
     def node_file_secrets(self) -> NodeFileSecrets:
         """Secrets that are read from files on the nodes. Each read is recorded."""
         hosts = AuditedHosts(hosts=self.hosts, journals=self.journals.at, clock=time)
-        return NodeFileSecrets(hosts=hosts, ticket=self.ticket, node=self.build_node, own=LocalSecrets(os.environ))
+        own = LocalSecrets({**os.environ, **self.variables})
+        return NodeFileSecrets(hosts=hosts, ticket=self.ticket, node=self.build_node, own=own)
 
     @property
     def ticket(self) -> Ticket:
@@ -75,6 +78,7 @@ class InitWiring:
             tunnels=self.hosts,
             node=self.build_node,
             own=self.client_certificate,
+            add_login=self.add_login,
         )
 
     def record_action[T](self, place: str, argv: tuple[str, ...], act: Callable[[], T]) -> T:

@@ -160,7 +160,7 @@ class NodeAccess:
         return self.pins.scan_keys(node, route.known_hosts_files)
 
     def _log_in(self, node: Node) -> None:
-        self.pins.wiring.hosts.reach(node)
+        self.pins.wiring.hosts.reach(self.pins.require_scanned(node))
 
     def _build_node(self, route: SshDestination) -> Node:
         ssh = build_ssh_settings(route, str(self.pins.file))

@@ -1,7 +1,6 @@
 """The work of `quorate init URL`: describe a cluster through the API of etcd, without a login to its nodes."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -26,29 +25,16 @@ from worker.service.setup.discovery import (
     record_init,
     save_inventory,
 )
+from worker.service.setup.etcd_user import PASSWORD_VARIABLE
 from worker.service.setup.files import write_secret_files
 from worker.service.setup.keys import record_signer
 from worker.service.setup.options import InitFlags, find_target, settle_options
 
-PASSWORD_FILE, PASSWORD_VARIABLE = "etcd-password", "ETCDCTL_PASSWORD"
 VARIABLE_BY_OPTION = {"ca": "ETCDCTL_CACERT", "cert": "ETCDCTL_CERT", "key": "ETCDCTL_KEY"}
 
 
-@dataclass(frozen=True, slots=True)
-class EtcdAccess:
-    """The certificates and the login with which a person reaches etcd."""
-
-    files: Mapping[str, str]  # references, by `ca`, `cert` and `key`
-    user: str = ""
-    password: str = field(default="", repr=False)
-
-    def build_target(self, password_reference: str) -> EtcdTarget:
-        ca, cert, key = (self.files.get(each, "") for each in VARIABLE_BY_OPTION)
-        return EtcdTarget("", "", ca, cert, key, user=self.user, password=password_reference if self.user else "")
-
-
-def read_etcd_access(options: Mapping[str, Path | None], environment: Mapping[str, str]) -> EtcdAccess:
-    """Take each file from its option, or else from the variable of etcdctl. The login has only variables."""
+def read_certificate_files(options: Mapping[str, Path | None], environment: Mapping[str, str]) -> dict[str, str]:
+    """Return references by `ca`, `cert` and `key`. Each comes from its option, or else from etcdctl's variable."""
     files = dict[str, str]()
     for option, variable in VARIABLE_BY_OPTION.items():
         if path := options[option] or environment.get(variable):
@@ -59,11 +45,7 @@ def read_etcd_access(options: Mapping[str, Path | None], environment: Mapping[st
             files[option] = f"file:{Path(path).resolve()}"
     if ("cert" in files) != ("key" in files):
         raise BadInput("--cert and --key belong together, as ETCDCTL_CERT and ETCDCTL_KEY do; nothing was done")
-    user, _, password = environment.get("ETCDCTL_USER", "").partition(":")
-    password = environment.get(PASSWORD_VARIABLE) or password
-    if user and not password:
-        raise BadInput(f"ETCDCTL_USER has no password: set {PASSWORD_VARIABLE} too; nothing was done")
-    return EtcdAccess(files, user, password)
+    return files
 
 
 def parse_client_url(text: str) -> str:
@@ -82,27 +64,32 @@ def parse_client_url(text: str) -> str:
 
 
 def set_up_by_address(
-    flags: InitFlags, address: str, access: EtcdAccess, dialog: SetupDialog, *, operation: str, actor: str
+    flags: InitFlags,
+    address: str,
+    certificates: Mapping[str, str],
+    dialog: SetupDialog,
+    *,
+    operation: str,
+    actor: str,
 ) -> tuple[InitOptions, InitResult]:
     """Ask etcd before the store and the state directory are touched, so that a wrong address leaves no file."""
     urls = [parse_client_url(each) for each in address.split(",")]
     urls_by_member = {name: parse_client_url(url) for name, url in flags.addresses_by_member.items()}
     check_new_files(None if flags.add else find_target(flags), None)
     if not any(url.startswith("https:") for url in (*urls, *urls_by_member.values())):
-        access = replace(access, files={})
-    discovery = build_address_discovery(
-        access.build_target(f"env:{PASSWORD_VARIABLE}"), {PASSWORD_VARIABLE: access.password}
-    )
+        certificates = {}
+    ca, cert, key = (certificates.get(each, "") for each in VARIABLE_BY_OPTION)
+    target, user = EtcdTarget("", "", ca, cert, key), flags.etcd_user
+    discovery = build_address_discovery(user.add_login(target), user.variables)
     found = discovery.find_cluster(urls, urls_by_member)
     options = settle_options(flags, dialog, lambda _options: [])
     options = options if options.plan else add_local_store(options, dialog)
     assert options.plan
     nodes = tuple(VisitedNode("", NOT_ASKED, each.answer, expected=each.name) for each in found.members)
-    password_file = options.pki / PASSWORD_FILE
     draft_with = partial(
         draft_addressed_inventory,
         found,
-        access.build_target(f"file:{password_file}"),
+        user.add_login(target, options.pki),
         name=options.cluster.value,
         inventory_id=make_inventory_id(options),
         state_dir=str(options.state_dir),
@@ -115,12 +102,10 @@ def set_up_by_address(
         draft = draft_with(protection)
         content = format_content(draft, options)
         create_store(options.plan.store.settings)
-        if access.user:
-            files.write(password_file, f"{access.password}\n".encode())
+        copies = user.save_password(options.pki, files)
         wiring.record_action(
             urls[0], ("write", str(options.inventory_path)), partial(save_inventory, options, content, files)
         )
-    copies = [f"The daemon reads the password of {access.user} from {password_file}."] * bool(access.user)
     key_advice = record_signer(options.plan.keys[0], protection.trust[0])
     notes = (*copies, *found.list_notes())
     return options, InitResult(

@@ -16,7 +16,7 @@ from quorate.remote.known_hosts import format_known_host_name
 from quorate.remote.ssh_destination import SshDestination
 from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
-from worker.service.doctor.diagnosis import diagnose_clusters
+from worker.service.doctor.diagnosis import OUTAGE_FINDINGS, diagnose_clusters
 from worker.service.doctor.restore import SILENCE_GATES, check_restore_gates
 from worker.service.health.cluster_health import survey_cluster
 from worker.service.health.overview import Overview
@@ -62,6 +62,14 @@ async def diagnose_new_cluster(options: InitOptions, result: InitResult, timeout
         return await diagnose_clusters(wiring, [options.cluster.value])
     finally:
         wiring.hosts.close()
+
+
+def add_outage(options: InitOptions, result: InitResult, overview: Overview | None) -> InitResult:
+    """Make it a finding if every member answers, but the cluster cannot be read or used. A lost site is blank."""
+    if overview is None or result.silences or options.is_lost_site:
+        return result
+    outages = (each for each in overview.cluster_findings if each.id in {*OUTAGE_FINDINGS, "unreadable"})
+    return replace(result, silences=tuple(each.message for each in outages))
 
 
 def add_refusing_gates(options: InitOptions, result: InitResult) -> InitResult:

@@ -29,6 +29,7 @@ from quorate.discovery.inventory_draft import DraftInput, InventoryDraft, draft_
 from quorate.discovery.node_survey import VisitedNode, find_supervisor
 from quorate.discovery.shared_defaults import follow_rules, keep_discovered
 from quorate.errors import BadInput, Refusal
+from quorate.etcd.members import EtcdTarget
 from quorate.inventory.machines import Ssh
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
@@ -46,6 +47,7 @@ from worker.service.setup.access import NodeAccess
 from worker.service.setup.ca_keys import choose_ca_keys
 from worker.service.setup.destinations import Destinations
 from worker.service.setup.dialog import SetupDialog, advise_repeat
+from worker.service.setup.etcd_user import EtcdUser
 from worker.service.setup.files import SecretFiles, create_readable_file, replace_inventory, write_secret_files
 from worker.service.setup.further_members import ask_for_member_hosts
 from worker.service.setup.host_keys import HostKeyPins
@@ -75,6 +77,7 @@ class InitOptions:
     ca_keys: bool | None = None  # None if no flag has answered the question
     is_lost_site: bool = False  # the machines are blank, and `plan` is about the backups of the lost cluster
     unnamed_addresses: tuple[str, ...] = ()  # of further blank machines, which are named after their host names
+    etcd_user: EtcdUser = field(default_factory=EtcdUser)
 
     @property
     def kubeconfig_copy(self) -> Path:
@@ -91,7 +94,7 @@ class InitResult:
     protection: Protection | None = None
     lacks_kubeconfig: bool = False
     key_advice: str = ""  # what to do so that the copy of the age key names the signer of this machine
-    silences: tuple[str, ...] = ()  # findings about members that do not answer
+    silences: tuple[str, ...] = ()  # findings about a cluster that does not answer or cannot be used
     is_empty: bool = False  # etcd serves, and Kubernetes has nothing but what it creates by itself
     missing_packages: tuple[MissingPackage, ...] = ()
 
@@ -152,13 +155,14 @@ def create_inventory(
             content = format_content(draft_inventory(draft_input, nodes), options)
             create_store(options.plan.store.settings)
         copied_paths = copy_node_files(options, wiring, nodes, files) if options.copies_from_node else ()
+        copies = options.etcd_user.save_password(options.pki, files)
         save_inventory(options, content, files)
     result = InitResult(
         content,
         nodes,
         copied_paths,
         draft.findings,
-        access.list_notes(),
+        (*copies, *access.list_notes()),
         draft_input.protection,
         is_lacking,
         silences=draft.silences,
@@ -193,9 +197,10 @@ def open_node_access(
     options: InitOptions, destinations: Destinations, dialog: SetupDialog, operation: str, actor: str
 ) -> tuple[InitWiring, NodeAccess]:
     def build_node(host: str) -> Node:
-        return access.build_node(host)
+        return access.pins.require_scanned(access.build_node(host))
 
-    wiring = InitWiring(options.state_dir / "operations", operation, actor, build_node, options.own_tls)
+    user, operations = options.etcd_user, options.state_dir / "operations"
+    wiring = InitWiring(operations, operation, actor, build_node, options.own_tls, user.add_login, user.variables)
     access: NodeAccess = NodeAccess(
         destinations, HostKeyPins(wiring, options.known_hosts, options.fingerprints, dialog), options.cluster.value
     )
@@ -258,6 +263,7 @@ def build_draft_input(options: InitOptions, ssh: Ssh, nodes: tuple[VisitedNode, 
         kubeconfig=DraftValue(options.own_kubeconfig) if options.own_kubeconfig else kubeconfig,
         id=make_inventory_id(options),
         protection=build_protection(options.plan, options.pki, nodes) if options.plan else None,
+        login=options.etcd_user.add_login(EtcdTarget("", ""), options.pki),
     )
 
 

@@ -1,7 +1,7 @@
 """Pin the host keys of `quorate init` in the inventory's own known_hosts file."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
@@ -33,6 +33,7 @@ class HostKeyPins:
     file: Path
     fingerprints: frozenset[str]  # of `--fingerprint`
     dialog: SetupDialog
+    failed_scans: dict[str, str] = field(default_factory=dict)  # the reason, by the name in known_hosts
 
     def is_pinned(self, node: Node) -> bool:
         """Whether the machine is pinned by its own key or by a certificate authority."""
@@ -45,7 +46,17 @@ class HostKeyPins:
     def scan_keys(self, node: Node, user_files: tuple[str, ...]) -> ShownKeys | None:
         """Ask a machine for its keys without a login; None if it does not answer."""
         keys = try_asking(self.wiring.hosts.scan_host_keys, node)
-        return None if isinstance(keys, NoAnswer) else ShownKeys(node, keys, user_files)
+        if isinstance(keys, NoAnswer):
+            self.failed_scans[node.known_host_name] = keys.reason
+            return None
+        self.failed_scans.pop(node.known_host_name, None)
+        return ShownKeys(node, keys, user_files)
+
+    def require_scanned(self, node: Node) -> Node:
+        """Raise Unreachable if the machine has shown no key to pin. A login would only say that none is pinned."""
+        if (reason := self.failed_scans.get(node.known_host_name)) and not self.is_pinned(node):
+            raise Unreachable(f"the host key could not be read: {reason}")
+        return node
 
     def confirm_keys(self, machines: list[ShownKeys]) -> None:
         """Pin what the user's own files confirm, and ask about all other machines together."""

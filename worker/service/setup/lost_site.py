@@ -121,7 +121,7 @@ def survey_machines(
         paths=(f"{data_dir}/member/snap/db",), texts=(HOSTNAME_FILE,), signs=DiagnosticsRequest(old.etcd.process)
     )
     for host in dict.fromkeys((access.first_host, *hosts.values())):
-        seen = wiring.hosts.survey(access.build_node(host), probe)
+        seen = wiring.hosts.survey(wiring.build_node(host), probe)
         if seen.has_database(data_dir):
             raise BadInput(
                 f"{host} has etcd data in {data_dir}, and --from describes only blank machines; nothing was written",

@@ -1,7 +1,7 @@
 """Settle the options of `quorate init` before any node is asked: the files, the store, the name and the keys."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
@@ -15,6 +15,7 @@ from quorate.inventory.models import Inventory
 from worker.inventory_file import find_inventory_path, parse_edited_inventory
 from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.discovery import InitOptions, check_new_files
+from worker.service.setup.etcd_user import EtcdUser
 from worker.service.setup.files import map_file_errors
 from worker.service.setup.protection import (
     DEFAULT_NAME,
@@ -54,6 +55,7 @@ class InitFlags:
     lost_cluster: str = ""  # `--from`
     unnamed_addresses: tuple[str, ...] = ()  # `--host` without the name of a member
     release: ReleaseSource | None = None  # None if no flag allows a download
+    etcd_user: EtcdUser = field(default_factory=EtcdUser)
 
 
 def settle_options(
@@ -91,6 +93,7 @@ def settle_options(
         ca_keys=flags.ca_keys,
         is_lost_site=bool(flags.lost_cluster),
         unnamed_addresses=flags.unnamed_addresses,
+        etcd_user=flags.etcd_user,
     )
     if store is None:
         return options
