@@ -191,7 +191,8 @@ class ClusterDiscovery:
                 at_home = urlsplit(outside).hostname in LOOPBACK_HOSTS
                 direct = not at_home and isinstance(try_asking(self._look, node, outside, files), EtcdStatus)
                 return replace(met, credential=credential, direct=direct)
-        if said.kind == LoginRefused.kind and self.add_login(EtcdTarget(node.name, url)).user:
+        is_refused = isinstance(said, NoAnswer) and said.kind == LoginRefused.kind
+        if is_refused and self.add_login(EtcdTarget(node.name, url)).user:
             raise LoginRefused(f"{said}. Correct ETCDCTL_USER and ETCDCTL_PASSWORD; no inventory was written")
         return replace(met, etcd=said)
 

@@ -186,7 +186,10 @@ def test_host_key_that_could_not_be_read_is_not_called_unpinned(init: Init, mach
 
 
 def test_user_of_etcd_is_written_with_a_file_for_its_password(tmp_path: Path) -> None:
-    user, met = read_etcd_user({"ETCDCTL_USER": "root:top-secret"}), tuple(map(visited_node, "abc"))
+    user, met = (
+        read_etcd_user({"ETCDCTL_USER": "root:top-secret"}),
+        tuple(visited_node(each, expected=each) for each in "abc"),
+    )
     paths = (tmp_path / name for name in ("quorate.yaml", "state", "pki", "known_hosts"))
     options = InitOptions(DraftValue("prod"), *paths, etcd_user=user)
     content = format_content(draft_inventory(build_draft_input(options, SSH, met), met), options)
