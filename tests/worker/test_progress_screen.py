@@ -9,12 +9,20 @@ import pytest
 from quorate.comparison.descriptions import Regression
 from quorate.comparison.observations import Kind
 from quorate.converge import Receipt
-from quorate.engine.operation import AwaitedApproval, OperationError, OperationProgress, OperationResult, StepRecord
+from quorate.engine.operation import (
+    AwaitedApproval,
+    Hold,
+    OperationError,
+    OperationProgress,
+    OperationResult,
+    StepRecord,
+)
 from quorate.engine.undeletion import UndeletedObjects
 from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.key_differences import KeyDifference
 from quorate.runbooks.restore import RESTORE_STEPS
 from quorate.runbooks.undelete import add_undeleted_objects, encode_undeleted_objects
+from quorate.text.released_strings import encode_decision
 from tests.support.recorded_plans import read_request_and_plan
 from tests.support.sample_fleet import build_open_operation
 from worker.cli.common.context import CliContext
@@ -151,6 +159,16 @@ def test_failed_step_is_named_and_its_phase_is_not_done() -> None:
         "done     Prepare, 4.0 s",
         "failed   Swap the data directories (a)",
         "done     Undo, 2.0 s",
+    ]
+
+
+def test_failure_that_a_person_retries_is_shown_again_only_if_it_holds_the_operation_again() -> None:
+    retry = encode_decision("retry", "ada", step="swap")
+    progress = replace(run_step(7, "failed"), decisions=(retry,))
+    held = replace(progress, hold=Hold(2, "swap", "a: no space", ()))
+    assert list(format_ended_lines("restore", progress, is_closed=False)) == ["done     Prepare, 4.0 s"]
+    assert list(format_ended_lines("restore", held, is_closed=False))[1:] == [
+        "failed   Swap the data directories (a)"
     ]
 
 

@@ -1,12 +1,12 @@
 """The progress of an operation by its phases: a line for each that has ended, and one for the phase that runs."""
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_clock, format_seconds, format_size
-from quorate.text.released_strings import reword_step_title
+from quorate.text.released_strings import parse_decisions, reword_step_title
 from worker.cli.views.step_tree import format_step_line
 from worker.service.operations.open_operation import parse_transfer
 from worker.service.text.phases import Phase, list_phases
@@ -35,6 +35,8 @@ def format_ended_lines(
     Without `has_all_steps`, the last steps of a closed operation may have passed unseen.
     """
     phases, states = group_steps(runbook, progress), list_step_states(progress)
+    if not is_closed:
+        states |= dict.fromkeys(list_retried_steps(progress, states), "running")
     grouped = {key for phase in phases for key in phase.keys}
     yield from (format_step_line(progress, key) for key in states if key not in grouped and states[key] != "running")
     for place, phase in enumerate(phases):
@@ -45,6 +47,13 @@ def format_ended_lines(
         if is_over and has_last_step and all(states[key] in {"done", "skipped"} for key in begun):
             duration_s = measure_duration_s([step for step in progress.steps if step.id in begun])
             yield f"done     {phase.name}{'' if duration_s is None else f', {format_seconds(duration_s)}'}"
+
+
+def list_retried_steps(progress: OperationProgress, states: Mapping[str, str]) -> list[str]:
+    """List the steps that are on record as failed only because the retry that a person chose has not reached them."""
+    last = [] if progress.hold else list(parse_decisions(progress.decisions))[-1:]
+    keys = (key for each in last if each.verb == "retry" for key in (each.step, UNDO_PREFIX + each.step))
+    return [key for key in keys if states.get(key) == "failed"]
 
 
 def list_step_states(progress: OperationProgress) -> dict[str, str]:
