@@ -73,13 +73,14 @@ _SECRET = re.compile(r"(?i)((?:password|passwd|secret|token|api[-_]?key)[a-z_-]*
 def find_broken_records(chains: Mapping[str, Iterable[str]], outcome_count: int = 0) -> tuple[str, ...]:
     """Describe every changed, missing or reordered record of one operation. `chains` maps file names to lines.
 
-    A seal follows each outcome of the operation, so a trail with fewer seals has lost its end.
+    A seal follows each outcome of the operation, so a trail with fewer seals has lost its end. An unfinished last
+    line counts as never written: it is damage only if a seal or another chain refers to its record.
     """
     found: list[str] = []
     hashes: dict[str, list[str]] = {}
     records: list[dict[str, Any]] = []
     for name, lines in sorted(chains.items()):
-        good, wrong = _verify_chain(name, list(lines))
+        good, wrong = _verify_chain(name, drop_unfinished_line(list(lines)))
         hashes[name] = [record["hash"] for record in good]
         records += good
         found += wrong
@@ -89,7 +90,20 @@ def find_broken_records(chains: Mapping[str, Iterable[str]], outcome_count: int 
 
 
 def is_chain_sealed(lines: Iterable[str]) -> bool:
-    return any('"event":"seal"' in line for line in lines)
+    return any('"event":"seal"' in line and _is_json(line) for line in lines)
+
+
+def drop_unfinished_line(lines: list[str]) -> list[str]:
+    """Drop the last line of a chain if its write has not ended, as after a power cut."""
+    return lines[:-1] if lines and not _is_json(lines[-1]) else lines
+
+
+def _is_json(line: str) -> bool:
+    try:
+        json.loads(line)
+    except ValueError:
+        return False
+    return True
 
 
 def _verify_chain(name: str, lines: list[str]) -> tuple[list[dict[str, Any]], list[str]]:
@@ -101,8 +115,7 @@ def _verify_chain(name: str, lines: list[str]) -> tuple[list[dict[str, Any]], li
             body = {key: value for key, value in record.items() if key not in {"prev", "hash"}}
             expected = chain_record(body, previous)
         except ValueError, AttributeError:
-            last = "; it is the last line and may be incomplete" if number == len(lines) else ""
-            return good, [f"{name} line {number} is not a record{last}"]
+            return good, [f"{name} line {number} is not a record"]
         if record.get("hash") != expected["hash"] or record.get("seq") != number - 1:
             return good, [
                 f"{name} line {number} (seq {record.get('seq')}) was changed, or a line before it is missing"

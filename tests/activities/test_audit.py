@@ -6,10 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.local.audit_files import KEPT_JOURNALS, FileJournals
+from activities.adapters.local.audit_files import KEPT_JOURNALS, FileJournal, FileJournals
 from quorate.audit import AuditedAct, find_broken_records, is_chain_sealed, mask_secrets
 from quorate.converge import ActRun
 from quorate.errors import Failed
+from worker.service.records.audit_trail import verify_record
+from worker.service.text.audit import describe_intact_trail
+from worker.state.operation_record import OperationRecord
 
 
 def trail(tmp_path: Path, chains: tuple[str, ...] = ("one", "two"), *, seal: bool = True) -> Path:
@@ -115,10 +118,24 @@ def test_end_cut_from_a_chain_is_found_by_the_seal_of_another_daemon(tmp_path: P
     assert "chain one.jsonl has lost records" in "".join(find_broken_records(chains))
 
 
-def test_truncated_end_of_open_audit_trail_is_reported_as_incomplete(tmp_path: Path) -> None:
-    chains = read(trail(tmp_path, ("one",), seal=False))
+@pytest.mark.parametrize("later_chain", ["one", "two"])
+def test_half_line_of_a_power_cut_stays_and_is_no_damage(tmp_path: Path, later_chain: str) -> None:
+    folder = trail(tmp_path, ("one",), seal=True)
+    file = folder / "one.jsonl"
+    file.write_bytes(torn := file.read_bytes()[:-20])
+    assert not is_chain_sealed(read(folder)["one.jsonl"])
+    assert "the end of the trail is missing" in find_broken_records(read(folder), 1)[0]
+    FileJournal(folder, later_chain, lambda: 0.0).seal()
+    assert (find_broken_records(read(folder), 1), file.read_bytes()) == ((), torn)
+    texts = {f"audit/{each.name}": each.read_text() for each in folder.iterdir()}
+    verification = verify_record("op", OperationRecord("op", str(folder.parent), texts))
+    assert "The last line of one.jsonl is unfinished" in describe_intact_trail(verification)
+
+
+def test_record_that_was_cut_after_the_seal_is_damage(tmp_path: Path) -> None:
+    chains = read(trail(tmp_path, ("one", "two"), seal=True))
     chains["one.jsonl"][-1] = chains["one.jsonl"][-1][:20]
-    assert "may be incomplete" in find_broken_records(chains)[0]
+    assert "chain one.jsonl has lost records" in find_broken_records(chains)[0]
 
 
 def test_secrets_in_command_lines_are_not_written_to_audit_trail() -> None:

@@ -76,6 +76,8 @@ class FileJournal:
     def _append(self, *records: dict[str, Any]) -> range:
         try:
             make_private_directory(self.directory)
+            while not self.seq and path_exists(self.path) and not self.path.read_bytes().endswith(b"\n"):
+                self.chain += "-next"  # an unfinished line stays as evidence, and no record may be joined to it
             if not self.seq and path_exists(self.path):
                 self.seq, self.last = _read_chain_end(self.path)
             if not self.seq:

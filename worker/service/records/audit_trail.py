@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from quorate.advice import advise
-from quorate.audit import find_broken_records, is_chain_sealed
+from quorate.audit import drop_unfinished_line, find_broken_records, is_chain_sealed
 from quorate.errors import BadInput, Corrupt
 from quorate.report.audit_acts import read_audit_records
 from worker.runtime.store_wiring import StoreWiring
@@ -26,7 +26,12 @@ class TrailVerification:
 
     @property
     def record_count(self) -> int:
-        return sum(map(len, self.record.chains.values()))
+        return sum(map(len, self.record.chains.values())) - len(self.unfinished_chains)
+
+    @property
+    def unfinished_chains(self) -> list[str]:
+        """The chains whose last line was not written to its end."""
+        return [name for name, lines in self.record.chains.items() if drop_unfinished_line(lines) != lines]
 
     def require_intact(self) -> None:
         """Corrupt if the trail is damaged."""

@@ -30,9 +30,14 @@ class AuditRow(NamedTuple):
 
 def describe_intact_trail(verification: TrailVerification) -> str:
     size = f"{verification.record_count} records in {len(verification.record.chains)} chain(s)"
-    if verification.is_sealed:
-        return f"{size}, sealed: the operation has ended"
-    return f"{size}, not sealed yet: the record has no outcome"
+    state = (
+        "sealed: the operation has ended" if verification.is_sealed else "not sealed yet: the record has no outcome"
+    )
+    notes = (
+        f". The last line of {name} is unfinished, as after a power cut, and counts as no record"
+        for name in verification.unfinished_chains
+    )
+    return f"{size}, {state}{''.join(notes)}"
 
 
 def build_audit_rows(records: list[dict[str, Any]], command_width: int = 0) -> list[AuditRow]:
