@@ -45,6 +45,7 @@ def test_init_downloads_only_after_a_yes(machine, tmp_path, answer, exit_code, m
         words = ["init", other.node, "--store", "./backups", "--cluster", "prod", "--ca-keys"]
         answers = [("Download etcd's release", answer), ("Webhook:", "")]
         code, screen = run_on_terminal(words, answers, other.home, other.environment | CLOSED_PROXY)
+    screen = " ".join(screen.split())
     assert (code, message in screen, "fetching" in screen) == (exit_code, True, bool(answer)), screen
     assert other.cli.config.exists()
 

@@ -338,7 +338,7 @@ class TestCommandsWithoutDaemon:
     def test_snapshots_ls_shows_last_proof_and_its_age(self, cli: InProcessCli) -> None:
         kept = cli.keep_snapshot()
         assert "read back" in cli("snapshots", "ls")[1]
-        assert "never of 2 d 0 h" in " ".join(cli.with_sandbox()()[1].split())
+        assert "never (limit 2 d 0 h)" in " ".join(cli.with_sandbox()()[1].split())
         mark = Mark(manifest().directory, MarkKind.RESTORED, datetime.now(UTC) - timedelta(hours=3), "ada", "prove-1")
         write_mark(DirectoryStore(cli.root / "store"), mark, SIGNING_KEY)
         for words in (("snapshots", "ls"), ("snapshots", "show", kept)):

@@ -56,7 +56,7 @@ def quote_log(error: Exception, log: str) -> str:
     lines = log.splitlines()
     fatal = find_last_end([each for each in lines if FATAL_MESSAGES.search(each)])
     reason = f"the last fatal message in the log is: {format_log_line(fatal)}\n" if fatal else ""
-    ending = "".join(f"\n  {each}" for each in dict.fromkeys(map(format_log_line, lines)))
+    ending = "".join(f"\n{each}" for each in dict.fromkeys(map(format_log_line, lines)))
     return f"{reason}{error}" + (f"\nthe log ends with:{ending}" if ending else "")
 
 
