@@ -98,7 +98,7 @@ def test_upgrade_excuses_no_other_changed_flag() -> None:
 
 def test_plan_names_members_that_the_backup_does_not_know_and_corrects_kubernetes() -> None:
     plan = plan_of(backup_of(hosts={"a": "127.0.0.1", "b": "127.0.0.2", "old": "127.0.0.9"}), **KUBERNETES)
-    assert [line.split()[:3] for line in plan.changes] == [["c", "has", "joined,"], ["old", "was", "a"]]
+    assert [line.split(" at ")[0] for line in plan.changes] == ["the backup does not know c", "old was a member"]
     assert (plan.added_members, plan.former_hosts) == (("c",), ("127.0.0.9", "old"))
     assert [step.key for step in plan.chosen.steps][-6:-2] == ["kubelets", "record", "roles", "differ"]
 

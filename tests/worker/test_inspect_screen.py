@@ -227,7 +227,7 @@ def test_status_screen_fits_80_columns(tmp_path: Path) -> None:
     )
     wide = [line for line in text.splitlines() if measure_text(line) > 80 and "next: " not in line]
     assert wide == []
-    assert "  newest backup  " in text
+    assert "\n    rpo now: " in text
 
 
 def test_findings_of_several_clusters_name_their_cluster_and_share_one_next_command(tmp_path: Path) -> None:
