@@ -11,7 +11,7 @@ from quorate.errors import NotApproved, Refusal
 from quorate.inventory.people import Approval
 from quorate.ssh_signatures import SshSignature, format_fingerprint, format_signature
 from quorate.text.actor_names import (
-    NOT_PROVED,
+    NOT_VERIFIED,
     Actor,
     find_account_refusal,
     is_same_person,
@@ -118,7 +118,7 @@ def check_requester_name(name: str, rules: Approval, advice: Advice = NO_ADVICE)
 def describe_requester(awaiting: AwaitedApproval) -> str:
     """Name the requester for an approver. No request is signed, so the name is never proved."""
     warning = warn_of_unlisted_requester(parse_actor(awaiting.requester), awaiting.approvers)
-    return "; ".join(filter(None, (f"requested by {awaiting.requester} ({NOT_PROVED})", warning)))
+    return "; ".join(filter(None, (f"requested by {awaiting.requester} ({NOT_VERIFIED})", warning)))
 
 
 def find_browser_refusal(name: str, requester: str, awaiting: AwaitedApproval) -> str:

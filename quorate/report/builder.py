@@ -45,7 +45,7 @@ from quorate.report.record_checks import build_report_checks
 from quorate.runbooks import find_runbook
 from quorate.runbooks.undelete import PAUSE_STEP, RESTART_STEP, WRITE_STEP
 from quorate.sandbox.wording import describe_proof_facts
-from quorate.text.actor_names import NOT_PROVED, PROVING_LOGINS, Actor, warn_of_unlisted_requester
+from quorate.text.actor_names import NOT_VERIFIED, PROVING_LOGINS, Actor, warn_of_unlisted_requester
 from quorate.text.released_strings import (
     APPROVED,
     CANCELLED,
@@ -204,7 +204,7 @@ def list_participants(evidence: ReportInput) -> Iterator[Participant]:
 
 
 def describe_part(actor: Actor, part: str) -> str:
-    return f"{part} (the name is {NOT_PROVED})" if actor.is_unproved else part
+    return f"{part} ({NOT_VERIFIED})" if actor.is_unproved else part
 
 
 def list_decisions(evidence: ReportInput) -> Iterator[str]:

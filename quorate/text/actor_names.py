@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 
-NOT_PROVED = "not proved"
+NOT_VERIFIED = "name not verified"
 NAME_PLACEHOLDER = "NAME"  # in advised commands
 # Several people work under these: the superuser, the daemon's account, and the logins of cloud images.
 SHARED_ACCOUNTS = frozenset({"root", "quorate", "admin", "ubuntu", "debian", "centos", "ec2-user", "azureuser"})

@@ -9,14 +9,16 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from quorate.text.actor_names import NOT_PROVED, PROVING_LOGINS, Actor
+from quorate.text.actor_names import NOT_VERIFIED, PROVING_LOGINS, Actor
 
 REQUESTED, APPROVED, CANCELLED, BREAK_GLASS, ADOPTED = "requested", "approved", "cancelled", "break-glass", "adopted"
 UNDO_PREFIX = "Undo: "
 
+_STORED_MARK = "not proved"  # people read NOT_VERIFIED in its place
 _JSON_FACTS = frozenset({"answer", "differs", "items", "loss", "objects", "snapshot"})
 _ACTOR = re.compile(
-    rf"(?P<name>.*?)(?: \(console, (?P<login>\w+)\))?(?: with the key (?P<key>\S+))?(?P<mark> \({NOT_PROVED}\))?",
+    rf"(?P<name>.*?)(?: \(console, (?P<login>\w+)\))?(?: with the key (?P<key>\S+))?"
+    rf"(?P<mark> \((?:{_STORED_MARK}|{NOT_VERIFIED})\))?",
     re.DOTALL,
 )
 _DECISION = re.compile(
@@ -42,10 +44,10 @@ class RecordedDecision:
     reason: str = ""
 
 
-def format_actor(actor: Actor) -> str:
+def format_actor(actor: Actor, mark: str = NOT_VERIFIED) -> str:
     login = f" (console, {actor.login})" if actor.login else ""
     key = f" with the key {actor.key}" if actor.key else ""
-    return actor.name + login + key + (f" ({NOT_PROVED})" if actor.is_marked else "")
+    return actor.name + login + key + (f" ({mark})" if actor.is_marked else "")
 
 
 def parse_actor(text: str) -> Actor:
@@ -64,11 +66,11 @@ def mark_unproved(text: str, login: str = "") -> str:
     return format_actor((Actor(text, login) if login else parse_actor(text)).mark_if_unproved())
 
 
-def format_decision(decision: RecordedDecision) -> str:
+def format_decision(decision: RecordedDecision, mark: str = _STORED_MARK) -> str:
     step = f" at step {decision.step}" if decision.step else ""
     incident = f" for incident {decision.incident}" if decision.incident else ""
     reason = f": {decision.reason}" if decision.reason else ""
-    return f"{decision.verb}{step} by {format_actor(decision.actor)}{incident}{reason}"
+    return f"{decision.verb}{step} by {format_actor(decision.actor, mark)}{incident}{reason}"
 
 
 def encode_decision(verb: str, name: str, *, login: str = "", step: str = "", reason: str = "") -> str:
@@ -90,7 +92,7 @@ def parse_decisions(texts: Iterable[str]) -> list[RecordedDecision]:
 
 
 def describe_decision(decision: RecordedDecision) -> str:
-    return format_decision(replace(decision, actor=decision.actor.mark_if_unproved()))
+    return format_decision(replace(decision, actor=decision.actor.mark_if_unproved()), NOT_VERIFIED)
 
 
 def mark_decision(text: str) -> str:

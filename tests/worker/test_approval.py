@@ -175,9 +175,9 @@ class TestMessagesWhileWaiting:
     @pytest.mark.parametrize(
         ("awaiting", "message"),
         [
-            (AWAITING, "can approve: bob, cam (not proved: "),
+            (AWAITING, "can approve: bob, cam (name not verified: "),
             (AWAITING, f"\n  quorate approve restore-1 --digest {DIGEST}"),
-            (replace(AWAITING, approvers=()), "can approve: any other person (not proved: "),
+            (replace(AWAITING, approvers=()), "can approve: any other person (name not verified: "),
             (replace(AWAITING, approved_by=()), "0 of 2 approved (none); can approve: ann, bob, cam"),
             (replace(AWAITING, approvers=("ann",)), "can approve: no other person"),
         ],
@@ -203,4 +203,4 @@ class TestMessagesWhileWaiting:
 def test_audit_table_names_the_signer_and_not_the_account_that_sent_the_approval() -> None:
     sent = {"chain": "a", "seq": 1, "time": "2026-01-01T00:00:00", "event": "intent", "actor": "root"}
     rows = build_audit_rows([sent, sent | {"signed_approval": {"principal": "kim"}}])
-    assert [row.actor for row in rows] == ["root (not proved)", "kim"]
+    assert [row.actor for row in rows] == ["root (name not verified)", "kim"]

@@ -57,7 +57,14 @@ def running(name: str, **more: object) -> OperationStatus:
 def test_operations_ls_shows_time_person_and_duration() -> None:
     name = operation("backup")
     (row,) = operation_rows_json([record(name, outcome="verified", snapshot="demo/1")], (), (), str)
-    assert format_operation_cells(row) == [name, "demo", "verified", "11-28 15:30", "ann (not proved)", "1 min 15 s"]
+    assert format_operation_cells(row) == [
+        name,
+        "demo",
+        "verified",
+        "11-28 15:30",
+        "ann (name not verified)",
+        "1 min 15 s",
+    ]
 
 
 @pytest.mark.parametrize(

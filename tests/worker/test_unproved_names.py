@@ -53,7 +53,7 @@ def test_command_asks_root_for_a_name_before_it_plans(tmp_path, capsys, monkeypa
     "decision",
     [
         "approved by root{}",
-        "approved by kim (not proved)",
+        "approved by kim{}",
         "approved by kim with the key SHA256:abc",
         "approved by schedule",
         "approved by remedy:learner",
@@ -65,7 +65,8 @@ def test_command_asks_root_for_a_name_before_it_plans(tmp_path, capsys, monkeypa
     ],
 )
 def test_only_an_unproved_name_of_a_person_is_marked(decision):
-    assert mark_decision(decision.format("")) == decision.format(" (not proved)")
+    for stored_mark in ("", " (not proved)"):
+        assert mark_decision(decision.format(stored_mark)) == decision.format(" (name not verified)")
 
 
 @pytest.mark.parametrize(

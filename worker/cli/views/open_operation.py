@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from quorate.advice import AdviceFormat
-from quorate.text.actor_names import NOT_PROVED
+from quorate.text.actor_names import NOT_VERIFIED
 from quorate.text.control_characters import show_on_one_line
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.phase_lines import format_ended_lines
@@ -77,7 +77,7 @@ def format_approval(
     if not needs_passkey(awaiting):
         ways.append(f"  {format_advice(advise_approval(awaiting, operation))}")
     keys = describe_signing_keys(signers)
-    proof = f", with {keys}" if keys else f" ({NOT_PROVED}: the inventory lists no SSH keys)"
+    proof = f", with {keys}" if keys else f" ({NOT_VERIFIED}: the inventory lists no SSH keys)"
     count = f"{len(awaiting.approved_by)} of {awaiting.people} approved ({approvers})"
     return join_lines(
         (

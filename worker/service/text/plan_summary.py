@@ -11,6 +11,7 @@ from quorate.engine.approved_plan import Step
 from quorate.engine.member_scans import describe_scans
 from quorate.engine.plan import Plan
 from quorate.engine.undeletion import Untouched
+from quorate.text.actor_names import NOT_VERIFIED
 from quorate.text.quantities import format_size
 from quorate.text.released_strings import reword_step_title
 from worker.service.operations.open_operation import describe_signing_keys
@@ -203,7 +204,7 @@ def list_permission_facts(plan: Plan) -> Iterator[PlanFact]:
 def describe_approval_need(plan: Plan) -> str:
     approver = " or ".join(plan.chosen.approvers) or "any other person"
     keys = describe_signing_keys(plan.chosen.signers)
-    proof = f", with {keys}" if keys else " (not proved: the inventory lists no SSH keys)"
+    proof = f", with {keys}" if keys else f" ({NOT_VERIFIED}: the inventory lists no SSH keys)"
     return f"by the person who starts it, and {approver}{proof}"
 
 
