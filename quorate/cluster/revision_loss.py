@@ -33,6 +33,9 @@ def account_backup_loss(seen: ClusterState, backup: Manifest) -> LossAccount:
     account = account_source_loss(seen, backup.cluster_id, backup.revision, backup.complete_at)
     if backup.is_time_guessed or (backup.setback and not backup.counts):
         return replace(account, began_after=0.0, began_before=0.0)
+    moment = get_answer(seen.writes.latest_moment, None)
+    if moment and (moment.backup, moment.revision) == (backup.id, backup.revision):  # the log has no later write
+        account = account.narrow(LossAccount(account_moment_loss(seen, moment).began_after))
     return account.without_heartbeats() if seen.writes.follower or seen.writes.latest_moment else account
 
 

@@ -43,7 +43,14 @@ def plan_revert(request: OperationRequest) -> Plan:
     """Plan what the command has found. The step compares again, and changes no field that the plan does not name."""
     reversion = get_reversion(request)
     chosen = replace(build_approved_plan(request, RUNBOOK.name, RUNBOOK.steps), reversion=reversion)
-    return Plan(request.operation, chosen, incident=request.incident, reason=request.reason)
+    losses = (describe_overwritten(reversion),) if reversion.items else ()
+    return Plan(request.operation, chosen, losses=losses, incident=request.incident, reason=request.reason)
+
+
+def describe_overwritten(reversion: Reversion) -> str:
+    count = len(reversion.items)
+    subject = f"value{'s' * (count > 1)}" if reversion.prefix else "values of the reverted fields"
+    return f"the present {subject} of {count} {'key' if reversion.prefix else 'object'}{'s' * (count > 1)}"
 
 
 def encode_reverted_items(done: RevertedItems) -> dict[str, str]:

@@ -8,6 +8,7 @@ from pydantic import TypeAdapter
 from quorate.cluster.revision_loss import account_backup_loss, account_member_loss, account_moment_loss
 from quorate.cluster.state import BackupListing, LastWrites, Lineage, OutageDetails, WriteStop
 from quorate.cluster.write_stop import VALID_S, find_write_stop, is_stop_current
+from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.database.wal import LogPosition
 from quorate.errors import NoAnswer
@@ -92,6 +93,14 @@ def test_loss_of_the_quorum_before_a_logged_write_does_not_date_the_next_one():
     moment = replace(MOMENT, not_before=TAKEN_AT + 10, not_after=TAKEN_AT + 11)
     assert estimate_loss(look(20, samples=samples)).most_s == 1
     assert estimate_loss(look(20, samples=samples, latest_moment=moment)).most_s == 20
+
+
+def test_backup_after_which_the_log_has_no_write_loses_as_little_as_the_log():
+    moment = replace(MOMENT, backup=BACKUP.id, revision=BACKUP.revision, not_before=TAKEN_AT, not_after=TAKEN_AT)
+    follower = FollowerState("demo", chain=moment.chain, stored_revision=BACKUP.revision, complete_at=TAKEN_AT + 6)
+    assert estimate_loss(look(7, latest_moment=moment, follower=follower)).most_s == 1
+    written = replace(follower, stored_revision=BACKUP.revision + 1)
+    assert estimate_loss(look(7, latest_moment=moment, follower=written)).most_s == 7
 
 
 def test_result_lies_within_the_plan_although_heartbeats_came_before_the_first_lost_write():

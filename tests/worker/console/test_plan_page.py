@@ -9,14 +9,17 @@ from playwright.async_api import expect
 
 from activities.undelete.deleted_objects import KeptReadings
 from quorate.advice import advise, decode_advice
-from quorate.engine.reversion import Reversion
+from quorate.engine.options import RevertOptions
+from quorate.engine.reversion import Reversion, RevertItem
 from quorate.engine.undeletion import Omission, UndeleteChoice
 from quorate.inventory.models import Cluster
+from quorate.runbooks.revert import plan_revert
 from tests.support.browser import check_appearance
 from tests.support.console import run_console
 from tests.support.demo_plans import plan as build_demo_plan
 from tests.support.in_process_cli import InProcessCli
 from tests.support.kubernetes_changes import SECRET_VALUE
+from tests.support.lost_quorum import LostQuorum
 from tests.support.sample_fleet import SettableFleetSource, build_fleet, build_health
 from tests.support.sample_history import store_day
 from worker.console.operation_view import build_plan_view
@@ -118,6 +121,12 @@ def test_forgotten_records_leave_no_thread(console):
     kept.forget_operation(request)
     timer.join(60)
     assert (kept.values, timer.is_alive()) == ({}, False)
+
+
+def test_plan_of_a_revert_names_the_values_that_it_overwrites():
+    options = RevertOptions(revert=Reversion("", "/app/", 9, (RevertItem("/app/rate", 7, ("value",)),)))
+    plan = plan_revert(replace(LostQuorum().build_request(), options=options))
+    assert build_plan_view(plan, 0.0).main_loss == "the present value of 1 key"
 
 
 def test_plan_names_a_webhook_that_denies_but_not_its_text():

@@ -45,6 +45,7 @@ from quorate.etcd.revision_clock import NO_QUORUM, RevisionSample
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState
 from quorate.ports import ApiHealthReader
+from quorate.restore.moments import MOMENT_OPTION
 from worker.runtime.former_nodes import find_former_node_findings
 from worker.runtime.open_regressions import find_regression_findings
 from worker.runtime.wiring import Wiring
@@ -348,6 +349,7 @@ def build_cluster_health(
         *find_former_node_findings(wiring, context),
     )
     loss = estimate_current_loss(wiring, context, follower or stored)
+    loss = loss and (find_offered_loss(findings) or loss)
     return ClusterHealth(context, findings, loss, drills=drills, follower=follower, stored_log=stored_log)
 
 
@@ -386,6 +388,12 @@ def find_due_drills(drills: Iterable[DrillCoverage]) -> Iterator[Finding]:
                 each.why_due,
                 advise("drill start", each.scenario, each.cluster),
             )
+
+
+def find_offered_loss(findings: Iterable[Finding]) -> LossEstimate | None:
+    """Return the loss of the best restore from the store that a finding offers. The cluster shows the same figure."""
+    ways = (way for each in findings for way in each.ways if way.id in {MOMENT_OPTION, "backup"})
+    return next((way.source.write_loss.estimate for way in ways if way.source), None)
 
 
 def estimate_current_loss(
