@@ -15,7 +15,7 @@ from typing import Any
 
 from temporalio import activity
 from temporalio.client import Client, WorkflowHandle
-from temporalio.worker import Worker
+from temporalio.worker import Interceptor, Worker
 
 from activities.adapters.local.audit_files import FileJournals
 from activities.attempt import report_progress
@@ -233,7 +233,7 @@ class RestoreOnFakes:
         }
 
     @asynccontextmanager
-    async def worker(self, *, cached: int = 100) -> AsyncIterator[Worker]:
+    async def worker(self, *interceptors: Interceptor, cached: int = 100) -> AsyncIterator[Worker]:
         """With nothing in its cache every workflow task is a replay, which takes eight times the processor time."""
         with ThreadPoolExecutor(16) as pool:
             worker = build_worker(
@@ -254,7 +254,7 @@ class RestoreOnFakes:
                 activity_executor=pool,
                 max_concurrent_activities=16,
                 max_cached_workflows=cached,
-                interceptors=[ErrorInterceptor(), HeartbeatInterceptor()],
+                interceptors=[ErrorInterceptor(), *interceptors, HeartbeatInterceptor()],
             )
             async with worker:
                 yield worker

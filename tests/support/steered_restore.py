@@ -100,7 +100,7 @@ async def steer_restore(client, root):
             client, settings.operations, console=console, console_origin=console.url, patience_s=120
         )
         restore.operation = make_operation_id("restore")
-        async with restore.worker():
+        async with restore.worker(console.backend.wiring.run_events):
             try:
                 yield restore
             finally:

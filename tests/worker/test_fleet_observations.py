@@ -12,7 +12,7 @@ from quorate.backup.marks import MarkState
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.member_polls import fingerprint_members
 from quorate.errors import NoAnswer
-from quorate.etcd.data_loss import LossEstimate
+from quorate.etcd.data_loss import LossEstimate, WriteLoss
 from tests.support.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST
 from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import prod_manifest
@@ -106,18 +106,35 @@ def test_one_poll_overrules_a_healthy_survey(statuses, quorum, finding, state):
     assert str(summary.urgent_finding.advice) == "quorate inspect demo"
 
 
-@pytest.mark.parametrize(("survey_age_s", "figure"), [(0, "at most 44 s"), (60, "at most 35 s")])
-def test_cluster_and_its_best_restore_show_the_newest_figure_of_the_loss(survey_age_s, figure):
-    outage = replace(build_health(survey=QUORUM_LOST), loss=LossEstimate(0, 44))
-    summary = summarize(QUORUM_LOST.etcd, health=outage, loss=LossEstimate(0, 35), survey_age_s=survey_age_s)
-    (way,) = (each for each in summary.urgent_finding.ways if each.id == "backup")
-    assert summary.format_loss() == figure
-    assert f": {figure} of writes" in way.loses
+@pytest.mark.parametrize(("is_growing", "most_s"), [(False, 7), (True, 37)])
+def test_cluster_shows_the_loss_of_its_best_restore_and_not_that_of_a_poll(is_growing, most_s):
+    outage = build_health(survey=QUORUM_LOST)
+    (way,) = (each for each in outage.findings[0].ways if each.id == "backup")
+    way = way.with_write_loss(WriteLoss("after revision 5", LossEstimate(0, 7), is_growing))
+    outage = replace(outage, findings=(replace(outage.findings[0], ways=(way,)),))
+    cluster = observe(QUORUM_LOST.etcd, health=outage, loss=LossEstimate(0, 1))
+    summary = cluster.build_summary(outage.context.now.timestamp() + 30, LIMITS)
+    assert summary.loss == summary.urgent_finding.ways[0].source.write_loss.estimate
+    assert summary.loss.most_s == pytest.approx(most_s, abs=0.001)
+
+
+def test_restore_that_stops_the_survivor_keeps_the_diagnosis_of_the_outage():
+    stopped, outage = dict.fromkeys("abc", NO_ANSWER), build_health(survey=QUORUM_LOST)
+    assert not summarize(stopped, health=outage).urgent_finding.ways
+    assert summarize(stopped, health=outage, is_restoring=True).urgent_finding.ways
+    assert summarize(health=outage, is_restoring=True).findings == ()
+
+
+def test_outage_that_a_restore_causes_does_not_warn_of_a_restore():
+    summary = summarize(HANGING, health=build_health(), is_restoring=True, node_operation="restore-1")
+    assert str(summary.urgent_finding.advice) == "quorate watch restore-1"
+    assert "NOT restore" not in summary.urgent_finding.evidence
 
 
 def test_survey_of_the_outage_adds_the_ways_to_recover_until_the_members_return():
     outage = build_health(survey=QUORUM_LOST)
-    assert summarize(QUORUM_LOST.etcd, health=outage).findings == outage.findings
+    cluster = observe(QUORUM_LOST.etcd, health=outage)
+    assert cluster.build_summary(outage.context.now.timestamp(), LIMITS).findings == outage.findings
     returned = summarize(health=outage)
     assert (returned.state, returned.quorum.state, returned.findings) == ("unknown", "holds", ())
 

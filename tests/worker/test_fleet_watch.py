@@ -31,6 +31,7 @@ from tests.support.watched_fleet import build_backup_index, build_healthy_watch,
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.status import render_overview
 from worker.daemon.inventory_reload import InventoryInForce
+from worker.daemon.monitoring.fleet_observations import reduce_survey
 from worker.daemon.monitoring.fleet_publisher import FleetPublisher
 from worker.daemon.monitoring.schedule_watch import UNCHANGED_S, ScheduleFindings
 from worker.inventory_file import load_settings
@@ -305,6 +306,47 @@ def test_operation_that_changed_nodes_between_two_queries_calls_for_a_survey(wat
     run = RunOutcome("c00", kind, "done", time.time(), ended=time.time())
     watch.record_history({f"{kind}-1": FinishedOperation((run,))}, ())
     assert publish_state(watch, "c00") == state
+
+
+def test_diagnosis_stays_while_a_restore_waits_and_its_end_causes_a_survey_at_once(watch):
+    def publish_summary(*operations):
+        watch.record_operations(operations)
+        watch.publish_fleet()
+        return watch.get_fleet().clusters["c03"]
+
+    survey = reduce_survey(build_health("c03", QUORUM_LOST), time.time())
+    watch.clusters["c03"] = replace(watch.clusters["c03"], survey=survey)
+    watch.queue.started_at["c03"] = time.monotonic()
+    awaiting = build_mixed_fleet().waiting_operations[0].awaiting
+    for status in (build_open_operation("c03"), build_open_operation("c03", awaiting=awaiting)):
+        assert publish_summary(status).urgent_finding.ways
+    ended = publish_summary()
+    assert (ended.state, ended.quorum.state, ended.findings) == ("unknown", "unknown", ())
+    watch.run_next_survey()
+    assert publish_summary().quorum.observed_at > watch.clusters["c03"].outdated_at
+
+
+def test_work_for_an_operation_causes_queries_until_the_fleet_shows_it(watch):
+    def list_query_times(start):
+        times = []
+        for now in (start + quarter / 4 for quarter in range(1, 40)):
+            if watch.has_operation_news(now):
+                watch.queried_at = now
+                times.append(now - start)
+        return times
+
+    events, restore = watch.wiring.run_events, build_open_operation("c03")
+    watch.record_operations(())
+    events.begin_activity("run-0", "backup", 100)  # of a large fleet
+    assert list_query_times(100) == []
+    events.begin_activity(restore.run.run_id, "restore", 110)
+    assert list_query_times(110) == [0.25, 0.5, 1, 2, 4, 8]
+    watch.record_operations([restore])
+    assert list_query_times(120) == []
+    events.end_activity(restore.run.run_id, 130)
+    assert list_query_times(130) == [0.5, 1, 2, 4, 8]
+    watch.record_operations(())
+    assert list_query_times(140) == []
 
 
 def test_restarts_do_not_turn_a_cluster_with_findings_about_its_nodes_ok(settings):

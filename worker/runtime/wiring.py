@@ -80,6 +80,7 @@ if TYPE_CHECKING:
     from activities.continuous.log_upkeep import UpkeepResult
     from activities.drill.sandbox_session import SandboxSession
     from activities.engine.record_writer import RecordWriter
+    from activities.engine.run_events import RunEvents
     from activities.engine.step_tracker import StepTracker
     from activities.site.bundle_opening import BundleOpener
     from activities.undelete.exact_activities import ExactActivities
@@ -121,6 +122,12 @@ class Wiring(StoreWiring):
         hosts = build_ssh_hosts(self.secrets, lambda command: has_proxy_command(self.settings.inventory, command))
         has_finished = partial(has_operation_finished, self.settings.operations)
         return replace(hosts, timeout_s=self.timeout_s, links=self.links, has_finished=has_finished)
+
+    @cached_property
+    def run_events(self) -> RunEvents:
+        from activities.engine.run_events import RunEvents
+
+        return RunEvents()
 
     @cached_property
     def link_surveyor(self) -> LinkSurveyor:

@@ -215,6 +215,8 @@ class OperationFollower:
         if self.output is OutputForm.TABLE:
             watch = f"; to follow it again: {self.cli.format_advice(advise('watch', run.operation))}"
             print_text(f"{run.operation} was sent to the daemon{watch if self.cli.is_verbose else '.'}")
+            if self.cli.console_url:
+                print_text(f"in the console: {self.cli.console_url}/operations/{run.operation}")
 
 
 def print_result(result: RunbookResult, cli: CliContext, output: OutputForm) -> int:

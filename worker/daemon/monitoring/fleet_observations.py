@@ -11,7 +11,6 @@ from datetime import UTC, datetime
 from activities.cluster.survey import build_listing
 from quorate.advice import advise
 from quorate.backup.catalogue import BackupIndex
-from quorate.cluster.revision_loss import account_backup_loss
 from quorate.cluster.state import BackupListing, ClusterState, Lineage
 from quorate.continuous.follower_state import FollowerState
 from quorate.diagnosis.context import DiagnosisContext
@@ -26,17 +25,18 @@ from quorate.diagnosis.membership import select_members
 from quorate.diagnosis.refused_advice import replace_refused_finding_advice
 from quorate.diagnosis.rules import FIRST_FINDINGS, diagnose_alarms, diagnose_backups, diagnose_restore_proofs
 from quorate.drill.coverage import DrillCoverage
+from quorate.engine.recovery_option import RecoveryOption
 from quorate.errors import NoAnswer
 from quorate.etcd.data_loss import LossEstimate
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState
-from quorate.restore.moments import MOMENT_OPTION
 from worker.daemon.monitoring.pacing import DEFAULT_PACING
 from worker.service.health.cluster_health import (
     ClusterHealth,
     find_due_drills,
     find_log_findings,
+    find_offered_loss,
     mark_running_claim,
     summarize_health,
     summarize_quorum,
@@ -45,6 +45,7 @@ from worker.service.health.cluster_summary import UNKNOWN, ClusterSummary, Quoru
 
 ELECTION_LIMIT_S = 5.0  # members that have no leader for longer have lost the quorum
 NODES = "the nodes"  # begins each reason for `unknown` that only a survey can remove
+RESTORE_EVIDENCE = "a restore is open on this cluster, and it stops and starts the members"
 # These findings of a survey end when the status of the members changes.
 MEMBER_FINDINGS = {
     "quorum-lost",
@@ -80,13 +81,11 @@ class SurveyResult:
     awaits_site_restore: bool
     has_timed_out: bool
     store_error: str
-    loss: LossEstimate | None
-    is_loss_final: bool  # the survey has seen that the cluster takes no more writes
-    backup_id: str  # of the newest backup
+    diagnosed_at: float  # its losses are as of this time
 
 
 def reduce_survey(health: ClusterHealth, started_at: float) -> SurveyResult:
-    survey, newest = health.survey, health.context.newest
+    survey = health.survey
     polled_ids = {each.id for each in (*diagnose_store(select_members(health.context)), *diagnose_records(health))}
     answers = (*survey.nodes.values(), *survey.etcd.values())
     return SurveyResult(
@@ -97,9 +96,7 @@ def reduce_survey(health: ClusterHealth, started_at: float) -> SurveyResult:
         {name: NodeState(claim=node.claim) for name, node in survey.reachable.items() if node.holder},
         survey.lineages,
         store_error=survey.store_error,
-        loss=health.loss,
-        is_loss_final=bool(newest and account_backup_loss(survey, newest).ended_before),
-        backup_id=newest.id if newest else "",
+        diagnosed_at=health.context.now.timestamp(),
         awaits_site_restore=health.context.awaits_site_restore,
         has_timed_out=bool(survey.late_reads) or any(isinstance(each, NoAnswer) and each.late for each in answers),
     )
@@ -130,18 +127,11 @@ def reduce_listing(listing: BackupListing, listed_at: float) -> BackupListing:
     )
 
 
-def update_loss(finding: Finding, health: ClusterHealth) -> Finding:
-    """Give the best restore the cluster's present loss. Its own figure is as old as the survey."""
-    if not (finding.ways and health.loss):
-        return finding
-    best = MOMENT_OPTION if health.uses_log else "backup"
-    ways = tuple(
-        way.with_write_loss(replace(way.source.write_loss, estimate=health.loss))
-        if way.id == best and way.source and way.source.write_loss.estimate and way.source.write_loss.is_growing
-        else way
-        for way in finding.ways
-    )
-    return replace(finding, ways=ways)
+def age_loss(way: RecoveryOption, age_s: float) -> RecoveryOption:
+    """Add the age of the survey to a loss that grows, because the cluster may still take writes."""
+    if not (way.source and (loss := way.source.write_loss).is_growing and loss.estimate):
+        return way
+    return way.with_write_loss(replace(loss, estimate=replace(loss.estimate, most_s=loss.estimate.most_s + age_s)))
 
 
 def diagnose_store(context: DiagnosisContext) -> Iterator[Finding]:
@@ -172,9 +162,10 @@ class ClusterObservations:
     survey_error: str = ""  # why the last attempt gave no result
     inherited_findings: tuple[Finding, ...] = ()
     inherited_from: float = 0.0  # the time of their survey
-    outdated_at: float = 0.0  # a survey that began before this time no longer counts
+    outdated_at: float = 0.0  # when an operation on the nodes has ended; earlier polls and surveys no longer count
     node_operation: str = ""  # the id of the open operation that changes the nodes
-    is_restoring: bool = False  # that operation is a restore, and does not wait for a person
+    is_operation_working: bool = False  # that operation does not wait for a person
+    is_restoring: bool = False  # it works, and is a restore
 
     def inherit_survey(self, summary: ClusterSummary | None, max_age_s: float) -> ClusterObservations:
         """Take over what was known before a start or a reload, so that neither turns a cluster OK.
@@ -197,7 +188,14 @@ class ClusterObservations:
         if self.surveyed_at < self.outdated_at:
             return ()
         findings = self.survey.findings if self.survey else self.inherited_findings
-        return tuple(each for each in findings if not (each.id in MEMBER_FINDINGS and self.needs_survey))
+        return tuple(each for each in findings if not (each.id in MEMBER_FINDINGS and self.lacks_member_diagnosis))
+
+    @property
+    def lacks_member_diagnosis(self) -> bool:
+        """Whether only the polls tell about the members. A restore keeps the diagnosis of the outage that it ends."""
+        has_leader = any(isinstance(each, EtcdStatus) and each.leader for each in self.statuses.values())
+        is_same_outage = self.is_restoring and self.survey and not (self.survey.quorum.holds or has_leader)
+        return self.needs_survey and not (is_same_outage and self.surveyed_at >= self.outdated_at)
 
     @property
     def surveyed_at(self) -> float:
@@ -238,12 +236,10 @@ class ClusterObservations:
     ) -> ClusterSummary:
         context, quorum = self._build_context(now, limits)
         is_loss_known = self._is_poll_recent(now) and context.newest and not context.is_newest_unlinked
-        health = ClusterHealth(
-            context, (), self._choose_loss() if is_loss_known else None, drills=drills, follower=follower
-        )
-        health = mark_running_claim(
-            replace(health, findings=self._collect_findings(health, quorum)), self.node_operation
-        )
+        health = ClusterHealth(context, (), drills=drills, follower=follower)
+        findings = self._collect_findings(health, quorum)
+        loss = (find_offered_loss(findings) or self.loss) if is_loss_known else None
+        health = mark_running_claim(replace(health, findings=findings, loss=loss), self.node_operation)
         summary = summarize_health(health, quorum)
         return replace(
             summary,
@@ -270,18 +266,11 @@ class ClusterObservations:
         if self.polled_at <= summary.quorum.observed_at or not summary.quorum.holds:
             return summary
         quorum = replace(summary.quorum, observed_at=self.polled_at)
-        return replace(summary, quorum=quorum, loss=self.loss if summary.loss else None)
-
-    def _choose_loss(self) -> LossEstimate | None:
-        """Without a quorum, prefer a survey that is newer than the poll, or that has seen the end of the writes."""
-        survey = self.valid_survey
-        if not (survey and survey.loss and self.loss) or survey.quorum.holds:
-            return self.loss
-        is_closer = survey.is_loss_final and survey.loss.most_s < self.loss.most_s
-        return survey.loss if is_closer or survey.started_at > self.polled_at else self.loss
+        loss = summary.loss and (find_offered_loss(summary.findings) or self.loss)
+        return replace(summary, quorum=quorum, loss=loss)
 
     def _is_poll_recent(self, now: float) -> bool:
-        return now - self.polled_at <= DEFAULT_PACING.poll_stale_s
+        return self.polled_at >= self.outdated_at and now - self.polled_at <= DEFAULT_PACING.poll_stale_s
 
     def _describe_missing_catalogue(self, now: float, limits: AgeLimits) -> str:
         if self.catalogue is None:
@@ -327,14 +316,16 @@ class ClusterObservations:
     def _collect_findings(self, health: ClusterHealth, quorum: QuorumSummary) -> tuple[Finding, ...]:
         context, survey = health.context, self.valid_survey
         findings: list[Finding] = []
-        if self.needs_survey and context.seen.etcd:
+        if self.lacks_member_diagnosis and context.seen.etcd:
             advice = advise("watch", self.node_operation) if self.node_operation else advise("inspect", self.name)
             findings += (
-                replace(each, advice=advice)
+                replace(each, advice=advice, evidence=RESTORE_EVIDENCE if self.is_restoring else each.evidence)
                 for each in (*diagnose_polled_members(context, quorum.state), *diagnose_alarms(context))
             )
-        is_same_backup = survey and context.newest and survey.backup_id == context.newest.id
-        findings += (update_loss(each, health) if is_same_backup else each for each in self.survey_findings)
+        age_s = max(0.0, context.now.timestamp() - self.survey.diagnosed_at) if self.survey else 0.0
+        findings += (
+            replace(each, ways=tuple(age_loss(way, age_s) for way in each.ways)) for each in self.survey_findings
+        )
         # Only a survey reads which restores link a new cluster id with the backups.
         is_undecided = survey.awaits_site_restore if survey else context.is_newest_unlinked
         if self.store_error or not (context.seen.store_error or is_undecided):

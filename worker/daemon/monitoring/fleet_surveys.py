@@ -64,6 +64,10 @@ class SurveyQueue:
         earliest = self.started_at.get(name, -math.inf) + LEAST_PAUSE_S
         self.due_at[SurveyReason.REQUESTED].setdefault(name, max(now, earliest))
 
+    def hasten_survey(self, name: str, at: float) -> None:
+        """Survey without the usual pause, because an operation has begun, waits or has ended."""
+        self.due_at[SurveyReason.REQUESTED][name] = at
+
     def start_next_survey(self, clusters: Mapping[str, ClusterObservations], now: float) -> tuple[str, bool] | None:
         """Return the cluster to survey now, and whether a person has requested it."""
         is_busy = not all(self.running.values())

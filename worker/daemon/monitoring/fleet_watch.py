@@ -16,6 +16,7 @@ from quorate.engine.operation_lock import Lock, get_lock
 from quorate.errors import Failed, QuorateError
 from quorate.etcd.data_loss import LossEstimate
 from quorate.monitoring.obstacles import BackupObstacle
+from quorate.monitoring.record_retention import ROUTINE_KINDS
 from worker.daemon.monitoring.fleet_observations import (
     AgeLimits,
     ClusterObservations,
@@ -24,6 +25,7 @@ from worker.daemon.monitoring.fleet_observations import (
 )
 from worker.daemon.monitoring.fleet_publisher import FleetPublisher, list_changed_keys
 from worker.daemon.monitoring.fleet_surveys import (
+    SETTLE_S,
     SURVEYS_AT_ONCE,
     PackedSurveys,
     SurveyQueue,
@@ -37,7 +39,7 @@ from worker.runtime.health_file import read_daemon_obstacles
 from worker.runtime.operation_status import OperationStatus
 from worker.runtime.wiring import Wiring
 from worker.service.health.cluster_summary import ClusterSummary
-from worker.service.health.fleet import Fleet
+from worker.service.health.fleet import FEW_CLUSTERS, Fleet
 from worker.service.health.fleet_file import read_fleet_file, write_fleet_file
 from worker.service.health.overview import add_daemon_findings, find_machine_findings
 from worker.service.operations.open_operation import get_awaited_answer
@@ -51,11 +53,14 @@ class FleetWatch:
     """The daemon's FleetSource. It has no thread while there are few clusters and no console.
 
     `query_server` asks Temporal for the open operations and for the schedules of a cluster, and records them here.
+    `read_records` does the same for the finished operations.
     The lock guards the observations and the queues. It is never held while anything is asked or read.
     """
 
-    def __init__(self, wiring: Wiring, query_server: Callable[[str], None]) -> None:
-        self.wiring, self.query_server = wiring, query_server
+    def __init__(
+        self, wiring: Wiring, query_server: Callable[[str], None], read_records: Callable[[], None] = lambda: None
+    ) -> None:
+        self.wiring, self.query_server, self.read_records = wiring, query_server, read_records
         self.lock = threading.RLock()
         self.stop_event: threading.Event | None = None  # None while no thread runs
         self.started_at, self.stores = time.time(), wiring.settings.inventory.stores
@@ -63,6 +68,7 @@ class FleetWatch:
         self.draft = Fleet()  # the next fleet, without its clusters
         self.obstacles: tuple[BackupObstacle, ...] = ()
         self.server_queries: set[str] = set()
+        self.queried_at = 0.0  # of the last query out of turn, by `time.monotonic()`
         # All of these are by cluster.
         self.clusters: dict[str, ClusterObservations] = {}
         self.packed_surveys: dict[str, bytes] = {}
@@ -181,16 +187,29 @@ class FleetWatch:
             self._follow_node_operations()
 
     def _follow_node_operations(self) -> None:
-        """Outdate the survey when an operation on the nodes begins or ends, and when a restore stops or goes on."""
+        """Survey a cluster when an operation on its nodes begins, waits for a person, goes on or ends."""
         statuses = {each.run.cluster: each for each in self.draft.open_operations if each.run.changes_nodes}
         for name, cluster in self.clusters.items():
             status = statuses.get(name)
             operation = status.run.operation if status else ""
-            is_restoring = bool(status and status.run.kind == "restore" and not get_awaited_answer(status))
-            if (operation, is_restoring) != (cluster.node_operation, cluster.is_restoring):
-                self._update_cluster(
-                    name, node_operation=operation, is_restoring=is_restoring, outdated_at=time.time()
-                )
+            is_working = bool(status and not get_awaited_answer(status))
+            if (operation, is_working) == (cluster.node_operation, cluster.is_operation_working):
+                continue
+            if cluster.node_operation not in {"", operation}:
+                self._outdate_observations(name, time.time())
+            self.queue.hasten_survey(name, time.monotonic() + SETTLE_S * is_working)
+            self._update_cluster(
+                name,
+                node_operation=operation,
+                is_operation_working=is_working,
+                is_restoring=is_working and bool(status and status.run.kind == "restore"),
+            )
+
+    def _outdate_observations(self, name: str, ended_at: float) -> None:
+        """Look at a cluster again, because an operation on its nodes has ended."""
+        if (cluster := self.clusters.get(name)) and ended_at > cluster.outdated_at:
+            self.queue.hasten_survey(name, time.monotonic())
+            self._update_cluster(name, outdated_at=ended_at)
 
     def record_schedules(
         self, schedules: SchedulesById, unread_ids: Iterable[str] = (), oldest_read_at: float = 0.0
@@ -223,10 +242,8 @@ class FleetWatch:
                 self.draft, finished_operations=operations, drills=drills, records_observed_at=time.time()
             )
             for run in runs:
-                if get_lock(run.kind) is Lock.NODES and (cluster := self.clusters.get(run.cluster)):
-                    self._update_cluster(
-                        run.cluster, outdated_at=max(cluster.outdated_at, min(run.ended, time.time()))
-                    )
+                if get_lock(run.kind) is Lock.NODES:
+                    self._outdate_observations(run.cluster, min(run.ended, time.time()))
 
     def _outdate_summaries(self, names: Iterable[str]) -> None:
         for name in names:
@@ -244,8 +261,28 @@ class FleetWatch:
     def run_server_queries(self) -> None:
         with self.lock:
             clusters, self.server_queries = self.server_queries, set()
+        if has_news := self.has_operation_news(time.monotonic()):
+            clusters.add("")
         for cluster in clusters - {""} or clusters:
+            self.queried_at = time.monotonic()
             self.query_server(cluster)
+        if has_news:
+            self.read_records()
+
+    def has_operation_news(self, now: float) -> bool:
+        """Tell whether the workers have begun or stopped working for an operation, and the fleet does not show that.
+
+        Temporal may tell it late, and an operation may only pause. So the queries repeat, at doubling intervals.
+        """
+        working = {each.run.run_id for each in self.draft.open_operations if not get_awaited_answer(each)}
+        for run_id, work in self.wiring.run_events.runs.items():
+            if work.kind in ROUTINE_KINDS and len(self.clusters) > FEW_CLUSTERS:
+                continue  # a large fleet always runs some
+            is_paused = work.is_paused(now)
+            changed_at = work.ended_at if is_paused else work.began_at
+            if is_paused == (run_id in working) and now - changed_at >= 2 * (self.queried_at - changed_at):
+                return True
+        return False
 
     def run_next_survey(self) -> None:
         with self.lock:
@@ -268,6 +305,8 @@ class FleetWatch:
         with self.lock:
             if (present := self.clusters.get(cluster.name)) and present.watched_since == cluster.watched_since:
                 self.packed_surveys[cluster.name] = packed
+                if present.polled_at < present.outdated_at <= started_at:  # the survey has also asked the members
+                    self.record_members(cluster.name, health.survey.etcd, health.loss)
                 self._update_cluster(
                     cluster.name, survey=result, catalogue=present.choose_catalogue(health.survey, started_at)
                 )

@@ -46,7 +46,7 @@ class DaemonMonitor:
     ) -> None:
         self.wiring, self.readiness = wiring, readiness or DaemonReadiness()
         self.board = MetricBoard()
-        self.fleet = FleetWatch(wiring, self._query_server)
+        self.fleet = FleetWatch(wiring, self._query_server, self.check_records)
         self.temporal = TemporalWatch(operations, loop, self.board, self.fleet)
         self.records = RecordWatch(OperationHistory(wiring.settings.operations), self.board, self.fleet)
         self.watches = ClusterWatches(wiring, self.fleet, self.temporal, self.records)

@@ -90,6 +90,7 @@ def build_workers(
             stream_activities,
             stack,
             heads,
+            wiring.run_events,
             AdmissionInterceptor(),
             pacing=get_pacing(wiring.settings.inventory),
             links=wiring.links,
