@@ -2,9 +2,10 @@
 
 import time
 import zlib
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
 from functools import cached_property
+from itertools import takewhile
 
 from quorate.advice import Advice, advise
 from quorate.backup.catalogue import Manifest, find_newest_backup
@@ -14,6 +15,8 @@ from quorate.continuous.burst_text import describe_burst, describe_keys
 from quorate.continuous.bursts import Burst
 from quorate.continuous.log_index import Gap, LogIndex, RestorableRange
 from quorate.continuous.search_budget import SearchSpan
+from quorate.errors import Failed
+from quorate.etcd.revision_clock import RevisionSample
 from quorate.text.times import format_iso_time
 from worker.runtime.wiring import Wiring
 from worker.service.backups.listing import BackupList, BackupReader, ReadMode
@@ -149,9 +152,29 @@ def read_stored_backups(wiring: Wiring, cluster: str, store: str) -> StoredBacku
 
 
 def read_log_coverage(wiring: Wiring, backups: StoredBackups) -> LogCoverage:
-    """List the change log. No segment is fetched."""
+    """List the change log. No segment is fetched. A range lasts as long as the cluster took no further write."""
     index = wiring.open_change_log(backups.cluster, backups.store).read_index()
-    return LogCoverage(index, index.list_ranges(backups.counting), index.list_gaps(), time.time())
+    ranges = index.list_ranges(backups.counting)
+    try:
+        samples = wiring.revision_samples.since(backups.cluster, min(each.until for each in ranges)) if ranges else ()
+    except Failed:  # the list of outages reports it
+        samples = ()
+    ranges = tuple(replace(each, until=find_quiet_end(each, samples)) for each in ranges)
+    ends = {(each.chain, each.last): each.until for each in ranges}
+    gaps = tuple(
+        replace(each, since=min(max(each.since, end), each.until or end))
+        if (end := ends.get((each.chain, each.after_revision)))
+        else each
+        for each in index.list_gaps()
+    )
+    return LogCoverage(index, ranges, gaps, time.time())
+
+
+def find_quiet_end(restorable: RestorableRange, samples: Iterable[RevisionSample]) -> float:
+    """Return until when the leader has stayed at the last revision of a range. The log dates only writes."""
+    later = (each for each in samples if each.led and each.asked >= restorable.until)
+    same = takewhile(lambda each: (each.cluster_id, each.revision) == (restorable.cluster_id, restorable.last), later)
+    return max((each.asked for each in same), default=restorable.until)
 
 
 def search_bursts(wiring: Wiring, backups: StoredBackups, log: LogCoverage, span: SearchSpan) -> BurstSearch:
