@@ -3,6 +3,7 @@
 import base64
 import http.client
 import json
+import re
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -35,7 +36,8 @@ class HttpAnswer:
 
     @property
     def text(self) -> str:
-        return self.body.decode()
+        """The body, without the marks that keep a browser from breaking the words of a command."""
+        return re.sub(r'<span class="whole">([^<]*)</span>', r"\1", self.body.decode())
 
     @property
     def json(self) -> dict:

@@ -11,9 +11,11 @@ from markupsafe import Markup
 
 from quorate.advice import advise, split_comment
 from quorate.report.html_environment import build_environment
+from quorate.report.time_format import format_elapsed
 from quorate.text.control_characters import show_invisible
 from quorate.text.quantities import format_seconds, format_size
 from quorate.text.released_strings import mark_decision, mark_unproved
+from worker.service.health.cluster_summary import ClusterSummary
 
 # A sign and a word always say what a colour says.
 SIGN_BY_TONE = {"good": "✓", "warn": "!", "bad": "✕", "ask": "?", "run": "▸", "note": "i", "soft": "?"}
@@ -27,6 +29,8 @@ WORDS_BY_TONE = {
 }
 TONE_BY_WORD = {word: tone for tone, words in WORDS_BY_TONE.items() for word in words}
 STATE_MARK = Markup('<span class="mark {}"><span class="sign" aria-hidden="true">{}</span> {}</span>')
+WHOLE_WORD = Markup('<span class="whole">{}</span>')
+HYPHENATED_WORD, FLAG = re.compile(r"(?<!\S)([^\s-]*-\S+)"), re.compile(r"(?<!\S)(--\w\S*)")
 
 
 @lru_cache(256)
@@ -38,7 +42,16 @@ def render_state_mark(word: str, tone: str = "") -> Markup:
 def render_prose(text: str) -> Markup:
     """Render a text that was written for the terminal: what stands between backticks becomes code."""
     parts = re.split(r"`([^`\n]+)`", show_invisible(str(text)))
-    return Markup().join(Markup("<code>{}</code>").format(part) if at % 2 else part for at, part in enumerate(parts))
+    return Markup().join(
+        Markup("<code>{}</code>").format(keep_words_whole(part)) if at % 2 else keep_words_whole(part, FLAG)
+        for at, part in enumerate(parts)
+    )
+
+
+def keep_words_whole(text: str, word: re.Pattern[str] = HYPHENATED_WORD) -> Markup:
+    """Mark the words that a browser would break at a hyphen. It then breaks only one that is longer than a line."""
+    parts = word.split(show_invisible(text))
+    return Markup().join(WHOLE_WORD.format(part) if at % 2 else part for at, part in enumerate(parts))
 
 
 def convert_to_utc(moment: datetime | float) -> datetime:
@@ -68,13 +81,22 @@ def format_page_time(moment: datetime | float) -> str:
     return f"{moment:%H:%M:%S}Z" if moment.date() == datetime.now(UTC).date() else f"{moment:%Y-%m-%d %H:%M:%S}Z"
 
 
+def format_shown_loss(cluster: ClusterSummary) -> str:
+    """If the cluster has ways to recover, round and word its loss as they do."""
+    if cluster.loss and any(each.ways for each in cluster.findings):
+        return cluster.loss.describe().removesuffix(" of writes")
+    return cluster.format_loss()
+
+
 TEMPLATES = build_environment(Path(__file__).with_name("templates"))
 TEMPLATES.filters.update(
     iso=format_iso_second,
     ago=partial(render_live_duration, "ago"),
     left=partial(render_live_duration, "left"),
     clock=format_page_time,
-    duration=format_seconds,
+    duration=format_elapsed,  # as in the reports
+    loss=format_shown_loss,
+    whole_words=keep_words_whole,
     prose=render_prose,
     actor=mark_unproved,
     decision=mark_decision,

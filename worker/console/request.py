@@ -14,6 +14,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
 from quorate.advice import NO_ADVICE, Advice
+from quorate.errors import BadInput
 from quorate.ssh_signatures import format_fingerprint
 from worker.console.events import EventStreams
 from worker.console.guards import Sender
@@ -68,6 +69,8 @@ class ConsoleRequest:
     sender: Sender
     path: Mapping[str, str] = field(default_factory=dict)  # the parameters in the route's path
     form: Mapping[str, str] = field(default_factory=dict)
+    field_errors: dict[str, BadInput] = field(default_factory=dict)  # by the name of the field
+    marks_fields: bool = False  # the answer is the page with the form, which marks a wrong field
 
     @property
     def query(self) -> QueryParams:
@@ -114,6 +117,16 @@ class ConsoleRequest:
         path = self.form.get("next") or self.query.get("next", "")
         return path if OWN_PATH.fullmatch(path) else "/"
 
+    def read_field[T](self, name: str, parse: Callable[[str], T]) -> T | None:
+        """Parse what a person has typed. None if it is empty, or if it is wrong and the page can say so."""
+        try:
+            return parse(text) if (text := ",".join(self.query.getlist(name))) else None
+        except BadInput as error:
+            if not self.marks_fields:
+                raise
+            self.field_errors[name] = error
+            return None
+
     def read_session(self) -> LoginGrant | None:
         return self.backend.sessions.read_session(self.http.cookies, self.sender.origin)
 
@@ -138,7 +151,9 @@ class ConsoleRequest:
     def render(self, template: str, /, **values: object) -> Response:
         """Render a template. It also gets `request` and `now`."""
         page = TEMPLATES.get_template(template).render({"request": self, "now": time.time(), **values})
-        return HTMLResponse(page.encode(errors="backslashreplace"))
+        is_wrong = self.field_errors and not self.is_refresh  # the script shows a page only after a success
+        status = HTTPStatus.BAD_REQUEST if is_wrong else HTTPStatus.OK
+        return HTMLResponse(page.encode(errors="backslashreplace"), status)
 
     def redirect(self, path: str) -> Response:
         return RedirectResponse(path, HTTPStatus.SEE_OTHER)

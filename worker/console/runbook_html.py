@@ -8,10 +8,15 @@ from itertools import pairwise
 from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
+from worker.console.rendering import keep_words_whole
 from worker.service.page_files import make_anchor
 from worker.service.page_index import PageIndex, get_page_name
 
 MARKDOWN = MarkdownIt("commonmark", {"html": False, "breaks": True}).enable("table").disable("image")
+for rule, tags in (("code_inline", "<code>{}</code>"), ("fence", "<pre><code>{}</code></pre>")):
+    MARKDOWN.add_render_rule(
+        rule, lambda _, tokens, at, *__, tags=tags: tags.format(keep_words_whole(tokens[at].content))
+    )
 
 
 @dataclass(frozen=True, slots=True)

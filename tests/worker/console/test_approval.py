@@ -215,7 +215,9 @@ async def test_reasons_of_request_and_refusal_reach_the_requester_the_trail_and_
     parts = ("", "/audit", "/report?format=md", "/report.json", "/report")
     texts += [(await asyncio.to_thread(console.get, restore.path + part)).text for part in parts]
     for text in texts:
-        assert [each for each in (reason, "INC-7", "not proved") if each not in text.replace("\\", "")] == [], text
+        assert [
+            each for each in (reason, "INC-7", "name not verified") if each not in text.replace("\\", "")
+        ] == [], text
     assert ("ann is not a listed approver" in texts[-1], "was held" in texts[-1]) == (True, False)
     assert "when the plan was made | not reached |" in texts[3]  # the time of the approval
     events = list(list_operation_events(find_record(console.backend.wiring, restore.operation), None))

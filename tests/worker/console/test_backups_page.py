@@ -1,6 +1,7 @@
 """The page of a cluster's backups, on a store in a directory."""
 
 import json
+import re
 import shlex
 import shutil
 import socket
@@ -10,12 +11,14 @@ from dataclasses import replace
 import pytest
 from playwright.async_api import expect
 
+from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.stores import Store
 from quorate.text.times import format_iso_time
 from tests.support.browser import PHONE, check_appearance
 from tests.support.console import run_console
 from tests.support.in_process_cli import InProcessCli
 from tests.support.kubernetes_changes import SECRET_VALUE
+from tests.support.manifests import manifest
 from tests.support.sample_fleet import HOSTILE_TEXT, SettableFleetSource, build_fleet, build_health
 from tests.support.sample_history import store_backup, store_day
 from worker.__main__ import run_command_line
@@ -168,6 +171,45 @@ def test_bad_parameters_are_refused(console):
     queries = ("at=soon", "at=2999-01-01T00:00", "until=nan", "period=2y", "show=x", "store=x", "page=0", "backup=x")
     assert {each: console.get(f"{PATH}?{each}").status for each in queries} == dict.fromkeys(queries, 400)
     assert "has no backup of this cluster" in console.get(f"{PATH}?until=1970-01-01T00:01&period=30d").text
+
+
+async def test_wrong_time_is_marked_in_its_field_and_the_page_stays(browser, console, day):
+    page = await browser.open_page(console, PATH, viewport=PHONE)
+    await page.get_by_label("enter a time").fill("yesterdy")
+    await page.get_by_role("button", name="Show the command").click()
+    await expect(page.locator("[aria-invalid]")).to_have_value("yesterdy")
+    await expect(page.locator("[aria-invalid]")).to_have_accessible_description(re.compile("expected a time"))
+    await expect(page.locator("#picture")).to_be_visible()
+    await expect(page.locator("#outdated")).to_be_hidden()
+
+
+@pytest.mark.parametrize("path", [f"{PATH}?before=x", "/reports?from=x", "/reports?to=x", "/?label==x"])
+def test_wrong_filter_is_named_on_its_page_and_is_an_error_of_the_json(console, path):
+    answer = console.get(path)
+    assert (answer.status, 'class="field-error"' in answer.text) == (400, True)
+    assert console.get(path.replace("?", ".json?")).json["error"]
+
+
+@pytest.mark.parametrize(("minute", "is_certain"), [(55, True), (59.5, False)])
+def test_time_after_the_last_write_of_an_ended_chain_offers_the_log_first(console, day, minute, is_certain):
+    """The last write is at 8:50. The leader stays at its revision until 8:59, and then the quorum is lost."""
+    wiring = console.backend.wiring
+    last, times = wiring.open_change_log("demo").read_index().chains[0].last_revision, range(51, 60)
+    quiet = (day.get_time(8 + each / 60) for each in times)
+    wiring.revision_samples.add("demo", tuple(RevisionSample(at, at, "c1", last, led=True) for at in quiet))
+    text = console.get(f"{PATH}?at={format_iso_time(day.get_time(8 + minute / 60))}").text
+    offers = re.findall(r"<code>quorate .*? restore demo (\S+ \S+)", text)
+    assert offers == [f"--revision {last}", f"--snapshot {day.backups[8]}"]
+    assert ("If the cluster took any" not in text) == is_certain
+    assert re.search(r' gap</span> <span><time datetime="(.*?)"', text)[1] == format_iso_time(
+        day.get_time(8 + 59 / 60)
+    )
+
+
+def test_backup_links_to_its_operation(console, cli):
+    store_backup(cli.root / "store", time.time(), 41, operation="backup-41")
+    assert 'href="/operations/backup-41"' in console.get(PATH).text
+    assert f'href="/operations/{manifest().operation}"' in console.get("/clusters/demo").text
 
 
 def test_age_of_the_log_stands_beside_what_a_restore_loses(console, day):

@@ -15,7 +15,7 @@ from quorate.etcd.latencies import ClusterVitals
 from quorate.inventory.machines import Component
 from quorate.inventory.remedy_policy import FaultKind
 from quorate.node.facts.probe import UnitState
-from tests.support.browser import check_appearance
+from tests.support.browser import PHONE, check_appearance
 from tests.support.cluster_states import HEALTHY, QUORUM_LOST
 from tests.support.console import run_fleet_console
 from tests.support.sample_fleet import HOSTILE_TEXT, build_fleet, build_health, build_mixed_fleet
@@ -39,6 +39,13 @@ CLICK_AND_READ_LABELS = """button => new Promise((resolve, reject) => {
   setTimeout(() => reject(new Error("The button has not changed.")), 30_000);
   button.click();
 })"""
+LIST_BROKEN_FLAGS = r"""() => [...document.querySelectorAll("code, code *")].flatMap(each => [...each.childNodes])
+  .flatMap(node => [...(node.data ?? "").matchAll(/(?<!\S)--[\w-]{1,20}(?!\S)/g)].filter(flag => {
+    const range = new Range();
+    range.setStart(node, flag.index);
+    range.setEnd(node, flag.index + flag[0].length);
+    return range.getClientRects().length > 1;
+  }).map(String))"""
 
 
 def read_page(console, fleet, **options):
@@ -58,6 +65,9 @@ async def test_open_page_shows_a_lost_quorum_with_its_command_and_asks_for_one_s
     await expect(page.locator(".verdict")).to_contain_text("Quorum LOST")
     await expect(page.locator("#running")).to_contain_text("1 of 2 approvals")
     await expect(page.locator("#members td.silent")).to_have_text(["✕ silent Nothing else is known."] * 2)
+    await expect(page.locator("#findings")).to_contain_text("An operation is open on this cluster.")
+    await expect(page.locator(".ways > .advised")).to_have_count(0)
+    source.set_fleet(replace(build_mixed_fleet(), open_operations=()))
     await expect(page.locator(".ways > .advised")).to_contain_text(["--from-member a"])
     await expect(page.locator(".findings .id").first).to_have_attribute("href", "/runbooks/findings/quorum-lost")
     await check_appearance(page, "cluster")
@@ -118,8 +128,34 @@ def test_hourly_backups_do_not_hide_a_restore(console):
 
 def test_loss_at_the_top_is_rounded_as_that_of_the_offered_restore(console):
     health = build_health(survey=QUORUM_LOST, backup_age_s=3.2)
-    text = read_page(console, build_fleet(replace(health, loss=LossEstimate(0, 3.2))))
-    assert re.findall(r"at most ([\d.]+) s", text) == ["4", "4"]
+    text = read_page(console, build_fleet(replace(health, loss=LossEstimate(0, 3.2)))) + console.get("/").text
+    assert re.findall(r"at most ([\d.]+) s", text) == ["4", "4", "4"]
+
+
+def test_cluster_that_is_ok_before_its_first_survey_says_what_was_observed(console):
+    text = read_page(console, build_fleet(replace(summarize_health(build_health()), surveyed_at=0)))
+    assert "demo: OK" in text
+    assert "has not inspected the nodes yet" in text
+    assert "not observed enough" not in text
+
+
+@pytest.mark.parametrize(("when_sick", "is_offered"), [("refuse", False), ("degraded", True)])
+def test_backup_without_a_quorum_is_offered_only_if_it_can_succeed(console, when_sick, is_offered):
+    demo = console.settings.get_cluster("demo")
+    backup = demo.backup.model_copy(update={"when_sick": when_sick})
+    console.edit_inventory(clusters={"demo": demo.model_copy(update={"backup": backup})})
+    text = read_page(console, build_fleet(build_health(survey=QUORUM_LOST)))
+    assert ("Back up now" in text, "finds no quorum" in text) == (is_offered, not is_offered)
+    assert is_offered or "finds no quorum" in console.post("/clusters/demo/backup").text
+
+
+async def test_command_on_a_phone_breaks_inside_no_flag(console, browser):
+    page = await browser.open_page(console, "/clusters/prod-eu", viewport=PHONE)
+    for path in ("/clusters/prod-eu", "/runbooks/restore"):
+        await page.goto(path)
+        for width in (320, 345, 390):
+            await page.set_viewport_size(PHONE | {"width": width})
+            assert await page.evaluate(LIST_BROKEN_FLAGS) == []
 
 
 async def test_hostile_name_finding_and_remedy_are_text(tmp_path, browser):

@@ -10,7 +10,7 @@ from worker.console.app import list_routes
 from worker.console.errors import TITLE_BY_STATUS
 from worker.console.routes import Page
 
-READ_NAME = re.compile(r'(?:(?:query|form)(?:\.get\(|\.getlist\(|\[)|read_(?!stores)\w+\(request, |_time\()"(\w+)"')
+READ_NAME = re.compile(r'(?:(?:query|form)(?:\.get\(|\.getlist\(|\[)|read_(?!stores)\w+\(request, |_field\()"(\w+)"')
 SOURCE = "".join(path.read_text() for path in (ROOT / "worker/console").rglob("*.py"))
 
 

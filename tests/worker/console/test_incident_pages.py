@@ -1,6 +1,7 @@
 """An incident on the timeline and in the audit trail."""
 
 import time
+from dataclasses import replace
 
 import pytest
 from playwright.async_api import expect
@@ -12,6 +13,7 @@ from quorate.engine.operation import Hold
 from quorate.etcd.outages import find_outages
 from quorate.etcd.revision_clock import NO_QUORUM, RevisionSample
 from quorate.operation_ids import format_operation_id
+from quorate.report.time_format import format_elapsed
 from tests.support.browser import check_appearance
 from tests.support.console import run_console
 from tests.support.in_process_cli import InProcessCli
@@ -83,9 +85,9 @@ async def test_timeline_opens_on_the_incident(console, browser, restore, tmp_pat
     page = await browser.open_page(console, PATH)
     await expect(page.locator("#period [aria-current]")).to_have_text("1 h")
     assert await page.locator("[aria-labelledby=history] li > span").all_inner_texts() == [
-        "Restore: held at step start, until lee (not proved) chose retry (5 min)",
-        "Restore: approved by lee (not proved)",
-        "Restore: requested, now restored (11 min)",
+        "Restore: held at step start, until lee (name not verified) chose retry (5 min)",
+        "Restore: approved by lee (name not verified)",
+        "Restore: requested, now restored (11 min from the request to the end)",
         "Outage: no quorum (21 min)",
     ]
     await page.get_by_role("link", name="wrote 1 object").first.click()
@@ -93,6 +95,13 @@ async def test_timeline_opens_on_the_incident(console, browser, restore, tmp_pat
     await check_appearance(page, "timeline")
     await page.locator("#picture .is-hold").click()
     await page.wait_for_url(f"**/{restore}")
+
+
+def test_timeline_and_list_of_reports_give_the_recovery_time_as_the_report_does(console, restore):
+    finished = replace(console.backend.fleet_source.fleet.finished_operations[restore], recovery_s=10.6)
+    console.backend.fleet_source.set_fleet(build_fleet(build_health(), finished_operations={restore: finished}))
+    assert f"recovery time {format_elapsed(10.6)})" in console.get(PATH).text
+    assert f"recovered in </span>{format_elapsed(10.6)}<" in console.get("/reports").text
 
 
 def test_outage_and_open_hold_are_shown_while_the_store_is_away(console, restore, tmp_path):

@@ -86,9 +86,11 @@ async def test_one_page_follows_a_restore_from_the_approval_to_its_end(restore, 
     await resolve_hold(handle, 1, HoldChoice.RETRY)
     await expect_face("ended", "restored", "approved by kim", "retry at step verify by ann")
 
+    await expect(page.locator("#state")).to_contain_text("has not looked at it since the operation has ended")
+    await expect(page.locator("#state")).not_to_contain_text("LOST")
     await expect(page.locator("#top")).to_contain_text("requested by ann")
     await expect(page.locator(".steps .failed")).to_have_count(0)
-    await expect(page.locator(".steps .done .warn")).to_have_text("Was held, then retry by ann (not proved)")
+    await expect(page.locator(".steps .done .warn")).to_have_text("Was held, then retry by ann (name not verified)")
     assert await page.evaluate("window.isFirstLoad")
 
 
@@ -105,7 +107,7 @@ async def test_first_screen_of_a_phone_and_the_notification_have_requester_loss_
     between_bars = PHONE | {"height": 664}  # the browser's own bars take the rest
     page = await browser.open_page(restore.console, f"/operations/{restore.operation}", viewport=between_bars)
     for part, fact in (
-        ("#requester", "ann (not proved"),
+        ("#requester", "ann (name not verified"),
         ("#requester", "not a listed approver"),
         ("#main-loss", LOSS),
         ("#other-way", "Yes. Another way loses less or the same: restore from c"),
@@ -243,13 +245,13 @@ async def test_200_pages_share_their_queries_to_temporal(restore, client):
 async def test_cancel_before_the_first_step_keeps_the_time_of_the_request(restore):
     handle = await restore.start()
     await wait_for_approval_request(handle)
-    request = re.search(r"requested by ann \(not proved\)( at .*?</time>)", await read_page(restore))[1]
+    request = re.search(r"requested by ann \(name not verified\)( at .*?</time>)", await read_page(restore))[1]
     await asyncio.to_thread(restore.console.post, f"/operations/{restore.operation}/cancel")
     await handle.result()
     restore.console.backend.cache.clear()
     text = await read_page(restore)
     assert "Restore of demo: cancelled" in text
-    assert "It was cancelled by kim (not proved) before its first step" in text
+    assert "It was cancelled by kim (name not verified) before its first step" in text
     assert request in text
 
 

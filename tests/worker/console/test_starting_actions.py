@@ -76,6 +76,19 @@ async def test_button_starts_the_operation_under_the_name_and_login(browser, con
     assert (run.cluster, run.kind, run.actor) == ("shop", kind, ACTOR)
 
 
+async def test_second_click_leads_to_the_backup_that_runs_and_another_kind_links_to_it(console, client):
+    async with run_daemon_workers(client, BackupRun(name="shop")):
+        await console.backend.operations.wait_for_worker()
+    # No worker runs now, so the backup stays open.
+    first, second, proof = [
+        await asyncio.to_thread(console.post, f"/clusters/shop/{each}") for each in ("backup", "backup", "prove")
+    ]
+    run = await console.backend.operations.find_run(first.headers["Location"].rpartition("/")[2])
+    await client.get_workflow_handle(run.workflow_id).terminate()
+    assert (second.status, second.headers["Location"]) == (303, first.headers["Location"])
+    assert (proof.status, f'href="{first.headers["Location"]}"' in proof.text) == (409, True)
+
+
 async def test_pause_and_resume_show_who_and_why_and_are_on_record(browser, console, monkeypatch):
     monkeypatch.setattr("worker.console.pages.schedules.SWITCH_WAIT_S", 0)
     watcher = await browser.open_page(console, "/schedules")
@@ -123,7 +136,8 @@ async def test_viewer_and_bad_input_change_nothing(console, capsys):
     for path in (*paths, "/clusters/shop/backup", "/clusters/shop/prove"):
         assert console.post(path, {"reason": "why"}, cookie=viewer).status == 403
     assert "run-now" not in console.get("/schedules", cookie=viewer).text
-    assert console.post(paths[0], {"reason": " "}).status == 400
+    empty = console.post(paths[0], {"reason": " "})
+    assert (empty.status, "--reason" in empty.text) == (400, False)
     for schedule in ("quorate.other/shop/backup", "quorate/shop/restore", "quorate/shop/drill/none", "x"):
         assert console.post(f"/schedules/{schedule}/pause", {"reason": "why"}).status == 400
     capsys.readouterr()

@@ -10,7 +10,8 @@ from typing import Any
 from starlette.responses import Response
 
 from quorate.advice import advise
-from quorate.errors import NoAnswer, Unreachable
+from quorate.engine.operation_lock import get_lock
+from quorate.errors import Busy, NoAnswer, Refusal, Unreachable
 from quorate.text.times import parse_past_time
 from worker.console.charts.time_axis import TimeAxis
 from worker.console.charts.timeline import PERIODS_S, build_timeline, fit_period
@@ -48,11 +49,10 @@ class BackupsQuery:
 def parse_backups_query(request: ConsoleRequest, now: float) -> BackupsQuery:
     """Parse the parameters. If the chosen time is outside the picture, the picture moves to it."""
 
-    def read_time(name: str) -> float | None:
-        text = request.query.get(name)
-        return math.floor(parse_past_time(text, option=name, now=now, zone=UTC)) if text else None
+    def parse_time(text: str) -> float:
+        return math.floor(parse_past_time(text, option="the time", now=now, zone=UTC))
 
-    at, until = read_time("at"), read_time("until")
+    at, until = request.read_field("at", parse_time), request.read_field("until", parse_time)
     period = read_choice(request, "period", PERIODS_S) or (DEFAULT_PERIOD if at or until else "")
     period_s = PERIODS_S[period or DEFAULT_PERIOD]
     if at and not 0 <= (until or now) - at <= period_s:
@@ -64,7 +64,7 @@ def parse_backups_query(request: ConsoleRequest, now: float) -> BackupsQuery:
         burst=read_number(request, "burst", default=0),
         place=request.query.get("place", ""),
         backup=request.query.get("backup", ""),
-        before=read_time("before") or math.inf,
+        before=request.read_field("before", parse_time) or math.inf,
         show=read_choice(request, "show", BACKUP_FILTERS),
     )
 
@@ -77,7 +77,7 @@ def open_reader(request: ConsoleRequest) -> TimelineReader:
 
 async def show_backups(request: ConsoleRequest) -> Response:
     """Show the timeline. Outages and operations are on it also while the store is away."""
-    now, reader = time.time(), open_reader(request)
+    now, reader, request.marks_fields = time.time(), open_reader(request), True
     query = parse_backups_query(request, now)
     stored, events = await asyncio.gather(
         reader.read_backups(), reader.read_events(request.fleet, period_s=query.period_s, until=query.until)
@@ -110,6 +110,7 @@ async def show_backups(request: ConsoleRequest) -> Response:
         newest=backups.find_last_before(math.inf) if backups else None,
         log=log,
         summary=request.fleet.clusters.get(reader.cluster),
+        backup_refusal=find_backup_refusal(request),
         search=search,
         why_unknown=why_unknown,
         picture=build_timeline(TimeAxis(end - query.period_s, end), listed, log, search, events.events),
@@ -154,15 +155,38 @@ async def read_backups_json(request: ConsoleRequest) -> dict[str, Any]:
     return {**data, "snapshots": [each for each in data["snapshots"] if each["snapshot"] in ids]}
 
 
+def find_backup_refusal(request: ConsoleRequest) -> str:
+    """Say why a backup would only fail, or "". It would try for a minute, and nobody can cancel it."""
+    name = request.path["cluster"]
+    findings = summary.findings if (summary := request.fleet.clusters.get(name)) else ()
+    lacks_quorum = any(each.id in {"quorum-lost", "majority-unreachable"} for each in findings)
+    if lacks_quorum and request.settings.get_cluster(name).backup.when_sick == "refuse":
+        return f"No backup can be taken now, because Quorate finds no quorum in {name}."
+    return ""
+
+
 async def start_backup(request: ConsoleRequest) -> Response:
+    if refusal := find_backup_refusal(request):
+        raise Refusal(refusal, next=advise("inspect", request.path["cluster"]))
     backup = prepare_backup(request.settings, request.path["cluster"], request.person.actor)
-    run = await request.operations.start_operation("backup", backup)
-    return request.redirect(f"/operations/{run.operation}")
+    return await start_or_show_operation(request, "backup", backup)
 
 
 async def start_proof(request: ConsoleRequest) -> Response:
     proof = prepare_proof(request.wiring, request.path["cluster"], request.person.actor, warn=ignore)
-    run = await request.operations.start_operation("prove", proof)
+    return await start_or_show_operation(request, "prove", proof)
+
+
+async def start_or_show_operation(request: ConsoleRequest, kind: str, operation_request: object) -> Response:
+    """Start an operation, and go to its page. If one of its kind runs, as after a double click, go to that."""
+    client = request.operations
+    try:
+        run = await client.start_operation(kind, operation_request)
+    except Busy:
+        holder = await client.read_latest_run(client.names.workflow(request.path["cluster"], get_lock(kind)))
+        if holder is None or holder.kind != kind:
+            raise
+        run = holder
     return request.redirect(f"/operations/{run.operation}")
 
 

@@ -17,6 +17,7 @@ from quorate.report.input import get_operation_title
 from quorate.report.objectives import is_objective_met
 from quorate.runbooks.drill import DataLoss
 from worker.console.operation_view import get_outcome_tone
+from worker.console.pages.backups import find_backup_refusal
 from worker.console.plan_links import link_plan
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
@@ -39,6 +40,7 @@ async def show_cluster(request: ConsoleRequest) -> Response:
         name, settings.environment, settings.labels, unknown_reasons=("this daemon does not watch the cluster yet",)
     )
     loss = DataLoss(cluster.loss.least_s, cluster.loss.most_s) if cluster.loss else DataLoss()
+    runs = fleet.list_finished_runs(name)
     return request.render(
         "cluster.html",
         of=name,
@@ -47,13 +49,14 @@ async def show_cluster(request: ConsoleRequest) -> Response:
         health=health,
         causes=list_causes(cluster.findings),
         find_advised_way=find_advised_way,
-        loss_text=format_shown_loss(cluster),
         link_plan=link_plan,
         meets_rpo=is_objective_met(loss, cluster.rpo_objective_s),
         is_proof_recent=is_proof_recent(cluster),
         running=[each for each in fleet.open_operations if each.run.cluster == name],
         backups=list_newest_backups(cluster, health),
-        runs=choose_shown_runs(fleet.list_finished_runs(name)),
+        runs=choose_shown_runs(runs),
+        backup_operations={run.snapshot: run.operation for run in runs if run.kind == "backup"},
+        backup_refusal=find_backup_refusal(request),
         text=health_text,
         describe_remedy=describe_remedy,
         get_cell_tone=get_cell_tone,
@@ -65,13 +68,6 @@ async def show_cluster(request: ConsoleRequest) -> Response:
 
 async def read_inspection_json(request: ConsoleRequest) -> dict[str, Any]:
     return await read_cluster_json(request.fleet_source, request.path["cluster"], request.format_advice)
-
-
-def format_shown_loss(cluster: ClusterSummary) -> str:
-    """Beside ways to recover, round and word the loss as they do."""
-    if cluster.loss and any(each.ways for each in cluster.findings):
-        return cluster.loss.describe().removesuffix(" of writes")
-    return cluster.format_loss()
 
 
 def is_proof_recent(cluster: ClusterSummary) -> bool | None:

@@ -11,7 +11,7 @@ from starlette.responses import Response
 from quorate.text.control_characters import show_invisible
 from worker.console.lists import select_page
 from worker.console.operation_view import format_operation_title
-from worker.console.rendering import render_live_duration
+from worker.console.rendering import format_shown_loss, render_live_duration
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
 from worker.service.health.cluster_summary import UNKNOWN, ClusterSummary
@@ -25,6 +25,7 @@ WAITING_LINKED = 50  # further operations that wait get only a link
 
 async def show_fleet(request: ConsoleRequest) -> Response:
     """The filter selects the rows of the table. It hides nothing that needs a person."""
+    request.marks_fields = True
     fleet, fleet_filter = request.fleet, parse_filter(request)
     children = {each.child.run.operation for each in fleet.waiting_operations if each.child}
     waiting = [each for each in fleet.waiting_operations if each.run.operation not in children]
@@ -56,7 +57,7 @@ def render_figures(cluster: ClusterSummary, fleet: Fleet) -> Markup:
     return Markup(  # noqa: S704 - every text is escaped
         f'<td role="cell"><span class="label">quorum </span>{escape_text(quorum.text)}{polled}</td>\n'
         f'<td role="cell"><span class="label">backup </span>{escape_text(backup)}{listed}</td>\n'
-        f'<td role="cell"><span class="label">a restore loses </span>{escape_text(cluster.format_loss())}</td>\n'
+        f'<td role="cell"><span class="label">a restore loses </span>{escape_text(format_shown_loss(cluster))}</td>\n'
         f'<td role="cell" class="proved">{escape_text(cluster.format_restore_proof(now))}</td>\n'
         f'<td role="cell" class="drill">{escape_text(drill)}</td>'
     )
@@ -75,13 +76,17 @@ async def read_fleet_json(request: ConsoleRequest) -> dict[str, Any]:
     return fleet_json(request.fleet, parse_filter(request), request.format_advice)
 
 
+def check_labels(text: str) -> FleetFilter:
+    return parse_fleet_filter(labels=[text])
+
+
 def parse_filter(request: ConsoleRequest) -> FleetFilter:
     query = request.query
     return parse_fleet_filter(
         name=query.get("q", ""),
         states=query.getlist("state"),
         environments=query.getlist("env"),
-        labels=query.getlist("label"),
+        labels=query.getlist("label") if request.read_field("label", check_labels) else (),
     )
 
 

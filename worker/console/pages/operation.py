@@ -6,6 +6,7 @@ from typing import Any
 from starlette.responses import HTMLResponse, Response
 
 from quorate.advice import advise
+from quorate.engine.operation_lock import Lock, get_lock
 from quorate.errors import BadInput, Missing, NoAnswer, Unreachable
 from quorate.report.html_page import PAGE_POLICY
 from worker.console.operation_cache import DETAIL_AGE_S, read_detail, read_fresh_detail, read_stores
@@ -35,6 +36,7 @@ async def show_operation(request: ConsoleRequest) -> Response:
         view=view,
         detail=detail,
         cluster=cluster,
+        changes_nodes=get_lock(detail.kind) is Lock.NODES,
         has_kubernetes=bool(settings and settings.kubernetes),
         link_plan=link_plan,
         **build_steering_values(request, detail),

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from starlette.responses import Response
@@ -40,8 +41,8 @@ JSON_ROWS, JSON_ROWS_MAX = 100, 1000  # the default is that of `quorate operatio
 def parse_record_filter(request: ConsoleRequest) -> RecordFilter:
     query = request.query
     return RecordFilter(
-        first_day=parse_day(query["from"], field="from") if query.get("from") else FIRST_DAY,
-        last_day=parse_day(query["to"], field="to") if query.get("to") else LAST_DAY,
+        first_day=request.read_field("from", partial(parse_day, field="from")) or FIRST_DAY,
+        last_day=request.read_field("to", partial(parse_day, field="to")) or LAST_DAY,
         cluster=query.get("cluster", "").strip(),
         kind=query.get("kind", ""),
         only_damaged=bool(read_choice(request, "show", ("damaged",))),
@@ -73,6 +74,7 @@ def read_rows(request: ConsoleRequest, operations: Sequence[str]) -> Iterator[di
 
 
 async def show_reports(request: ConsoleRequest) -> Response:
+    request.marks_fields = True
     selection, plot = await read_selection(request)
     page = select_page(request, selection.operations, RECORD_ROWS)
     rows = await asyncio.to_thread(lambda: list(read_rows(request, page.rows)))

@@ -35,6 +35,7 @@ class TimelineEvent:
     until: float | None  # None while it lasts
     title: str
     operation: str = ""
+    recovery_s: float | None = None  # as the report has it
 
     def overlaps(self, since: float, until: float) -> bool:
         return self.since <= until and (self.until or math.inf) >= since
@@ -65,7 +66,8 @@ def read_events(wiring: Wiring, fleet: Fleet, cluster: str, *, since: float, unt
         notes.append(f"Only {OPERATIONS_MAX} of {len(operations)} operations are shown. Choose a shorter period.")
     for operation in operations[:OPERATIONS_MAX]:
         record = read_local_record(wiring.settings.operations, operation) or OperationRecord(operation, "", {})
-        events += list_operation_events(record, fleet.find_open_operation(operation))
+        recovery_s = finished.recovery_s if (finished := fleet.finished_operations.get(operation)) else None
+        events += list_operation_events(record, fleet.find_open_operation(operation), recovery_s)
     return EventList(tuple(each for each in events if each.overlaps(since, until)), tuple(notes))
 
 
@@ -93,14 +95,17 @@ def select_operations(fleet: Fleet, cluster: str, *, since: float, until: float)
     return [name for _, began_at, name in sorted(ranked, reverse=True) if began_at <= until]
 
 
-def list_operation_events(record: OperationRecord, status: OperationStatus | None) -> Iterator[TimelineEvent]:
+def list_operation_events(
+    record: OperationRecord, status: OperationStatus | None, recovery_s: float | None = None
+) -> Iterator[TimelineEvent]:
     operation, acts = record.operation, read_recorded_acts(record.chains)
     kind = get_operation_kind(operation)
     title, began_at = get_operation_title(kind), parse_start_time(operation)
     last_at = max((each.until or each.at for each in acts), default=began_at)
     state = "open" if status else (record.outcome or {}).get("outcome", "without an outcome")
     sign: EventKind = "restore" if kind == "restore" and state != "refused" else "operation"
-    yield TimelineEvent(sign, began_at, None if status else last_at, f"{title}: requested, now {state}", operation)
+    until = None if status else last_at
+    yield TimelineEvent(sign, began_at, until, f"{title}: requested, now {state}", operation, recovery_s)
     yield from list_answer_events(operation, title, acts)
     if status and status.awaiting:
         yield TimelineEvent("approval", last_at, None, f"{title}: waits for approval", operation)

@@ -105,7 +105,7 @@ class ScheduleSwitch:
 
     def __post_init__(self) -> None:
         if self.is_pause and not self.reason.strip():
-            raise BadInput("--reason is empty: explain the pause to the person who finds it")
+            raise BadInput("the reason is empty: explain the pause to the person who finds it")
 
     @property
     def is_pause(self) -> bool:
