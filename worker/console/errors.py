@@ -10,9 +10,8 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 from temporalio.service import RPCError
 
-from quorate.advice import Advice, advise
+from quorate.advice import advise
 from quorate.errors import BadInput, Denied, Missing, QuorateError, StillRunning, Unreachable
-from quorate.operation_ids import is_operation_id
 from worker.console.request import ConsoleRequest
 from worker.service.json.values import error_json
 
@@ -60,19 +59,11 @@ def build_error_response(http: Request, request: ConsoleRequest | None, cause: E
     else:
         fields = error_json(error, request.format_own_command if is_viewer else str)
         title = TITLE_BY_STATUS.get(status, HTTPStatus(status).phrase)
-        operation = find_advised_operation(error.advice) if is_viewer and status == HTTPStatus.CONFLICT else ""
-        response = request.render(
-            "error.html", title=title, error=fields, status=status, back=find_way_back(request), operation=operation
-        )
+        response = request.render("error.html", title=title, error=fields, status=status, back=find_way_back(request))
     response.status_code = status
     if isinstance(cause, HTTPException):
         response.headers.update(cause.headers or {})
     return response
-
-
-def find_advised_operation(advice: Advice) -> str:
-    """Return the operation that the advised command is about, or ""."""
-    return next(filter(is_operation_id, (*advice.command.split(), *advice.arguments)), "")
 
 
 def find_way_back(request: ConsoleRequest) -> str:

@@ -12,6 +12,7 @@ from tests.support.browser import PHONE, check_appearance
 from tests.support.console import run_console
 from tests.support.daemon_workers import run_daemon_workers
 from tests.support.demo_cluster import INVENTORY
+from tests.support.restore_through_service import wait_for_poller
 from tests.support.sample_fleet import HOSTILE_TEXT, SettableFleetSource, build_fleet, build_health
 from worker.__main__ import run_command_line
 from worker.daemon.temporal.schedules import reconcile_schedules
@@ -76,17 +77,14 @@ async def test_button_starts_the_operation_under_the_name_and_login(browser, con
     assert (run.cluster, run.kind, run.actor) == ("shop", kind, ACTOR)
 
 
-async def test_second_click_leads_to_the_backup_that_runs_and_another_kind_links_to_it(console, client):
+async def test_second_click_leads_to_the_backup_that_runs(console, client):
     async with run_daemon_workers(client, BackupRun(name="shop")):
-        await console.backend.operations.wait_for_worker()
+        await wait_for_poller(console.settings)
     # No worker runs now, so the backup stays open.
-    first, second, proof = [
-        await asyncio.to_thread(console.post, f"/clusters/shop/{each}") for each in ("backup", "backup", "prove")
-    ]
+    first, second = [await asyncio.to_thread(console.post, "/clusters/shop/backup") for _ in range(2)]
     run = await console.backend.operations.find_run(first.headers["Location"].rpartition("/")[2])
     await client.get_workflow_handle(run.workflow_id).terminate()
     assert (second.status, second.headers["Location"]) == (303, first.headers["Location"])
-    assert (proof.status, f'href="{first.headers["Location"]}"' in proof.text) == (409, True)
 
 
 async def test_pause_and_resume_show_who_and_why_and_are_on_record(browser, console, monkeypatch):

@@ -184,7 +184,7 @@ async def start_or_show_operation(request: ConsoleRequest, kind: str, operation_
         run = await client.start_operation(kind, operation_request)
     except Busy:
         holder = await client.read_latest_run(client.names.workflow(request.path["cluster"], get_lock(kind)))
-        if holder is None or holder.kind != kind:
+        if holder is None:
             raise
         run = holder
     return request.redirect(f"/operations/{run.operation}")
