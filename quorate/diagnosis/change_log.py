@@ -38,7 +38,8 @@ def diagnose_change_log(policy: Continuous, follower: FollowerState, now: float)
     """Report a gap, a log that does not keep up, segments that are not offsite, and a failed upkeep."""
     yield from diagnose_gap(follower, now)
     name, behind_s = follower.cluster, follower.compute_behind_s(now)
-    is_late = now - follower.complete_at > policy.every + LATE_S
+    # A new chain, as after a restore, has no moment until its first backup.
+    is_late = now - max([follower.complete_at, *(each.found_at for each in follower.gaps)]) > policy.every + LATE_S
     extent = (
         "its newest moment is unknown"
         if behind_s is None

@@ -24,7 +24,13 @@ NOT_IN_FORCE_OUTCOME = "not-in-force"  # of an edit of the inventory
 LOG_OUTCOME = "incomplete-log"  # of a finding about the change log
 UNENCRYPTED_OUTCOME = "unencrypted"  # of an inventory that makes no choice about encryption
 EXPIRING_OUTCOME = "expiring"  # of one of Quorate's own credentials
+STORE_OUTCOME = "store-failing"  # while another store works
+NO_QUORUM_OUTCOME, UNREACHABLE_OUTCOME = "no-quorum", "unreachable"  # of a cluster, as are the next two
+NO_WRITES_OUTCOME, WENT_BACK_OUTCOME = "no-writes", "went-back"
+OUTAGE_OUTCOMES = (NO_QUORUM_OUTCOME, UNREACHABLE_OUTCOME, NO_WRITES_OUTCOME, WENT_BACK_OUTCOME)
 SEVERITY_BY_OUTCOME: dict[str, Severity] = {
+    **dict.fromkeys(OUTAGE_OUTCOMES, "critical"),
+    STORE_OUTCOME: "warning",
     "failed": "critical",
     "suspect": "critical",
     "unsound": "critical",
@@ -47,6 +53,17 @@ SEVERITY_BY_OUTCOME: dict[str, Severity] = {
     "stopped": "warning",
 }
 TITLE_BY_OUTCOME = {
+    NO_QUORUM_OUTCOME: "the cluster has no quorum",
+    UNREACHABLE_OUTCOME: "Quorate reaches no member",
+    NO_WRITES_OUTCOME: "the cluster takes no writes",
+    WENT_BACK_OUTCOME: "the cluster serves data that has gone back",
+    "unsound": "a backup or its change log is damaged",
+    "suspect": "the new backup has less data than the one before, and does not count",
+    "degraded": "{kind} has ended with findings",
+    "incomplete": "{kind} has ended with findings",
+    "passed-with-findings": "{kind} has passed with findings",
+    "full": "the database is still full after {kind}",
+    PROPOSED_OUTCOME: "the daemon proposes {kind} as a remedy",
     "held": "{kind} is held and waits for a person",
     "fenced": "a node that a restore had left out came back and was stopped",
     APPROVAL_OUTCOME: "{kind} waits for approval",
@@ -57,6 +74,11 @@ TITLE_BY_OUTCOME = {
     EXPIRING_OUTCOME: "a credential of Quorate ends soon, and the daemon cannot renew it",
     WORSE_OUTCOME: "something is worse after {kind}",
     NOT_IN_FORCE_OUTCOME: "the inventory in force differs from the file",
+}
+NOUN_BY_KIND = {
+    "verify": "the verification of backups",
+    "prove": "the test restore",
+    "prune": "the removal of old backups",
 }
 WHY_MAX = 2000
 REMIND_S = 86400.0  # an incident that stays open is sent again at this interval
@@ -76,6 +98,8 @@ class Notification:
     snapshot: str = ""
     command: str = ""  # stored advice of a proposal or an obstacle, which have no operation
     incident: str = ""  # shared by events with one cause, if a success can resolve them
+    event: str = ""  # for the title, if the outcome does not say enough
+    is_news: bool = False  # it is sent although its incident is open
 
     @property
     def severity(self) -> Severity:
@@ -85,8 +109,14 @@ class Notification:
     def title(self) -> str:
         if self.outcome == RESOLVED_OUTCOME:
             return f"resolved: {self.why}"
-        event = TITLE_BY_OUTCOME.get(self.outcome, "{kind} {outcome}").format(kind=self.kind, outcome=self.outcome)
-        return f"{self.cluster or 'all clusters'}: {event}"
+        pattern, kind = TITLE_BY_OUTCOME.get(self.outcome, "{kind} {outcome}"), NOUN_BY_KIND.get(self.kind, self.kind)
+        return f"{self.cluster or 'all clusters'}: {self.event or pattern.format(kind=kind, outcome=self.outcome)}"
+
+    def repeats(self, last_sent: Notification) -> bool:
+        """Tell whether it adds nothing to the last notification of its open incident."""
+        is_worse = self.severity == "critical" != last_sent.severity
+        is_other_outage = self.outcome in OUTAGE_OUTCOMES and self.outcome != last_sent.outcome
+        return self.at - last_sent.at < REMIND_S and not (self.is_news or is_worse or is_other_outage)
 
     @property
     def advice(self) -> Advice:
@@ -141,22 +171,21 @@ def build_run_notifications(
             )
 
 
+def build_lasting_notification(draft: Notification, *, since: float, now: float) -> Notification:
+    """Give the notification of a state its id and time. It is a new one for each day that the state lasts."""
+    at = since + (now - since) // REMIND_S * REMIND_S
+    return replace(draft, id=f"{draft.incident}/{at:.0f}/{draft.outcome}", at=at, why=draft.why[:WHY_MAX])
+
+
 def build_obstacle_notification(
     obstacle: BackupObstacle, incident: str, *, since: float, now: float, outcome: str = BLOCKED_OUTCOME
 ) -> Notification:
-    """Build the notification of an obstacle. It is a new one for each day that the obstacle lasts."""
-    at = since + (now - since) // REMIND_S * REMIND_S
-    return Notification(
-        f"{incident}/{at:.0f}",
-        at,
-        obstacle.cluster,
-        "",
-        "backup",
-        outcome,
-        obstacle.message[:WHY_MAX],
-        command=str(obstacle.advice),
-        incident=incident,
-    )
+    return build_lasting_notification(draft_obstacle_notification(obstacle, incident, outcome), since=since, now=now)
+
+
+def draft_obstacle_notification(obstacle: BackupObstacle, incident: str, outcome: str) -> Notification:
+    why, command = obstacle.message, str(obstacle.advice)
+    return Notification("", 0.0, obstacle.cluster, "", "backup", outcome, why, command=command, incident=incident)
 
 
 def build_resolution(opening: Notification, now: float) -> Notification:

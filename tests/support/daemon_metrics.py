@@ -3,6 +3,7 @@
 import asyncio
 import time
 import urllib.request
+from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -18,7 +19,7 @@ from deploy.lab.process import poll_until
 from quorate.audit import GENESIS_HASH, canonical_json, chain_record
 from quorate.backup.catalogue import SNAPSHOT_FILE, Manifest, format_snapshot_directory, get_snapshot_id, join_key
 from quorate.continuous.follower_state import FollowerState
-from quorate.errors import Unreachable
+from quorate.errors import QuorateError, Unreachable
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.stores import Store as StoreSettings
 from quorate.monitoring.metrics import sample_active_operations
@@ -164,6 +165,20 @@ class MetricsExporter:
         self.monitor.check_obstacles()
         self.monitor.watches.save_ticks()
         self.monitor.watches.saved_samples.write_file()
+
+    def notify(self, number: int = 0, *, polls: bool = True) -> None:
+        """Run all checks on which a notification depends, and send to one webhook."""
+        monitor = self.monitor
+        monitor.check_records()
+        for each in monitor.clusters:
+            if polls:
+                self.poll(each)
+            for store in (store for store in each.stores if store.read_started_at is None):
+                with suppress(QuorateError):
+                    each.read_catalogue(store)
+        monitor.check_obstacles()
+        monitor.notifier.causes.check_causes()
+        monitor.notifier.send_notifications(monitor.notifier.receivers[number])
 
     def poll(self, monitor: ClusterMonitor) -> None:
         cluster, read_status = monitor.cluster, self.monitor.watches.polls.clients.read_status

@@ -38,10 +38,8 @@ class PagedDaemon:
 
     def send(self) -> list[tuple[str, str]]:
         """Return action and cause of the new events."""
-        monitor, before = self.exporter.monitor, len(self.hook.bodies)
-        monitor.check_records()
-        monitor.check_obstacles()
-        monitor.notifier.send_notifications(monitor.notifier.receivers[0])
+        before = len(self.hook.bodies)
+        self.exporter.notify()
         return [(each["event_action"], each["dedup_key"].rpartition("/")[2]) for each in self.hook.bodies[before:]]
 
     @property

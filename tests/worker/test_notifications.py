@@ -53,8 +53,7 @@ def told(root: Path, hook: WebhookServer, form: str = "json", more: str = "") ->
 
 
 def send(exporter: MetricsExporter, number: int = 0) -> None:
-    exporter.monitor.check_records()
-    exporter.monitor.notifier.send_notifications(exporter.monitor.notifier.receivers[number])
+    exporter.notify(number)
 
 
 def again(exporter: MetricsExporter) -> None:

@@ -67,6 +67,10 @@ def cli(tmp_path: Path, capsys: Capture) -> InProcessCli:
         ({"gaps": (replace(GAP, closed_at=NOW - 4000),)}, []),
         ({"gaps": (replace(GAP, cause="other-cluster"),)}, []),
         ({"gaps": (replace(GAP, cause="other-cluster", found_at=NOW - 900),)}, ["log-gap"]),
+        (
+            {"gaps": (replace(GAP, cause="other-cluster", found_at=NOW - 5),), "complete_at": 0, "stuck_reason": "x"},
+            [],
+        ),
         ({"upkeep_findings": ("the copy far does not answer",)}, ["log-upkeep"]),
     ],
 )

@@ -31,6 +31,11 @@ ERROR_CODES: dict[str, type[QuorateError]] = {
     "SlowDown": Unreachable,
     "NoSuchUpload": Unreachable,  # the upload was aborted meanwhile; the whole put can be retried
 }
+KEY_PROBLEMS = {
+    "SignatureDoesNotMatch": "the secret key is wrong",
+    "InvalidAccessKeyId": "the store does not know the access key",
+    "ExpiredToken": "the session token has expired",
+}
 SKEW_CODES = frozenset({"RequestTimeTooSkewed", "RequestExpired", "RequestInTheFuture"})
 SKEW_S_MAX = 900.0  # the largest permitted age of a signature, in both directions
 STATUS_KINDS: dict[int, type[QuorateError]] = {
@@ -107,6 +112,10 @@ def describe_error(error: BaseException) -> str:
     if not status:
         return str(error)
     answer = f"HTTP {status} {responses.get(status, '')}".rstrip()
+    if isinstance(error, boto.ClientError) and (
+        why := KEY_PROBLEMS.get(error.response.get("Error", {}).get("Code", ""))
+    ):
+        return f"{why}: {error} ({answer})"
     return f"{error} ({answer})" if "occurred ()" not in str(error) else f"the answer was {answer}"
 
 

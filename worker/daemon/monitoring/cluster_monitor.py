@@ -17,7 +17,12 @@ from quorate.backup.undelivered import StoreGap, is_log_stranded
 from quorate.cluster.write_stop import is_stop_current
 from quorate.continuous.follower_state import FollowerState
 from quorate.diagnosis.change_log import estimate_least_loss, find_last_gap
-from quorate.diagnosis.member_polls import is_majority_stopped, is_quorum_surely_lost, list_refusing_majority
+from quorate.diagnosis.member_polls import (
+    fingerprint_members,
+    is_majority_stopped,
+    is_quorum_surely_lost,
+    list_refusing_majority,
+)
 from quorate.errors import Failed, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.data_loss import LossEstimate, choose_stop_time, find_stop_time, select_deciding_samples
 from quorate.etcd.members import EtcdStatus
@@ -36,6 +41,7 @@ from quorate.monitoring.metrics import (
     sample_revision_clock,
     sample_settings,
 )
+from quorate.monitoring.outages import OutageTracker, Poll
 from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.ports import ObjectStore
 from quorate.remote.command import build_node
@@ -74,6 +80,7 @@ class StoreMonitor:
     failing_since: float = 0.0  # by `time.monotonic()`
     read_started_at: float | None = None  # of the read that is under way, by `time.monotonic()`
     last_read_s: float = READ_TIMEOUT_S  # duration of the last read; the first one fetches every manifest
+    looked_at: float = 0.0  # when the last read with a result began
     doubts: Mapping[str, str] = field(default_factory=dict)  # of `index`
     gaps: tuple[StoreGap, ...] = ()  # of all stores of the cluster, at the last read of this one
     siblings: list[StoreMonitor] = field(default_factory=list, repr=False, compare=False)  # all of the cluster
@@ -83,6 +90,16 @@ class StoreMonitor:
     @property
     def is_readable(self) -> bool:
         return self.has_answered and self.error is None
+
+    @property
+    def own_gap(self) -> StoreGap | None:
+        return next((each for each in self.gaps if each.store == self.store_name), None)
+
+    @property
+    def problem(self) -> str:
+        """Why the store cannot be read, or what it has not taken; "" if all is well."""
+        gap = self.own_gap
+        return str(self.error) if self.error else f"{gap.describe()}: {gap.error}" if gap else ""
 
     @property
     def label(self) -> str:
@@ -127,7 +144,7 @@ class StoreMonitor:
     def _record_result(self, error: QuorateError | None, started_at: float) -> None:
         if self.error is None:
             self.failing_since = started_at
-        self.error = error
+        self.error, self.looked_at = error, time.time() - (time.monotonic() - started_at)
         if error and all(each.error for each in self.siblings):
             self.fleet.record_store_error(self.name, self.siblings[0].error or error)
         reachable = MetricSample("quorate_store_reachable", (self.name, self.store_name), float(error is None))
@@ -211,6 +228,7 @@ class ClusterMonitor:
     last_tick: RevisionSample | None = None
     measured_backup: Manifest | None = None  # the backup whose loss `deciding_ticks` tell
     deciding_ticks: set[RevisionSample] = field(default_factory=set)
+    outages: OutageTracker = field(default_factory=OutageTracker)
     clock_lock: threading.Lock = field(default_factory=threading.Lock)
 
     @property
@@ -258,12 +276,22 @@ class ClusterMonitor:
             self.measured_backup, self.deciding_ticks = backup, ticks
             self._publish_clock([self.last_tick] if self.last_tick else [])
 
-    def record_poll(self, statuses: Mapping[str, EtcdStatus | NoAnswer], *, asked_at: float, heard_at: float) -> None:
+    def record_poll(
+        self,
+        statuses: Mapping[str, EtcdStatus | NoAnswer],
+        *,
+        asked_at: float,
+        heard_at: float,
+        is_sample: bool = True,
+    ) -> None:
         """Take the answers of the members. This does not block, because one thread polls all clusters."""
-        self.statuses = statuses
-        self.board.publish(f"members of {self.name}", sample_members(self.name, statuses))
         answers = (each for each in statuses.values() if isinstance(each, EtcdStatus))
         ticks = build_revision_samples(answers, asked_at, heard_at)
+        earlier, self.statuses = self.statuses, statuses
+        self.outages.record_poll(Poll(statuses, ticks, asked_at, self.measured_backup, self.follower))
+        if not is_sample and fingerprint_members(statuses) == fingerprint_members(earlier):
+            return
+        self.board.publish(f"members of {self.name}", sample_members(self.name, statuses))
         if is_quorum_surely_lost(statuses):
             ticks += (RevisionSample(self._date_stop(ticks, heard_at), heard_at, NO_QUORUM, 0),)
         self.unsaved_ticks.extend([(self.name, tick) for tick in ticks])

@@ -12,6 +12,7 @@ import structlog
 
 from activities.adapters.etcd.polling import PolledMember, PollingClients
 from quorate.etcd.members import build_etcd_target
+from quorate.monitoring.outages import CONFIRM_S
 from worker.daemon.monitoring.cluster_monitor import ClusterMonitor
 from worker.daemon.monitoring.pacing import get_pacing
 from worker.daemon.monitoring.probe_process import ProbeProcess
@@ -66,31 +67,36 @@ class MemberPolls:
                 await self.has_changed.wait()
                 self.has_changed.clear()
 
-    async def _poll_cluster(self, monitor: ClusterMonitor, due_at: float) -> None:
+    async def _poll_cluster(self, monitor: ClusterMonitor, began_at: float) -> None:
         cluster, pacing = monitor.cluster, get_pacing(monitor.wiring.settings.inventory)
         open_probe = self.process.open_probe if pacing.polls_in_child_process else None
         members = {
             each.name: self.clients.open_member(build_etcd_target(cluster, each), open_probe)
             for each in cluster.members
         }
+        step_s, is_sample = self.every_s / pacing.polls_per_sample, True
         try:
             while True:
-                answering = monitor.answering_members
-                await poll_members(monitor, members)
-                if answering - monitor.answering_members:
-                    await asyncio.sleep(min(ELECTION_S, self.every_s))
+                answering, outages = monitor.answering_members, monitor.outages
+                await poll_members(monitor, members, is_sample=is_sample)
+                if outages.is_undecided or answering - monitor.answering_members:
+                    left_s = outages.seen_since + CONFIRM_S - time.time() if outages.is_undecided else math.inf
+                    await asyncio.sleep(min(ELECTION_S, self.every_s, left_s))
+                    is_sample = True
                     continue
-                due_at += self.every_s * math.ceil((time.monotonic() - due_at) / self.every_s)
-                await asyncio.sleep(due_at - time.monotonic())
+                steps = math.ceil((time.monotonic() - began_at) / step_s)
+                is_sample = steps % pacing.polls_per_sample == 0
+                await asyncio.sleep(began_at + steps * step_s - time.monotonic())
         finally:
             for member in members.values():
                 member.close()
 
 
-async def poll_members(monitor: ClusterMonitor, members: dict[str, PolledMember]) -> None:
+async def poll_members(monitor: ClusterMonitor, members: dict[str, PolledMember], *, is_sample: bool) -> None:
     asked_at = time.time()
     try:
         answers = await asyncio.gather(*(each.poll_status() for each in members.values()))
-        monitor.record_poll(dict(zip(members, answers, strict=True)), asked_at=asked_at, heard_at=time.time())
+        statuses = dict(zip(members, answers, strict=True))
+        monitor.record_poll(statuses, asked_at=asked_at, heard_at=time.time(), is_sample=is_sample)
     except Exception:
         log.exception("a defect of ours; the members are polled again", cluster=monitor.name)

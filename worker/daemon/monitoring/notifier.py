@@ -1,6 +1,7 @@
 """Decide what the webhooks are told: collect the notifications of all watches, and say when an incident is over."""
 
 import socket
+import threading
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -16,12 +17,13 @@ from quorate.monitoring.notifications import (
     Notification,
 )
 from quorate.monitoring.obstacles import OVERDUE_CAUSE
+from worker.daemon.monitoring.cause_watch import CauseWatch
 from worker.daemon.monitoring.cluster_watches import ClusterWatches
 from worker.daemon.monitoring.late_start_watch import LateStartWatch
 from worker.daemon.monitoring.metrics_server import MetricBoard
 from worker.daemon.monitoring.obstacle_watch import ObstacleWatch
 from worker.daemon.monitoring.pacing import Pacing
-from worker.daemon.monitoring.periodic_checks import PeriodicCheck
+from worker.daemon.monitoring.periodic_checks import PeriodicCheck, run_and_describe_failure
 from worker.daemon.monitoring.webhook_notifications import (
     OUTBOX_FILE,
     DeadMansSwitch,
@@ -44,6 +46,7 @@ class Notifier:
         self.wiring, self.board, self.clusters, self.obstacles = wiring, board, clusters, obstacles
         self.records, self.temporal, self.readiness = clusters.records, clusters.temporal, obstacles.readiness
         self.outbox = NotificationOutbox(wiring.settings.state / OUTBOX_FILE)
+        self.causes = CauseWatch(clusters)
         self.late_starts = LateStartWatch(wiring, self.records.list_runs)
         self.inventory_notice = InventoryNotice()
         self.receivers: tuple[WebhookReceiver, ...] = ()
@@ -60,6 +63,7 @@ class Notifier:
                 self.outbox,
                 self.list_notifications,
                 self.is_resolved,
+                self.causes.choose_handling,
                 lambda: self.wiring.settings.console_url,
             )
             for each in dict.fromkeys(self.wiring.settings.inventory.notify.webhooks)
@@ -68,6 +72,7 @@ class Notifier:
 
     def list_checks(self, pacing: Pacing) -> Iterator[PeriodicCheck]:
         if self.receivers:
+            yield PeriodicCheck("causes", self.check_causes, pacing.causes_s)
             yield PeriodicCheck("late starts", self.late_starts.check_recent_operations, pacing.late_starts_s)
         for receiver in self.receivers:
             yield PeriodicCheck(
@@ -76,8 +81,16 @@ class Notifier:
         if self.wiring.settings.inventory.notify.deadman:
             yield PeriodicCheck("dead man's switch", self.ping_deadman, pacing.deadman_s)
 
+    def check_causes(self) -> None:
+        """Send a new cause at once, also to a webhook that pauses. Its own check repeats and logs a failure."""
+        if self.causes.check_causes(is_daemon_blocked=bool(self.readiness.find_own_obstacle())):
+            for receiver in self.receivers:
+                send, receiver.retry_at = partial(self.send_notifications, receiver), 0.0
+                threading.Thread(target=run_and_describe_failure, args=(send,), daemon=True).start()
+
     def list_notifications(self) -> Iterator[Notification]:
         """Yield all notifications that the records and the present state call for."""
+        yield from self.causes.notifications
         for records in self.records.summary.clusters.values():
             yield from records.notifications
         yield from self.obstacles.notifications
@@ -93,6 +106,8 @@ class Notifier:
         self.readiness.stop_if_state_replaced()  # without its records, every incident would seem to be over
         if notification.outcome == NOT_IN_FORCE_OUTCOME and not notification.operation:
             return self.inventory_notice.differs_since is None
+        if (is_over := self.causes.is_resolved(notification)) is not None:
+            return is_over
         if notification.incident in self.obstacles.incident_starts or self.readiness.find_own_obstacle():
             return False
         watched_cluster = self.clusters.by_name.get(notification.cluster)
@@ -101,9 +116,6 @@ class Notifier:
         if notification.outcome == BLOCKED_OUTCOME and notification.incident.endswith(f"/{OVERDUE_CAUSE}"):
             last_backup = self.obstacles.last_backups.get(notification.cluster)
             return last_backup is not None and last_backup.ended > notification.at
-        is_degraded = notification.incident == format_incident(notification.cluster, DEGRADED_BACKUP_CAUSE)
-        if is_degraded and self.wiring.read_store_gaps(notification.cluster):
-            return False  # a later backup has reached every store, but an earlier one has not
         summary = self.records.summary
         return (
             summary.operations is not None
@@ -125,9 +137,6 @@ class Notifier:
             raise Failed(f"the dead man's switch is left alone: {obstacle.message}")
         if url := self.wiring.settings.inventory.notify.deadman:
             DeadMansSwitch(url, self.wiring.webhooks, self.wiring.secrets, self.temporal.measure_silence_s).ping()
-
-
-DEGRADED_BACKUP_CAUSE = "backup-degraded"
 
 
 @dataclass(slots=True)

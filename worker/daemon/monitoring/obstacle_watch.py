@@ -6,7 +6,7 @@ The findings about a change log, and a missing choice about encryption, go to th
 import socket
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from quorate.backup.encryption_consent import advise_new_key, describe_missing_choice
 from quorate.diagnosis.change_log import LATE_S, diagnose_change_log
@@ -17,7 +17,8 @@ from quorate.monitoring.notifications import (
     LOG_OUTCOME,
     UNENCRYPTED_OUTCOME,
     Notification,
-    build_obstacle_notification,
+    build_lasting_notification,
+    draft_obstacle_notification,
 )
 from quorate.monitoring.obstacles import BackupObstacle, find_schedule_obstacle, find_store_obstacle
 from worker.daemon.monitoring.cluster_monitor import ClusterMonitor
@@ -42,15 +43,13 @@ class ObstacleWatch:
         own_obstacle = self.readiness.find_own_obstacle()
         if own_obstacle:
             self.possible_since = {}
-        obstacles = (
-            (own_obstacle,)
-            if own_obstacle
-            else tuple(
-                each for cluster in clusters for each in self._find_cluster_obstacles(cluster, now, paused_clusters)
-            )
-        )
+        store_obstacles = {
+            each.name: found for each in clusters if (found := find_store_obstacle(each.name, *each.store_failure))
+        }
+        stopped = {*paused_clusters, *store_obstacles}
+        late = (each for cluster in clusters for each in self._find_schedule_obstacles(cluster, now, stopped))
+        obstacles = (own_obstacle,) if own_obstacle else (*store_obstacles.values(), *late)
         self.readiness.cluster_obstacles = () if own_obstacle else obstacles
-        log_obstacles = [each for cluster in clusters for each in self._find_log_obstacles(cluster, now)]
         undecided = [
             BackupObstacle(
                 UNENCRYPTED_OUTCOME, describe_missing_choice(each.name), advise_new_key(each.name), each.name
@@ -58,22 +57,18 @@ class ObstacleWatch:
             for each in clusters
             if each.cluster.backup.is_encryption_undecided
         ]
-        outcomes = {UNENCRYPTED_OUTCOME: UNENCRYPTED_OUTCOME} | {each.cause: LOG_OUTCOME for each in log_obstacles}
-        by_incident = {
-            format_incident(each.cluster or socket.gethostname(), each.cause): each
-            for each in (*obstacles, *log_obstacles, *undecided)
-            if not each.operation
-        }
-        self.incident_starts = {name: self.incident_starts.get(name, now) for name in by_incident}
+        drafts = [
+            *(
+                draft_notification(each, BLOCKED_OUTCOME)
+                for each in obstacles
+                if not (each.operation or each is store_obstacles.get(each.cluster))  # they have other notifications
+            ),
+            *(each for cluster in clusters for each in self._draft_log_notifications(cluster, now)),
+            *(draft_notification(each, UNENCRYPTED_OUTCOME) for each in undecided),
+        ]
+        self.incident_starts = {each.incident: self.incident_starts.get(each.incident, now) for each in drafts}
         self.notifications = tuple(
-            build_obstacle_notification(
-                each,
-                name,
-                since=self.incident_starts[name],
-                now=now,
-                outcome=outcomes.get(each.cause, BLOCKED_OUTCOME),
-            )
-            for name, each in by_incident.items()
+            build_lasting_notification(each, since=self.incident_starts[each.incident], now=now) for each in drafts
         )
         blocked_clusters = {each.cluster for each in obstacles}
         return tuple(
@@ -83,21 +78,22 @@ class ObstacleWatch:
             for each in clusters
         )
 
-    def _find_log_obstacles(self, monitor: ClusterMonitor, now: float) -> Iterator[BackupObstacle]:
+    def _draft_log_notifications(self, monitor: ClusterMonitor, now: float) -> Iterator[Notification]:
         """Find what is wrong with a change log. After a start of the daemon, the follower has time to catch up."""
         policy, follower = monitor.cluster.backup.continuous, monitor.follower
         if policy and follower and now - self.started_at > LATE_S:
-            for each in diagnose_change_log(policy, follower, now):
-                yield BackupObstacle(each.id, f"{each.message}: {each.evidence}", each.advice, monitor.name)
+            findings = tuple(diagnose_change_log(policy, follower, now))
+            is_spooling = any(each.id == "log-not-offsite" for each in findings)
+            for each in findings:
+                if not (is_spooling and each.id in {"log-stuck", "log-behind"}):
+                    obstacle = BackupObstacle(each.id, f"{each.message}: {each.evidence}", each.advice, monitor.name)
+                    yield replace(draft_notification(obstacle, LOG_OUTCOME), event=each.message)
 
-    def _find_cluster_obstacles(
-        self, monitor: ClusterMonitor, now: float, paused_clusters: Collection[str]
+    def _find_schedule_obstacles(
+        self, monitor: ClusterMonitor, now: float, stopped_clusters: Collection[str]
     ) -> Iterator[BackupObstacle]:
         name, policy = monitor.name, monitor.cluster.backup
-        store_obstacle = find_store_obstacle(name, *monitor.store_failure)
-        if store_obstacle:
-            yield store_obstacle
-        if store_obstacle or not policy.schedule or name in paused_clusters:
+        if not policy.schedule or name in stopped_clusters:
             self.possible_since.pop(name, None)
             return
         last_backup = self.last_backups.get(name)
@@ -106,3 +102,8 @@ class ObstacleWatch:
             name, last_backup, waited_s=waited_s, interval_s=policy.expected_s
         ):
             yield schedule_obstacle
+
+
+def draft_notification(obstacle: BackupObstacle, outcome: str) -> Notification:
+    incident = format_incident(obstacle.cluster or socket.gethostname(), obstacle.cause)
+    return draft_obstacle_notification(obstacle, incident, outcome)

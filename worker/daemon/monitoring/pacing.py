@@ -23,6 +23,7 @@ class Pacing:
 
     # Members and nodes
     poll_s: float = SAMPLE_EVERY_S
+    polls_per_sample: int = 2  # those between two samples only look for an outage
     poll_stale_s: float = 45.0  # an older poll no longer counts
     polls_in_child_process: bool = False
     left_out_s: float = 1.0
@@ -85,6 +86,7 @@ class Pacing:
     summary_s: float = 60.0  # a summary is built again at this age, even if nothing has changed
     queue_s: float = 0.25  # between two looks at the requested surveys and queries
     obstacles_s: float = 5.0
+    causes_s: float = 0.25
     notifications_s: float = 5.0
     deadman_s: float = 60.0
     kinds_with_zeros: Collection[str] = field(default_factory=list_outcomes)  # exported before they have occurred
@@ -132,6 +134,8 @@ def adapt_to_large_fleet(small: Pacing, cluster_count: int) -> Pacing:
         first_backup_retry_s=stretch * small.first_backup_retry_s,
         first_backup_write_s=stretch * small.first_backup_write_s,
         start_spread=stretch,
+        polls_per_sample=1,
+        causes_s=1.0,
         polls_in_child_process=True,
         idle_ssh_kept=0,  # the next backup is of another cluster
         shares_ssh_connections=True,  # steps on nodes still have their own

@@ -11,10 +11,10 @@ from functools import partial
 from activities.cluster.queries import ask_any_member
 from quorate.backup.catalogue import Manifest, Setback, age
 from quorate.cluster.state import NotedSetback
-from quorate.continuous.log_index import BACKUP_TIME_ERROR_S
 from quorate.errors import Busy, QuorateError
 from quorate.etcd.members import build_etcd_target
 from quorate.etcd.revision_clock import RevisionSample
+from quorate.monitoring.outages import is_behind_backup
 from quorate.ports import EtcdClient
 from quorate.schedule.due_runs import SCHEDULE_ACTOR
 from worker.daemon.extra_backup import start_extra_backup
@@ -52,8 +52,3 @@ class SetbackWatch:
 
 def is_behind_in_quorum(backup: Manifest, etcd: EtcdClient) -> bool:
     return etcd.look().cluster_id == backup.cluster_id and etcd.linearizable_revision() < backup.revision
-
-
-def is_behind_backup(sample: RevisionSample, backup: Manifest) -> bool:
-    ended_at = backup.created_at.timestamp() + backup.duration_s + BACKUP_TIME_ERROR_S
-    return sample.led and not backup.is_imported and sample.asked > ended_at and sample.revision < backup.revision

@@ -37,11 +37,12 @@ class TemporalWatch:
         self.schedules = ScheduleWatch(operations)
         self.paused_clusters: set[str] = set()  # those whose backup schedule is paused
         self.waiting_notifications: tuple[Notification, ...] = ()  # about operations that wait for a person
+        self.running: tuple[OperationStatus, ...] = ()
         self.answered_at = time.monotonic()
 
     def check_running_operations(self) -> None:
         """Query Temporal for the running operations, and update their metrics and notifications."""
-        running = self.query_temporal(self._read_running_operations())
+        self.running = running = self.query_temporal(self._read_running_operations())
         self.answered_at = time.monotonic()
         self.fleet.record_operations(running)
         self.waiting_notifications = tuple(build_waiting_notifications(running))

@@ -13,9 +13,9 @@ from typing import Any
 from activities.durable_files import replace_file
 from quorate.errors import Denied, Failed, QuorateError
 from quorate.inventory.daemon_settings import Webhook
+from quorate.monitoring.causes import Handling
 from quorate.monitoring.metrics import MetricSample
 from quorate.monitoring.notifications import (
-    REMIND_S,
     RESOLVED_OUTCOME,
     Notification,
     build_resolution,
@@ -64,7 +64,7 @@ class NotificationOutbox:
         }
 
     def mark_done(self, receiver: str, notification: Notification, now: float, *, sent: bool = True) -> None:
-        """Record that a notification is done. `sent` is False if it only repeats an open incident and was skipped."""
+        """Record that a notification is done. `sent` is False if it was skipped."""
         entry = self._get_entry(receiver, now)
         done_ids = {notification_id: at for notification_id, at in entry["told"].items() if now - at < FORGET_AFTER_S}
         incidents = dict(entry.get("open", {}))
@@ -104,10 +104,12 @@ class WebhookReceiver:
     outbox: NotificationOutbox
     list_notifications: Callable[[], Iterable[Notification]]
     is_resolved: Callable[[Notification], bool]  # whether the incident of a notification is over
+    choose_handling: Callable[[Notification], Handling]
     get_link_base: Callable[[], str] = str  # the address of the console; "" without one
     failure_count: int = 0
     retry_at: float = 0.0
     last_error: QuorateError | None = None
+    lock: threading.Lock = field(default_factory=threading.Lock)
 
     @property
     def name(self) -> str:
@@ -115,7 +117,8 @@ class WebhookReceiver:
 
     @property
     def pending(self) -> tuple[Notification, ...]:
-        return self.outbox.list_pending(self.name, self.list_notifications(), time.time())
+        unsent = self.outbox.list_pending(self.name, self.list_notifications(), time.time())
+        return tuple(each for each in unsent if self.choose_handling(each) is not Handling.WAIT)
 
     @property
     def samples(self) -> tuple[MetricSample, ...]:
@@ -123,14 +126,15 @@ class WebhookReceiver:
 
     def send_pending(self) -> None:
         """Send pending notifications. Skip one that the webhook refuses; stop if the webhook does not answer."""
-        if self.last_error and time.monotonic() < self.retry_at:
-            raise self.last_error.with_traceback(None)  # which would grow with every raise
-        self.last_error = self._send_due()
-        if self.last_error:
-            self.failure_count += 1
-            self.retry_at = time.monotonic() + min(BACKOFF_MAX_S, BACKOFF_S * 2**self.failure_count)
-            raise self.last_error
-        self.failure_count = 0
+        with self.lock:
+            if self.last_error and time.monotonic() < self.retry_at:
+                raise self.last_error.with_traceback(None)  # which would grow with every raise
+            self.last_error = self._send_due()
+            if self.last_error:
+                self.failure_count += 1
+                self.retry_at = time.monotonic() + min(BACKOFF_MAX_S, BACKOFF_S * 2**self.failure_count)
+                raise self.last_error
+            self.failure_count = 0
 
     def _send_due(self) -> QuorateError | None:
         """Return the error that stopped the sending, else the first refusal."""
@@ -145,10 +149,10 @@ class WebhookReceiver:
         return refusal
 
     def _list_due(self) -> Iterator[Notification]:
-        """Yield what is new, without repetitions of open incidents; then the end of each incident that is over."""
+        """Yield what is new, without repetitions and symptoms; then the end of each incident that is over."""
         for notification in self.pending:
             last_sent = self.outbox.get_open_incidents(self.name, time.time()).get(notification.incident)
-            if last_sent and notification.at - last_sent.at < REMIND_S:
+            if (last_sent and notification.repeats(last_sent)) or self.choose_handling(notification) is Handling.SKIP:
                 self.outbox.mark_done(self.name, notification, time.time(), sent=False)
             else:
                 yield notification
