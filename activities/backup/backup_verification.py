@@ -1,7 +1,7 @@
 """Verify backups in the store: fetch, compare, and store a mark with the result."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
@@ -30,22 +30,30 @@ from quorate.ports import ObjectStore
 from quorate.remote.command import Ticket
 from quorate.runbooks.prove import PROVE_WORKFLOW
 from quorate.runbooks.verify import (
+    Damage,
     DueVerifications,
+    LogProofs,
     VerifyRequest,
     VerifyResult,
     VerifyStepInput,
-    add_log_proofs,
+    accept_damage,
+    add_damage,
     build_verify_result,
     find_due_verifications,
     get_newest_counting_id,
     is_snapshot_due,
+    list_backup_damage,
 )
 from quorate.text.control_characters import show_on_one_line
 
 
 @dataclass(frozen=True)
 class VerifyActivities:
+    """The two functions keep, by cluster, the damage that people have accepted."""
+
     services: Services
+    read_accepted: Callable[[str], dict[str, str] | None] = lambda _cluster: None
+    keep_accepted: Callable[[str, dict[str, str]], None] = lambda _cluster, _accepted: None
 
     @activity.defn(name="snapshots.due", no_thread_cancel_exception=True)
     def due(self, task: VerifyStepInput) -> DueVerifications:
@@ -130,14 +138,22 @@ class VerifyActivities:
         good = get_newest_counting_id(index, self._find_untrusted(index.manifests, request))
         if good in manifests and index.standing(manifests[good]).archived:
             unread[good] = "the store has moved it to an archive"
-        result = build_verify_result(task, sound, broken, unread, good, bundles)
-        if not request.proves_log:
-            return result
+        proofs = self._prove_log(request, ticket, tick) if request.proves_log else LogProofs()
+        damage = (*list_backup_damage(index, broken, bundles, good), *proofs.damage)
+        return self._add_damage(build_verify_result(task, sound, broken, unread, good, proofs), damage, request)
+
+    def _prove_log(self, request: VerifyRequest, ticket: Ticket, tick: Heartbeat) -> LogProofs:
         log = open_change_log(self.services, request.store, request.cluster, request.identities, ticket)
         include_proved = not request.verify_within_s and ticket.attempt == 1
-        return add_log_proofs(
-            result, LogProver(self.services, log, tick).prove_due_parts(include_proved=include_proved)
-        )
+        return LogProver(self.services, log, tick).prove_due_parts(include_proved=include_proved)
+
+    def _add_damage(self, result: VerifyResult, damage: tuple[Damage, ...], request: VerifyRequest) -> VerifyResult:
+        if accepted := accept_damage(request, damage):
+            self.keep_accepted(request.cluster, accepted | (self.read_accepted(request.cluster) or {}))
+        stores = self.services.list_stores(request.cluster)
+        store = next((("--store", name) for name, each in stores.items() if each == request.store), ())
+        accept = advise("snapshots verify", request.cluster, *store * (len(stores) > 1), "--accept", "why")
+        return add_damage(result, damage, self.read_accepted(request.cluster) or {}, request.store, accept)
 
     def _find_untrusted(self, manifests: tuple[Manifest, ...], request: VerifyRequest) -> Mapping[str, str]:
         return self.services.find_untrusted(manifests, request.cluster, request.trust)

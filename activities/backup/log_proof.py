@@ -13,8 +13,16 @@ from quorate.backup.catalogue import Manifest
 from quorate.continuous.changes import Transaction
 from quorate.continuous.log_index import LogIndex
 from quorate.converge import Heartbeat
-from quorate.errors import Corrupt, Failed, QuorateError
-from quorate.runbooks.verify import LogProofs, select_due_pairs
+from quorate.errors import Corrupt, QuorateError
+from quorate.runbooks.verify import Damage, LogProofs, select_due_pairs
+
+
+class DamagedLogError(Exception):
+    """The log cannot be read after a revision."""
+
+    def __init__(self, reason: str, revision: int) -> None:
+        super().__init__(reason)
+        self.revision = revision
 
 
 @dataclass(frozen=True)
@@ -26,28 +34,33 @@ class LogProver:
     def prove_due_parts(self, *, include_proved: bool) -> LogProofs:
         """Prove each part of the log that lies between two backups. A part that differs is quarantined."""
         try:
-            index = self.log.read_index()
-            pairs = select_due_pairs(index, self.log.read_backups(), include_proved=include_proved)
+            index, backups = self.log.read_index(), self.log.read_backups()
+            pairs = select_due_pairs(index, backups, include_proved=include_proved)
         except QuorateError as error:
             return LogProofs(findings=(f"the change log was not proved: {error}",))
-        proved, findings = [], list(index.problems.values())
-        has_damage = bool(findings)
+        proved, findings = [], []
+        damage = [Damage(key, why, is_old=bool(backups)) for key, why in index.problems.items()]
         for chain, earlier, later in pairs:
             part = f"the change log between {earlier.id} and {later.id}"
             self.tick(f"proving {part}")
             remove_other_backups(self._folder, pairs[0][2], earlier, later)
             try:
                 if difference := self._prove_part(index, chain, earlier, later):
-                    findings.append(f"{part} is quarantined, so its moments cannot be restored: {difference}")
-                    has_damage = True
+                    message = f"{part} is quarantined, so its moments cannot be restored: {difference}"
+                    damage.append(Damage(f"{chain}/{later.id}", message))
                 else:
                     proved.append(later.id)
+            except DamagedLogError as error:  # named by its revision, because retention changes the pairs
+                damage.append(Damage(f"{chain}/{error.revision}", f"{part} was not proved: {error}"))
             except QuorateError as error:
-                findings.append(f"{part} was not proved: {error}")
-                has_damage |= isinstance(error, Corrupt) or isinstance(error.__cause__, Corrupt)
+                message = f"{part} was not proved: {error}"
+                if isinstance(error, Corrupt) or isinstance(error.__cause__, Corrupt):
+                    damage.append(Damage(f"{chain}/{later.id}/backups", message, is_old=later != pairs[0][2]))
+                else:
+                    findings.append(message)
         if pairs:
             remove_other_backups(self._folder, pairs[0][2])
-        return LogProofs(tuple(proved), tuple(findings), has_damage)
+        return LogProofs(tuple(proved), tuple(findings), tuple(damage))
 
     def _prove_part(self, index: LogIndex, chain: str, earlier: Manifest, later: Manifest) -> str:
         """Compare, and store the result in the log. Return how the two differ; "" if they do not."""
@@ -55,7 +68,8 @@ class LogProver:
         differences = prove_log(
             self._read_backup(earlier),
             lambda: fail_on_damage(
-                log.read_transactions(chain, after=earlier.revision, until=later.revision, index=index)
+                log.read_transactions(chain, after=earlier.revision, until=later.revision, index=index),
+                earlier.revision,
             ),
             self._read_backup(later),
             directory=self.services.fold_directory,
@@ -76,9 +90,11 @@ class LogProver:
         return self.services.fold_directory / KEPT_FOLDER / self.log.cluster
 
 
-def fail_on_damage(transactions: Iterator[Transaction]) -> Iterator[Transaction]:
-    """Turn Corrupt into Failed. A quarantine never ends, and a damaged segment may arrive intact next time."""
+def fail_on_damage(transactions: Iterator[Transaction], revision: int) -> Iterator[Transaction]:
+    """Let Corrupt cause no quarantine. That never ends, and a damaged segment may arrive intact next time."""
     try:
-        yield from transactions
+        for each in transactions:
+            yield each
+            revision = each.revision
     except Corrupt as error:
-        raise Failed(str(error)) from error
+        raise DamagedLogError(str(error), revision) from error

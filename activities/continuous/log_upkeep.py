@@ -156,6 +156,9 @@ class LogTidying:
         planned = {group[0]: group for chain in index.chains for group in plan_merges(chain, self.now)}
         for name in unmergeable.keys() - planned.keys():
             del unmergeable[name]
+        if any(unmergeable.values()):  # damage before a full backup is reported by one run only
+            newest_at = max((each.created_at.timestamp() for each in log.read_backups()), default=0.0)
+            unmergeable |= {name: "" for name in unmergeable if planned[name][-1].not_after < newest_at}
         groups = [group for name, group in planned.items() if name not in unmergeable]
         if not groups:
             return False

@@ -95,7 +95,8 @@ def rebuild_request(request: AnyRequest, inventory: Inventory) -> AnyRequest:
             return replace(own, member=request.member if is_member else "")
         case VerifyRequest():
             verify = build_verify_request(inventory, cluster, operation, actor, store=store)
-            return verify if request.verify_within_s else replace(verify, verify_within_s=0.0)
+            within_s = verify.verify_within_s if request.verify_within_s else 0.0
+            return replace(verify, verify_within_s=within_s, accepted=request.accepted)
         case ProveRequest():
             on_member = request.on_member is not None
             proof = build_prove_request(

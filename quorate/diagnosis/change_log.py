@@ -17,6 +17,7 @@ from quorate.text.quantities import format_seconds, format_size
 LATE_S = 60.0  # beyond `continuous.every`; a change of leader or a restart of the daemon takes less
 CLOSED_GAP_SHOWN_S = 3600.0
 QUARANTINES_SHOWN = 3
+QUARANTINE_WARNED_S = 86400.0  # then it is a note, because no newer backup depends on it
 RESTORE_GAP_S = 600.0  # for a restore to end, and for the full backup after it
 
 
@@ -95,7 +96,9 @@ def diagnose_quarantines(stored: StoredLog) -> Iterator[Finding]:
             f"the revisions {each.first} to {each.last} cannot be restored: {show_on_one_line(each.reason)}"
             for each in marks[-QUARANTINES_SHOWN:]
         )
-        yield Finding("log-quarantined", "WARN", f"{parts} quarantined", evidence, advise("page", "log-quarantined"))
+        is_old = stored.complete_at - max(each.at for each in marks) > QUARANTINE_WARNED_S
+        advice = advise("page", "log-quarantined")
+        yield Finding("log-quarantined", "NOTE" if is_old else "WARN", f"{parts} quarantined", evidence, advice)
 
 
 def describe_stored_log(stored: StoredLog | NoAnswer, now: float) -> str:

@@ -17,12 +17,14 @@ class OpenIncident:
 
     kind: str
     runs_needed: int
+    damage: frozenset[str] = frozenset()  # all that its verifications have found
 
 
 @dataclass(frozen=True, slots=True)
 class RunIncidents:
     by_operation: Mapping[str, str]  # the incident of every routine run that was no success
     open: frozenset[str]
+    repetitions: frozenset[str] = frozenset()  # the verifications that have found only known damage
 
 
 def format_incident(place: str, cause: str) -> str:
@@ -53,6 +55,7 @@ def trace_incidents(runs: Iterable[RunOutcome], store_counts: Mapping[str, int])
     """
     by_cluster: dict[str, dict[str, OpenIncident]] = {cluster: {} for cluster in store_counts}
     by_operation: dict[str, str] = {}
+    repetitions: set[str] = set()
     routine = (run for run in runs if run.kind in ROUTINE_KINDS and run.cluster in by_cluster)
     for run in sorted(routine, key=lambda run: (run.began, run.ended)):
         incidents = by_cluster[run.cluster]
@@ -64,7 +67,11 @@ def trace_incidents(runs: Iterable[RunOutcome], store_counts: Mapping[str, int])
                     del incidents[name]
         if own:
             by_operation[run.operation] = own
+            known = incidents[own].damage if own in incidents else frozenset()
+            if run.damage and known.issuperset(run.damage):
+                repetitions.add(run.operation)
             if own not in incidents or incidents[own].kind == run.kind:
                 runs_needed = store_counts[run.cluster] if run.kind in KINDS_FOR_EACH_STORE else 1
-                incidents[own] = OpenIncident(run.kind, runs_needed)
-    return RunIncidents(by_operation, frozenset(name for incidents in by_cluster.values() for name in incidents))
+                incidents[own] = OpenIncident(run.kind, runs_needed, known.union(run.damage))
+    open_names = frozenset(name for incidents in by_cluster.values() for name in incidents)
+    return RunIncidents(by_operation, open_names, frozenset(repetitions))

@@ -61,6 +61,7 @@ class RunOutcome:
     error: str = ""  # the kind of its error
     started: tuple[str, ...] = ()  # the operations that a drill has started
     worse: tuple[tuple[str, str], ...] = ()  # message and next command of what was worse at its end
+    damage: tuple[str, ...] = ()  # the keys of the damage that a verification has found
 
 
 def sample_settings(name: str, cluster: Cluster) -> Iterator[MetricSample]:

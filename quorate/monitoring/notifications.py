@@ -156,6 +156,7 @@ def build_run_notifications(
                 run.why[:WHY_MAX],
                 run.snapshot,
                 incident=(incidents or {}).get(run.operation, ""),
+                is_news=bool(run.damage),
             )
         if run.worse and run.result != "held":
             id_, why = f"{run.operation}/{run.file}/worse", "; ".join(message for message, _ in run.worse)

@@ -7,7 +7,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
+from quorate.advice import Advice
+from quorate.backup.catalogue import BackupIndex, Manifest, age, find_newest_backup
 from quorate.continuous.log_index import LogIndex
 from quorate.engine.approved_plan import Step
 from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook
@@ -15,7 +16,6 @@ from quorate.inventory.models import Inventory
 from quorate.inventory.stores import Store
 
 VERIFY_WORKFLOW = "verify"
-NO_BUNDLE_PROBLEMS: Mapping[str, str] = {}
 UNTRUSTED_LISTED_MAX = 10  # the newest ones are listed; `quorate snapshots ls` shows all
 VERIFICATIONS_MAX = 100  # in one run, the longest unverified first; the next run continues
 
@@ -37,6 +37,7 @@ class VerifyRequest:
     trust: tuple[str, ...] = ()
     verify_within_s: float = 0.0  # 0 verifies everything
     proves_log: bool = False
+    accepted: str = ""  # why the actor accepts the old damage that this run finds
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +46,6 @@ class DueVerifications:
 
     snapshots: tuple[str, ...] = ()
     later: int = 0
-    findings: tuple[str, ...] = ()
     doubted: tuple[str, ...] = ()  # untrusted snapshots, which are not verified, and untrusted marks
 
 
@@ -58,12 +58,24 @@ class VerifyStepInput:
 
 
 @dataclass(frozen=True, slots=True)
+class Damage:
+    """One damaged object or part of the log. Its name is the same in every run."""
+
+    name: str
+    message: str
+    is_old: bool = True  # a newer backup counts, and does not depend on it
+
+    def format_key(self, store: Store) -> str:
+        return f"{store.place} {self.name}"
+
+
+@dataclass(frozen=True, slots=True)
 class LogProofs:
     """The ids of the backups that have proved the log before them, and what is wrong with the log."""
 
     proved: tuple[str, ...] = ()
-    findings: tuple[str, ...] = ()
-    has_damage: bool = False  # else the findings only name what could not be checked
+    findings: tuple[str, ...] = ()  # what could not be checked
+    damage: tuple[Damage, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +91,7 @@ class VerifyResult:
     findings: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     log_proved: tuple[str, ...] = ()  # the backups that have proved the change log before them
+    damage: tuple[str, ...] = ()  # the keys of the damage that nobody has accepted
 
 
 def build_verify_request(
@@ -119,7 +132,6 @@ def find_due_verifications(
     return DueVerifications(
         tuple(old[:VERIFICATIONS_MAX]),
         len(old[VERIFICATIONS_MAX:]),
-        tuple(index.damaged.values()),
         (*why[:UNTRUSTED_LISTED_MAX], *marks[:UNTRUSTED_LISTED_MAX]),
     )
 
@@ -176,44 +188,71 @@ def list_verify_notes(task: VerifyStepInput, newest: str) -> Iterator[str]:
         yield f"nothing was due: every trusted backup that is not archived was verified in the last {days:g} days"
 
 
+def list_backup_damage(
+    index: BackupIndex, quarantined: Mapping[str, str], bundles: Mapping[str, str], good: str
+) -> Iterator[Damage]:
+    """List the damaged manifests, snapshots and bundles. `quarantined` and `bundles` map ids to reasons."""
+    ages = {each.id: age(each) for each in index.manifests}
+    older = {id_ for id_, each in ages.items() if good and each < ages[good]}
+    instead = f"; the newest that counts is {good}" if good else "; none counts"
+    for key, why in index.damaged.items():
+        yield Damage(key, why, is_old=bool(good))
+    for id_, why in quarantined.items():
+        yield Damage(id_, f"{id_} is quarantined: {why}{instead}", is_old=id_ in older)
+    for id_, why in bundles.items():
+        yield Damage(f"{id_}/bundle", f"{id_} is sound, but its bundle is not: {why}", is_old=id_ in older)
+
+
+def accept_damage(request: VerifyRequest, damage: Iterable[Damage]) -> dict[str, str]:
+    """Return by key who accepts the old damage in this request, and why."""
+    acceptance = f"{request.actor} has accepted this ({request.accepted})"
+    return {each.format_key(request.store): acceptance for each in damage if each.is_old and request.accepted}
+
+
+def add_damage(
+    result: VerifyResult, damage: Iterable[Damage], accepted: Mapping[str, str], store: Store, accept: Advice
+) -> VerifyResult:
+    """Add accepted damage as notes, and all other damage as findings. `accept` is the command that accepts it."""
+    by_key = {each.format_key(store): each for each in damage}
+    notes = (f"{accepted[key]}: {each.message}" for key, each in by_key.items() if key in accepted)
+    found = {key: each for key, each in by_key.items() if key not in accepted}
+    first_old = next((each for each in found.values() if each.is_old), None)
+    hint = f". No newer backup depends on it, so you can accept it: {accept}"
+    return replace(
+        result,
+        outcome="unsound" if found else result.outcome,
+        findings=(*(each.message + hint * (each is first_old) for each in found.values()), *result.findings),
+        notes=(*result.notes, *notes),
+        damage=tuple(found),
+    )
+
+
 def build_verify_result(
     task: VerifyStepInput,
     verified: Iterable[Manifest],
-    quarantined: Mapping[str, str],
+    quarantined: Collection[str],
     unread: Mapping[str, str],
     good: str,
-    bundles: Mapping[str, str] = NO_BUNDLE_PROBLEMS,
+    proofs: LogProofs,
 ) -> VerifyResult:
-    """Build the result. `quarantined`, `unread` and `bundles` (damaged ones) map ids to reasons."""
+    """Build the result without the damage. `unread` maps ids to reasons."""
     sound = tuple(verified)
-    instead = f"; the newest that counts is {good}" if good else "; none counts"
     found = (
-        *task.due.findings,
-        *(f"{id_} is quarantined: {why}{instead}" for id_, why in quarantined.items()),
         *(f"{id_} was not verified: {why}" for id_, why in unread.items()),
-        *(f"{id_} is sound, but its bundle is not: {why}" for id_, why in bundles.items()),
         *(() if good or quarantined else (f"the store has no backup of {task.request.cluster} that counts",)),
+        *proofs.findings,
     )
     return VerifyResult(
         operation=task.request.operation,
-        outcome=choose_outcome(found, has_damage=bool(task.due.findings or quarantined or bundles)),
+        outcome="degraded" if found else "sound",
         verified=tuple(each.id for each in sound),
         quarantined=tuple(quarantined),
         newest=good,
         verified_bytes=sum(each.size_bytes for each in sound),
         findings=found,
         notes=tuple(list_verify_notes(task, good)),
+        log_proved=proofs.proved,
     )
-
-
-def choose_outcome(findings: Collection[str], *, has_damage: bool) -> str:
-    return "unsound" if has_damage else "degraded" if findings else "sound"
-
-
-def add_log_proofs(result: VerifyResult, proofs: LogProofs) -> VerifyResult:
-    findings = (*result.findings, *proofs.findings)
-    outcome = choose_outcome(findings, has_damage=proofs.has_damage or result.outcome == "unsound")
-    return replace(result, outcome=outcome, findings=findings, log_proved=proofs.proved)
 
 
 RUNBOOK = Runbook(

@@ -9,7 +9,7 @@ from temporalio.testing import ActivityEnvironment
 from activities.backup.backup_verification import VerifyActivities
 from activities.backup.kept_backup import KEPT_FOLDER
 from quorate.continuous.changes import Change, Transaction
-from quorate.runbooks.verify import VerifyRequest, VerifyResult, VerifyStepInput
+from quorate.runbooks.verify import DueVerifications, VerifyRequest, VerifyResult, VerifyStepInput
 from tests.fakes.etcd import FakeCluster
 from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile
@@ -29,6 +29,8 @@ class LoggedBackups:
         if key:
             self.backup_run.recipients, self.backup_run.identities = (key.recipient,), (key.reference,)
         self.transactions: list[Transaction] = []
+        self.due = DueVerifications()
+        self.accepted: dict[str, dict[str, str]] = {}
         records, clock = {}, self.backup_run.clock
         cluster.sends = lambda _: iter([write_snapshot({b"key": records, b"meta": {}})])
         for _ in range(3):
@@ -47,11 +49,16 @@ class LoggedBackups:
     def write_log(self) -> None:
         write_log(self.log, self.backups[0], self.transactions, per_segment=KEYS_BETWEEN)
 
-    def verify(self, within_s: float = 86400.0) -> VerifyResult:
-        activities = VerifyActivities(replace(self.backup_run.services, fold_directory=self.folder))
+    def verify(self, within_s: float = 86400.0, accepted: str = "") -> VerifyResult:
+        services = replace(self.backup_run.services, fold_directory=self.folder)
+        activities = VerifyActivities(services, self.accepted.get, self.accepted.__setitem__)
         request = VerifyRequest("verify-1", "prod", STORE_SETTINGS, "ada", verify_within_s=within_s, proves_log=True)
-        request = replace(request, identities=self.backup_run.identities)
-        return ActivityEnvironment().run(activities.verify, VerifyStepInput(request, "verify", 2))
+        request = replace(request, identities=self.backup_run.identities, accepted=accepted)
+        return ActivityEnvironment().run(activities.verify, VerifyStepInput(request, "verify", 2, self.due))
+
+    def damage_object(self, key: str) -> None:
+        data = self.store.objects[key]
+        self.store.objects[key] = data[:-9] + bytes([data[-9] ^ 1]) + data[-8:]
 
     def list_ranges(self) -> list[tuple[int, int]]:
         return [(each.first, each.last) for each in self.log.read_index().list_ranges(self.backups)]
@@ -92,12 +99,37 @@ def test_part_that_differs_is_quarantined_and_the_next_part_stays(site: LoggedBa
 def test_damaged_object_is_a_finding_and_quarantines_no_log(site: LoggedBackups, *, is_segment: bool) -> None:
     site.write_log()
     key = site.log.read_index().chains[0].segments[0].key if is_segment else site.backups[0].key
-    data = site.store.objects[key]
-    site.store.objects[key] = data[:-9] + bytes([data[-9] ^ 1]) + data[-8:]
+    site.damage_object(key)
     result = site.verify()
     assert (result.outcome, result.log_proved) == ("unsound", (site.backups[2].id,))
     assert "was not proved" in result.findings[0]
     assert site.list_ranges() == [(4, 10)]
+
+
+def test_accepted_segment_stays_a_note_and_hides_no_other_damage(site: LoggedBackups) -> None:
+    site.write_log()
+    first, second = site.log.read_index().chains[0].segments
+    site.damage_object(second.key)
+    (finding,) = site.verify().findings
+    assert finding.endswith("you can accept it: quorate snapshots verify prod --accept why")
+    assert site.verify(accepted="a bad disk").outcome == "sound"
+    manifest = site.store.objects.pop(site.backups[1].manifest_key)  # as the retention does
+    result = site.verify()
+    assert (result.outcome, result.findings) == ("sound", ())
+    assert result.notes[-1].startswith("ada has accepted this (a bad disk): the change log between")
+    site.store.objects[site.backups[1].manifest_key] = manifest
+    site.damage_object(first.key)
+    result = site.verify(within_s=0.0)
+    assert (result.outcome, len(result.damage)) == ("unsound", 1)
+
+
+@pytest.mark.parametrize(("number", "outcome"), [(0, "sound"), (2, "unsound")])
+def test_damaged_backup_can_be_accepted_only_if_a_newer_one_counts(
+    site: LoggedBackups, number: int, outcome: str
+) -> None:
+    site.damage_object(site.backups[number].key)
+    site.due = DueVerifications(tuple(each.id for each in site.backups))
+    assert site.verify(within_s=0.0, accepted="a bad disk").outcome == outcome
 
 
 def test_backup_that_the_log_has_not_reached_is_left_for_the_next_run(site: LoggedBackups) -> None:

@@ -241,6 +241,13 @@ def test_damaged_segment_is_reported_and_other_hours_are_merged() -> None:
     assert list_spans(log) == [*SMALL[:7], *MERGED[2:]]
 
 
+def test_damaged_segment_before_a_backup_is_reported_by_one_run_only() -> None:
+    log, upkeep = build_log(store := MemoryStore()), LogUpkeep()
+    store.objects[log.read_index().chains[0].segments[3].key] = b"damaged"
+    runs = (upkeep.maintain_log(log, {}, keep_s=WEEK_S, now=NOW + each) for each in (0, 1000))
+    assert [len(each.findings) for each in runs] == [1, 0]
+
+
 def test_revision_between_a_gap_and_the_next_backup_is_refused_with_that_reason() -> None:
     log = build_log(store := MemoryStore())
     del store.objects[log.read_index().chains[0].segments[3].key]

@@ -18,6 +18,7 @@ from quorate.inventory.stores import Store
 from quorate.monitoring.causes import OF_OUTAGE, Cause, Handling, choose_handling
 from quorate.monitoring.notifications import LOG_OUTCOME, Notification
 from quorate.monitoring.outages import CONFIRM_S
+from quorate.operation_ids import format_operation_id
 from quorate.ports import ObjectStore, ObjectStores
 from tests.support.daemon_metrics import MetricsExporter, MonitoredCluster, backup_manifest
 from tests.support.demo_cluster import etcd_status
@@ -162,7 +163,7 @@ def test_data_that_went_back_stays_an_incident_until_a_backup_counts(daemon: Dae
     assert "at revision 3, but it was already at revision 500" in daemon.hook.bodies[1]["why"]
     daemon.record("backup", "suspect")
     assert daemon.poll(grown) == []
-    daemon.site.keep(backup_manifest(created_at=datetime.fromtimestamp(int(daemon.now), UTC), accepted="rebuilt"))
+    daemon.site.keep(backup_manifest(created_at=datetime.fromtimestamp(int(daemon.now), UTC)))
     assert daemon.poll(grown, grown) == ["resolved"]
 
 
@@ -220,6 +221,16 @@ def test_symptoms_of_an_outage_are_not_sent_and_other_failures_are(daemon: Daemo
     daemon.record("verify", "unsound")
     assert daemon.poll(NO_QUORUM, WORKING, WORKING) == ["unsound", "resolved"]
     assert daemon.exporter.monitor.notifier.receivers[0].pending == ()
+
+
+def test_each_damage_is_sent_once_and_known_damage_hides_no_new_one(daemon: Daemon) -> None:
+    sent = []
+    for number, damage in enumerate((["old"], ["old"], ["old", "new"], ["new"], [], [])):
+        operation = format_operation_id("verify", int(time.time()) * 1000 + number * 1000, 0)
+        daemon.site.record(operation, {"outcome": "unsound" if damage else "sound", "damage": damage})
+        sent.append(daemon.poll(WORKING))
+    assert sent == [["unsound"], [], ["unsound"], [], [], ["resolved"]]
+    assert daemon.hook.bodies[0]["title"] == "demo: a backup or its change log is damaged"
 
 
 def test_failure_beside_an_election_is_sent(daemon: Daemon) -> None:

@@ -20,6 +20,7 @@ from quorate.errors import BadInput, Denied, Failed, QuorateError, Unreachable
 from quorate.inventory.parser import parse_inventory
 from quorate.monitoring.metrics import RunOutcome
 from quorate.monitoring.notifications import (
+    OUTAGE_OUTCOMES,
     SEVERITY_BY_OUTCOME,
     Notification,
     build_approval_notification,
@@ -63,7 +64,7 @@ def again(exporter: MetricsExporter) -> None:
 
 
 class TestNotificationContent:
-    @pytest.mark.parametrize("outcome", sorted(SEVERITY_BY_OUTCOME))
+    @pytest.mark.parametrize("outcome", sorted(SEVERITY_BY_OUTCOME.keys() - OUTAGE_OUTCOMES))
     @pytest.mark.slow
     def test_failed_operations_are_notified(self, tmp_path: Path, hook: WebhookServer, outcome: str) -> None:
         site = told(tmp_path, hook)
@@ -176,7 +177,7 @@ class TestNotificationOutbox:
         exporter = site.exporter()
         site.record(first, {"outcome": "failed"})
         send(exporter)
-        site.record(second, {"outcome": "suspect"})
+        site.record(second, {"outcome": "failed", "error": {"kind": "denied"}})
         send(site.exporter())
         assert [said["operation"] for said in hook.bodies] == [first, second]
 

@@ -14,7 +14,7 @@ from activities.continuous.change_log import ChangeLog
 from quorate.continuous.follower_state import ChainEnd, FollowerState
 from quorate.continuous.segment import LogPosition
 from quorate.continuous.stored_log import summarize_stored_log
-from quorate.diagnosis.change_log import diagnose_change_log
+from quorate.diagnosis.change_log import diagnose_change_log, diagnose_quarantines
 from quorate.inventory.backup_policy import Continuous
 from quorate.monitoring.metrics import RunOutcome
 from quorate.report.input import ReportInput
@@ -141,6 +141,8 @@ def test_quarantined_part_of_the_log_is_a_finding(cli: InProcessCli) -> None:
     (finding,) = (each for each in cli.json("inspect", "demo")[1]["findings"] if each["id"] == "log-quarantined")
     assert f"{end.revision - 5} to {end.revision - 2} cannot be restored: /a differs" in finding["evidence"]
     assert not summarize_stored_log(log.read_index(), None, kept_since=time.time()).quarantines
+    old = replace(summarize_stored_log(log.read_index(), None, kept_since=0), complete_at=time.time() + 90000)
+    assert [finding["level"].upper(), *(each.level for each in diagnose_quarantines(old))] == ["WARN", "NOTE"]
 
 
 def test_open_gap_is_a_finding_and_the_backup_counts(cli: InProcessCli) -> None:
@@ -171,12 +173,13 @@ def test_metrics_and_webhooks_follow_the_log_and_backups_stay_possible(tmp_path:
     assert 300 <= (exporter.figure("quorate_rpo_current_seconds", cluster="demo", bound="most") or 0) < 1800
     assert exporter.figure("quorate_log_spooled_bytes", cluster="demo") == 4096
     assert exporter.figure("quorate_backup_possible", cluster="demo") == 1
-    stuck, _ = notifications = list(monitor.notifier.list_notifications())
+    (stuck,) = notifications = list(monitor.notifier.list_notifications())
     assert (stuck.outcome, stuck.severity, monitor.notifier.is_resolved(stuck)) == (
         "incomplete-log",
         "warning",
         False,
     )
+    assert stuck.title == "demo: the store lacks 4.0 KiB of the change log"
     assert "the store is away" in stuck.why
     monitor.wiring.follower_states["demo"] = build_follower(time.time())
     exporter.look()

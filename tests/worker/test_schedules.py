@@ -227,12 +227,14 @@ class TestFindings:
         ("result", "evidence"),
         [
             (DueResult("demo", "failed", reason="the store is away"), "the store is away"),
-            (DueResult("demo", "degraded"), "see its findings"),
+            (DueResult("demo", "degraded", findings=("b was silent", "c too")), "b was silent; c too"),
         ],
     )
     def test_failed_last_scheduled_run_is_a_finding(self, tmp_path: Path, result: DueResult, evidence: str) -> None:
         last = replace(LAST, result=result)
         assert self.found(tmp_path, replace(NOW, last_run=last)) == [("schedule-run", evidence)]
+        running = replace(NOW, last_run=replace(LAST, state="running", result=None), previous_run=last)
+        assert self.found(tmp_path, running) == [("schedule-run", evidence)]
 
     def test_backup_that_was_skipped_for_another_operation_is_no_finding(self, tmp_path: Path) -> None:
         last = replace(LAST, result=DueResult("demo", "skipped", reason="restore-1 has claimed the cluster"))

@@ -28,6 +28,14 @@ SnapshotOrCluster = Annotated[
 AllOption = Annotated[
     bool, typer.Option("--all", help="If you name a cluster, also verify the backups that were verified recently.")
 ]
+AcceptOption = Annotated[
+    str,
+    typer.Option(
+        "--accept",
+        metavar="WHY",
+        help="If you name a cluster, accept the damage that no newer backup depends on. It is then only a note.",
+    ),
+]
 RestoreOption = Annotated[
     bool, typer.Option("--restore", help="Start etcd from the backup in the sandbox, and compare its data.")
 ]
@@ -43,6 +51,7 @@ def verify(
     restore: RestoreOption = False,
     on_member: OnMemberOption = False,
     everything: AllOption = False,
+    accept: AcceptOption = "",
     actor_option: ActorOption = "",
     wait_timeout: WaitTimeoutOption = HOUR,
     output: OutputOption = OutputForm.TABLE,
@@ -69,6 +78,8 @@ def verify(
     has_moment = at is not None or revision is not None
     if everything and has_moment:
         raise BadInput("--all is for the backups of a cluster, and not for one moment")
+    if accept and (restore or has_moment or "/" in snapshot):
+        raise BadInput("--accept is for a whole cluster, and not with --restore, --at or --revision")
     cli, actor = get_cli_context(ctx), get_actor(actor_option)
     if ("/" in snapshot or has_moment) and not restore:
         return verify_in_this_process(cli, snapshot, actor, at=at, revision=revision, store=store, output=output)
@@ -86,7 +97,9 @@ def verify(
                 warn=print_warning,
             )
             if restore
-            else prepare_verification(settings, snapshot, actor, store=store, include_recent=everything)
+            else prepare_verification(
+                settings, snapshot, actor, store=store, include_recent=everything, accepted=accept
+            )
         )
         result = OperationFollower(cli, output, timeout_s, fields).start_and_wait(settings, runbook, request)
     return print_result(result, cli, output)

@@ -15,7 +15,13 @@ from worker.state.record_names import list_record_names
 
 DAMAGED_SUFFIX = ".damaged"
 # The notes that Quorate cannot make again from the clusters and the stores.
-LASTING_NOTES = ("removed-members.json", "setback-*.json", "store-*.json", "undelivered/*/*.json")
+LASTING_NOTES = (
+    "removed-members.json",
+    "setback-*.json",
+    "accepted-damage-*.json",
+    "store-*.json",
+    "undelivered/*/*.json",
+)
 END_BYTES = 8
 
 

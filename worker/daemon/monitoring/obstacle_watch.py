@@ -86,7 +86,9 @@ class ObstacleWatch:
             is_spooling = any(each.id == "log-not-offsite" for each in findings)
             for each in findings:
                 if not (is_spooling and each.id in {"log-stuck", "log-behind"}):
-                    obstacle = BackupObstacle(each.id, f"{each.message}: {each.evidence}", each.advice, monitor.name)
+                    reason = follower.stuck_reason if each.id == "log-not-offsite" else ""
+                    why = ". ".join(filter(None, (f"{each.message}: {each.evidence}", reason)))
+                    obstacle = BackupObstacle(each.id, why, each.advice, monitor.name)
                     yield replace(draft_notification(obstacle, LOG_OUTCOME), event=each.message)
 
     def _find_schedule_obstacles(

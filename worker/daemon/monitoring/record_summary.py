@@ -121,7 +121,9 @@ def summarize_cluster(name: str, runs: list[RunOutcome], removed: RunCounts, inv
     runs, now = sorted(runs, key=lambda run: run.began), time.time()
     store_counts = {name: len(inventory.clusters[name].backup.stores)} if name in inventory.clusters else {}
     incidents = trace_incidents(runs, store_counts)
-    recent_runs = [run for run in runs if now - run.ended < GIVE_UP_AFTER_S]
+    recent_runs = [
+        run for run in runs if now - run.ended < GIVE_UP_AFTER_S and run.operation not in incidents.repetitions
+    ]
     backups = [run for run in reversed(runs) if run.kind == "backup"]
     return ClusterRecords(
         tuple(runs),

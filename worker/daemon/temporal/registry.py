@@ -2,6 +2,9 @@
 
 import importlib
 
+from pydantic import TypeAdapter
+
+from activities.backup.backup_verification import VerifyActivities
 from activities.backup.bundle_upload import BundleActivities
 from activities.backup.preflight import PreflightActivities
 from activities.backup.setback_check import SetbackCheck
@@ -49,6 +52,7 @@ from quorate.runbooks import list_runbooks
 from worker.runtime.temporal_connection import order_search_attributes
 from worker.runtime.wiring import Wiring
 from worker.service.kit.archive import read_kit_settings
+from worker.state.cluster_notes import ClusterNotes
 from workflows.plan_query import PlanQueryWorkflow, RehearsalQueryWorkflow
 from workflows.scheduled_backup import ScheduledBackup
 from workflows.scheduled_drill import ScheduledDrill
@@ -151,6 +155,7 @@ def list_stream_activities(wiring: Wiring) -> Activities:
     """List the activities of the queues for bulk streams."""
     services = wiring.services
     disks = ForwardedDisks(wiring.etcd_metrics, wiring.hosts)
+    accepted_damage = ClusterNotes(wiring.settings.state, "accepted-damage", TypeAdapter(dict[str, str]))
     return collect_activities(
         SnapshotActivities(
             services,
@@ -171,7 +176,7 @@ def list_stream_activities(wiring: Wiring) -> Activities:
         BundleActivities(services),
         CopyActivities(services, wiring.uploads),
         wiring.prune_activities,
-        wiring.verify_activities,
+        VerifyActivities(services, accepted_damage.read, accepted_damage.write),
         DamagedBackupActivities(services, wiring.signing_key),
         SandboxActivities(wiring.recovery_services),  # a proof reads the copy that a restore would read
         ApiServerActivities(wiring.recovery_services),

@@ -42,7 +42,7 @@ def build_backup_failure(error: QuorateError) -> Failed | None:
 
 
 def prepare_verification(
-    settings: Settings, cluster: str, actor: str, *, store: str = "", include_recent: bool = False
+    settings: Settings, cluster: str, actor: str, *, store: str = "", include_recent: bool = False, accepted: str = ""
 ) -> VerifyRequest:
     """Prepare the verification of a cluster's backups: those that are due, or all with `include_recent`."""
     from quorate.runbooks.verify import build_verify_request
@@ -51,7 +51,7 @@ def prepare_verification(
     request = build_verify_request(
         settings.inventory, cluster, make_operation_id("verify"), actor, store=store_settings
     )
-    return replace(request, verify_within_s=0.0) if include_recent else request
+    return replace(request, verify_within_s=0.0 if include_recent else request.verify_within_s, accepted=accepted)
 
 
 def prepare_proof(

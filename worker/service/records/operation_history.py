@@ -182,6 +182,7 @@ def build_runs(record: OperationRecord, cluster: str, end_times: dict[str, float
                 rto_s=get_measured_s(outcome) if outcome.get("outcome") in PROVEN_VERDICTS else None,
                 error=str(error.get("kind") or "") if isinstance(error := outcome.get("error"), dict) else "",
                 started=tuple(map(str, outcome.get("operations") or ())),
+                damage=tuple(map(sys.intern, map(str, outcome.get("damage") or ()))),
                 worse=tuple(
                     (str(each.get("message")), str(each.get("next") or "")) for each in outcome.get("worse") or ()
                 ),

@@ -36,6 +36,7 @@ from worker.runtime.temporal_connection import ANSWER_TIMEOUT, RPC_TIMEOUT
 from worker.service.schedules.wanted_schedules import CATCHUP_MAX, WantedSchedule, list_wanted_schedules
 
 GOOD_OUTCOMES = {"verified", "running", "passed", "maintained"}
+FINDINGS_SHOWN = 5
 FORGOTTEN = "forgotten"  # the state of a run that is older than the server's retention
 # The last code is the server's answer before the deadline if its own worker has not polled recently.
 TIMEOUT_CODES = (RPCStatusCode.DEADLINE_EXCEEDED, RPCStatusCode.CANCELLED, RPCStatusCode.FAILED_PRECONDITION)
@@ -124,6 +125,7 @@ class ScheduleStatus:
     skipped_count: int  # number of runs that were due before the previous one had ended
     is_running: bool
     last_run: ScheduleRun | None = None
+    previous_run: ScheduleRun | None = None  # only while the last one runs
 
 
 def find_schedule_findings(
@@ -189,14 +191,17 @@ def find_stopped_schedules(
 def find_failed_runs(
     schedule_id: str, wanted: WantedSchedule | None, status: ScheduleStatus | None
 ) -> Iterator[Finding]:
-    if wanted and status and status.last_run and needs_attention(schedule_id, status.last_run):
+    run = status and (status.previous_run or status.last_run)
+    if wanted and run and needs_attention(schedule_id, run):
         subject = (
             f"scheduled backup of {format_schedule_owner(schedule_id)}"
             if parse_schedule_task(schedule_id) == BACKUP_TASK
             else f"{format_schedule_owner(schedule_id)} on its schedule"
         )
-        message = f"the last {subject}: {status.last_run.outcome}"
-        evidence = status.last_run.reason or "see its findings"
+        message = f"the last {subject}: {run.outcome}"
+        findings = run.result.findings if run.result else ()
+        more = f"and {len(findings) - FINDINGS_SHOWN} more" * (len(findings) > FINDINGS_SHOWN)
+        evidence = "; ".join(filter(None, (run.reason, *findings[:FINDINGS_SHOWN], more))) or "no reason is recorded"
         yield Finding("schedule-run", "WARN", message, evidence, advise_schedule_command("history", schedule_id))
 
 
@@ -236,7 +241,8 @@ async def read_schedule_status(client: Client, schedule_id: str) -> ScheduleStat
         for each in description.info.recent_actions
         if isinstance(each.action, ScheduleActionExecutionStartWorkflow)
     ]
-    last = recent[-1] if recent else None
+    last = await read_schedule_run(client, recent[-1].action, recent[-1].started_at) if recent else None
+    previous = recent[-2] if last and last.state == "running" and len(recent) > 1 else None
     return ScheduleStatus(
         id=schedule_id,
         timing=await read_schedule_memo(description, "timing"),
@@ -247,7 +253,8 @@ async def read_schedule_status(client: Client, schedule_id: str) -> ScheduleStat
         missed_count=description.info.num_actions_missed_catchup_window,
         skipped_count=description.info.num_actions_skipped_overlap,
         is_running=bool(description.info.running_actions),
-        last_run=await read_schedule_run(client, last.action, last.started_at) if last else None,
+        last_run=last,
+        previous_run=await read_schedule_run(client, previous.action, previous.started_at) if previous else None,
     )
 
 
