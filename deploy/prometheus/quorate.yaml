@@ -312,6 +312,7 @@ groups:
       - alert: QuorateDrillFailed
         expr: >-
           quorate_drill_last_result == 0
+          unless (time() - quorate_drill_last_timestamp_seconds > 86400 unless quorate_drill_due_timestamp_seconds)
         for: 1m
         labels:
           severity: warning

@@ -579,6 +579,14 @@ tests:
     input_series:
       - series: 'quorate_drill_last_result{cluster="bad",scenario="quorum-loss"}'
         values: 1x30 0x60
+      - series: 'quorate_drill_last_timestamp_seconds{cluster="bad",scenario="quorum-loss"}'
+        values: -90000x90
+      - series: 'quorate_drill_due_timestamp_seconds{cluster="bad",scenario="quorum-loss"}'
+        values: 0x90
+      - series: 'quorate_drill_last_result{cluster="removed",scenario="quorum-loss"}'
+        values: 0x90
+      - series: 'quorate_drill_last_timestamp_seconds{cluster="removed",scenario="quorum-loss"}'
+        values: -90000x90
       - series: 'quorate_drill_last_result{cluster="good",scenario="quorum-loss"}'
         values: 1x90
       - series: 'quorate_drill_last_result{cluster="new",scenario="quorum-loss"}'
