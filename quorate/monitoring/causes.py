@@ -6,7 +6,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from quorate.diagnosis.change_log import LATE_S
 from quorate.monitoring.incidents import FAILED_OUTCOME, format_incident
 from quorate.monitoring.notifications import LOG_OUTCOME, Notification
 from quorate.monitoring.obstacles import OVERDUE_CAUSE
@@ -21,6 +20,7 @@ OF_SETBACK = OF_OUTAGE | {"backup-suspect", "log-gap"}
 OF_ONE_STORE = frozenset({"backup-degraded", "verify-degraded", "prune-incomplete", "log-upkeep"})
 OF_ALL_STORES = OF_ONE_STORE | STATES | {FAILED_BACKUP}
 NOTICED_WITHIN_S = 90.0  # the daemon notices a cause at most so long after its first symptom
+CATCH_UP_S = 60.0  # for the change log, after a cause has ended
 SYMPTOM_OUTCOMES = frozenset({FAILED_OUTCOME, "degraded", "incomplete", "suspect"})
 
 
@@ -60,8 +60,8 @@ def choose_handling(notification: Notification, causes: Iterable[Cause], now: fl
     symptom = name_symptom(notification)
     fitting = [each for each in causes if symptom in each.symptoms]
     if symptom in STATES:
-        return Handling.WAIT if any(now < each.until + LATE_S for each in fitting) else Handling.SEND
-    began_at = notification.at - LATE_S
+        return Handling.WAIT if any(now < each.until + CATCH_UP_S for each in fitting) else Handling.SEND
+    began_at = notification.at - CATCH_UP_S
     with suppress(ValueError):
         began_at = parse_operation_time(notification.operation) or began_at
     fitting = [

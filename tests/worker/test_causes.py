@@ -11,13 +11,13 @@ import pytest
 
 from quorate.backup.undelivered import UndeliveredLog
 from quorate.continuous.follower_state import ChainEnd, FollowerState
+from quorate.diagnosis.polled_outages import CONFIRM_S
 from quorate.engine.operation import OperationProgress, StepRecord
 from quorate.errors import Denied, NoAnswer
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.stores import Store
 from quorate.monitoring.causes import OF_OUTAGE, Cause, Handling, choose_handling
 from quorate.monitoring.notifications import LOG_OUTCOME, Notification
-from quorate.monitoring.outages import CONFIRM_S
 from quorate.operation_ids import format_operation_id
 from quorate.ports import ObjectStore, ObjectStores
 from tests.support.daemon_metrics import MetricsExporter, MonitoredCluster, backup_manifest

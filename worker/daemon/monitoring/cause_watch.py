@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from quorate.advice import advise
+from quorate.diagnosis.polled_outages import is_backup_since
 from quorate.engine.operation_lock import Lock, get_lock
 from quorate.errors import Denied, Unreachable
 from quorate.etcd.members import compute_quorum
@@ -31,7 +32,6 @@ from quorate.monitoring.notifications import (
     build_lasting_notification,
 )
 from quorate.monitoring.obstacles import STORE_FAILING_S
-from quorate.monitoring.outages import is_backup_since
 from worker.daemon.monitoring.cluster_monitor import ClusterMonitor, StoreMonitor
 from worker.daemon.monitoring.cluster_watches import ClusterWatches
 from worker.daemon.monitoring.periodic_checks import run_and_describe_failure

@@ -23,6 +23,7 @@ from quorate.diagnosis.member_polls import (
     is_quorum_surely_lost,
     list_refusing_majority,
 )
+from quorate.diagnosis.polled_outages import OutageTracker, Poll
 from quorate.errors import Failed, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.data_loss import LossEstimate, choose_stop_time, find_stop_time, select_deciding_samples
 from quorate.etcd.members import EtcdStatus
@@ -41,7 +42,6 @@ from quorate.monitoring.metrics import (
     sample_revision_clock,
     sample_settings,
 )
-from quorate.monitoring.outages import OutageTracker, Poll
 from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.ports import ObjectStore
 from quorate.remote.command import build_node

@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 import structlog
 
 from activities.adapters.etcd.polling import PolledMember, PollingClients
+from quorate.diagnosis.polled_outages import CONFIRM_S
 from quorate.etcd.members import build_etcd_target
-from quorate.monitoring.outages import CONFIRM_S
 from worker.daemon.monitoring.cluster_monitor import ClusterMonitor
 from worker.daemon.monitoring.pacing import get_pacing
 from worker.daemon.monitoring.probe_process import ProbeProcess

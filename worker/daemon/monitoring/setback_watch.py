@@ -11,10 +11,10 @@ from functools import partial
 from activities.cluster.queries import ask_any_member
 from quorate.backup.catalogue import Manifest, Setback, age
 from quorate.cluster.state import NotedSetback
+from quorate.diagnosis.polled_outages import is_behind_backup
 from quorate.errors import Busy, QuorateError
 from quorate.etcd.members import build_etcd_target
 from quorate.etcd.revision_clock import RevisionSample
-from quorate.monitoring.outages import is_behind_backup
 from quorate.ports import EtcdClient
 from quorate.schedule.due_runs import SCHEDULE_ACTOR
 from worker.daemon.extra_backup import start_extra_backup
