@@ -177,6 +177,7 @@ class PlannedOperation(PlanExecution):
         receipts = {key: self.list_receipts(key) for key in self.answers}
         measurements = measure_restore(receipts)
         cancel_error = OperationError("cancelled", self.cancellation, exit_code=9) if self.cancelled_by else None
+        leads_on = plan.leaves_fault and outcome == self.runbook.success
         return OperationResult(
             operation=plan.operation,
             outcome=outcome,
@@ -188,6 +189,7 @@ class PlannedOperation(PlanExecution):
             duration_s=round(workflow.time() - started_at, 3),
             steps=tuple(self.steps),
             error=None if outcome == self.runbook.success else self.error or cancel_error,
+            next=str(advise("inspect", plan.chosen.cluster)) if leads_on else "",
             cluster_id=measurements.cluster_id,
             previous_cluster_id=plan.chosen.cluster_id or plan.chosen.snapshot.cluster_id,
             previous_id_from_snapshot=bool(plan.chosen.snapshot.cluster_id and not plan.chosen.cluster_id),

@@ -150,6 +150,8 @@ class Restore(FirstMemberOperation):
             return result
         needs_backup = plan.taken and (plan.chosen.source or plan.chosen.file) and not self.has_backup()
         advice = str(advise("backup", plan.chosen.cluster)) if needs_backup else ""
+        if plan.chosen.without:
+            advice = str(advise("inspect", plan.chosen.cluster, comment="shows the way back to the former size"))
         if site := plan.chosen.shares[0].site:
             advice = str(advise("thaw" if site.stopped_controllers else "backup", plan.chosen.cluster))
         if plan.left_out:

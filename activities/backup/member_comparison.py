@@ -12,6 +12,7 @@ from activities.cluster.queries import ask_all, try_asking
 from activities.engine.services import Services
 from quorate.backup.catalogue import Manifest
 from quorate.backup.request import BackupRequest
+from quorate.cluster.agreement import list_started_voters
 from quorate.converge import Heartbeat
 from quorate.errors import Failed, NoAnswer, QuorateError
 from quorate.etcd.hash_comparison import (
@@ -141,7 +142,7 @@ class MemberComparison:
     def _recall_differences(self) -> tuple[str, ...]:
         """Repeat the differences of the previous backup. Only a complete comparison or another member ends them."""
         previous = self._earlier_backups[-1] if self._earlier_backups else None
-        if previous is None or {each.id for each in previous.members} != {each.id for each in self.source.members}:
+        if previous is None or list_started_voters(previous.members) != list_started_voters(self.source.members):
             return ()
         return tuple(each for each in previous.findings if DIFFERS_TEXT in each)
 

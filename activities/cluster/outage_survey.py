@@ -19,7 +19,13 @@ from quorate.cluster.connectivity import (
 )
 from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.state import ClusterState, OutageDetails
-from quorate.database.last_revision import ReadAt, build_file_part_command, find_last_revision, is_database_empty
+from quorate.database.last_revision import (
+    LastRevision,
+    ReadAt,
+    build_file_part_command,
+    find_last_revision,
+    is_database_empty,
+)
 from quorate.database.page_prefetch import build_prefetch_command, find_file_part, parse_file_parts
 from quorate.database.wal import (
     LogPosition,
@@ -43,6 +49,7 @@ from quorate.runbooks.restore import get_wal_directory
 class MemberDisk:
     position: LogPosition | NoAnswer
     is_blank: bool = False  # it has only what a failed start of etcd has created
+    bare_revision: int = 0  # of its database, if its log cannot be read
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,12 +70,14 @@ class OutageSurveyor:
             files = pool.submit(self._find_snapshots, seen) if needs_restore else None
         disks = reading.result() if reading else {}
         positions = {name: each.position if isinstance(each, MemberDisk) else each for name, each in disks.items()}
-        blank = (name for name, each in disks.items() if isinstance(each, MemberDisk) and each.is_blank)
+        read = {name: each for name, each in disks.items() if isinstance(each, MemberDisk)}
+        blank = (name for name, each in read.items() if each.is_blank)
         return OutageDetails(
             disks=positions if reading else NOT_ASKED,
             dials=dials.result() if dials else NOT_ASKED,
             snapshot_files=files.result() if files else NOT_ASKED,
             blank_members=tuple(sorted(blank)),
+            bare_revisions={name: each.bare_revision for name, each in read.items() if each.bare_revision},
         )
 
     def _build_node(self, member: str) -> Node:
@@ -96,7 +105,9 @@ class OutageSurveyor:
             not seen.has_quorum and name not in seen.answering and seen.reachable[name].has_database(data_dir)
         )
         if not (may_be_blank and try_asking(is_database_empty, database) is True):
-            return MemberDisk(position)
+            is_bare = position.kind != Unreachable.kind if isinstance(position, NoAnswer) else not position.cluster_id
+            last = try_asking(find_last_revision, database) if is_bare else None
+            return MemberDisk(position, bare_revision=last.revision if isinstance(last, LastRevision) else 0)
         if isinstance(position, LogPosition) and not position.may_have_writes:
             return MemberDisk(position, is_blank=True)
         listing = try_asking(lambda: b"".join(self.hosts.read(node, build_log_listing(log))))

@@ -159,10 +159,11 @@ class PlanActivities:
     def maintain(self, request: OperationRequest) -> Plan:
         """Plan the maintenance. Under NOSPACE the members are compared only afterwards.
 
-        Hashing full databases can double the outage, and one that differs cannot be replaced without writes.
+        Hashing full databases can double the outage.
         """
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
-        hashes = {} if list_nospace_members(seen.answering) else read_hashes(self.surveyor.etcds, request, seen)
+        is_urgent = list_nospace_members(seen.answering) and not seen.corrupt_ids
+        hashes = {} if is_urgent else read_hashes(self.surveyor.etcds, request, seen)
         reached = add_api_machines(self.hosts, request, seen).reachable  # a lost API server is no reason to refuse
         return maintain.plan_maintain(request, replace(seen, nodes={**seen.nodes, **reached}), hashes)
 

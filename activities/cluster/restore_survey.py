@@ -278,7 +278,7 @@ class RestoreSurveyor(ClusterSurveyor):
             OutsideSurveyor(self.hosts, self.etcds, context).survey,
         )
         seen = replace(seen, restore=replace(seen.restore, bootstrap=start, outside=outside))
-        case = replace(case, seen=seen, now=datetime.now(UTC))
+        case = replace(case, seen=replace(seen, absences=context.seen.absences), now=datetime.now(UTC))
         if (source := context.source) and not source.operation and start and start.damage:
             damage = FailedRestore(request.operation, source.member, is_damage=True)
             case = replace(case, failed_restores=(damage, *failures))

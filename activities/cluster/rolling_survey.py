@@ -14,6 +14,7 @@ from activities.cluster.survey import ClusterSurveyor
 from activities.cluster.tunnels import ForwardedApis
 from activities.cluster.upgrade_survey import survey_upgrade
 from quorate.advice import advise
+from quorate.cluster.agreement import choose_hash_revisions
 from quorate.cluster.state import ClusterState
 from quorate.engine.member_scans import UNCOMPARED, is_scan_unnoticed
 from quorate.engine.operation import OperationRequest
@@ -281,13 +282,12 @@ def read_hashes(etcds: EtcdClients, request: OperationRequest, seen: ClusterStat
     """Request hashes at a common revision, one after another, because each blocks its member's writes."""
     members = {each.name: each for each in request.settings.members if each.name in seen.answering}
     # Under the alarm CORRUPT etcd serves no client, so nobody waits for a scan.
-    is_corrupt = any(kind == "CORRUPT" for each in seen.answering.values() for _, kind in each.alarms)
-    if not (request.may_scan or is_corrupt or is_scan_unnoticed(seen.answering.values())):
+    if not (request.may_scan or seen.corrupt_ids or is_scan_unnoticed(seen.answering.values())):
         return dict.fromkeys(members, NoAnswer(f"{UNCOMPARED}, which only a command without --dry-run starts"))
-    revision = min((each.revision for each in seen.answering.values()), default=0)
+    revisions = choose_hash_revisions(seen)
 
     def read(member: Member) -> HashKV:
         with etcds.at(build_etcd_target(request.settings, member)) as etcd:
-            return etcd.hash_kv(revision)
+            return etcd.hash_kv(revisions[member.name])
 
     return {name: try_asking(read, each) for name, each in members.items()}

@@ -30,6 +30,7 @@ from quorate.backup.merged_index import merge_distrust, merge_indexes
 from quorate.backup.restore_tools import choose_stored_tool
 from quorate.backup.signers import TrustedSigners
 from quorate.backup.undelivered import StoreGap
+from quorate.cluster.agreement import choose_hash_revisions, has_revision_split, is_data_disputed, needs_hashes
 from quorate.cluster.answers import NOT_ASKED, Answer, NotAsked
 from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.late_answers import LONGER_LOOK_S, list_undecided
@@ -44,7 +45,7 @@ from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.moment_survey import MomentSurvey
 from quorate.engine.operation_records import load_lineages
 from quorate.errors import BadInput, LoginRefused, NoAnswer, QuorateError, Unreachable
-from quorate.etcd.members import EtcdStatus, EtcdTarget, build_etcd_target, compute_quorum
+from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, build_etcd_target, compute_quorum
 from quorate.etcd.membership import get_member_list
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.machines import Member
@@ -276,14 +277,16 @@ class ClusterSurveyor:
         seen = replace_reads(replace(seen, recent_clock=recent_clock), read)
         if may_be_electing(seen, read):
             seen = self._wait_for_election(cluster, seen)
-        seen = self._renew_outdated_answers(cluster, seen)
+        seen = self._compare_members(cluster, self._renew_outdated_answers(cluster, seen))
         link = self.links.find_farthest(each.host for each in cluster.members if each.host)
         outage, early = run_both(
             partial(OutageSurveyor(self.hosts, name, cluster, self.limits.outage_s, link.is_distant).survey, seen),
             lambda: seen if seen.has_quorum else self.add_stored_moment(name, cluster, store, seen),
         )
-        seen = self.add_restore_tools(name, cluster, store, replace(seen, outage=outage))
-        if seen.has_quorum and not find_impostor_evidence(seen):
+        seen = self.add_restore_tools(
+            name, cluster, store, replace(seen, outage=replace(outage, hashes=seen.outage.hashes))
+        )
+        if seen.has_quorum and not (find_impostor_evidence(seen) or is_data_disputed(seen)):
             self.keep_write_stop(name, None)
             return seen
         if early.related() == seen.related():  # the disks may name another cluster, which has other moments
@@ -317,6 +320,20 @@ class ClusterSurveyor:
         reads = {name: readers.submit(try_asking, self._read_revision, targets[name]) for name in seen.reads}
         readers.shutdown(wait=False)
         return replace_reads(seen, self._collect_reads(cluster, seen.nodes, seen.etcd, reads, time.monotonic()))
+
+    def _compare_members(self, cluster: Cluster, seen: ClusterState) -> ClusterState:
+        """Ask again if the revisions differ, since a write can fall into one answer. Under CORRUPT, add hashes."""
+        targets = {member.name: build_etcd_target(cluster, member) for member in cluster.members}
+        if has_revision_split(seen):
+            statuses = ask_all(seen.answering, lambda name: self._read_status(targets[name]), self.limits.node_s)
+            seen = replace(seen, etcd={**seen.etcd, **statuses})
+        revisions = choose_hash_revisions(seen) if needs_hashes(seen) else {}
+
+        def read_hash(name: str) -> HashKV:
+            with self.etcds.at(targets[name]) as etcd:
+                return etcd.hash_kv(revisions[name])
+
+        return replace(seen, outage=replace(seen.outage, hashes=ask_all(revisions, read_hash, self.limits.node_s)))
 
     def add_write_times(self, name: str, seen: ClusterState) -> ClusterState:
         """Add what this machine knows about the times of the last writes."""
@@ -640,9 +657,8 @@ def has_too_few_running(
 def may_be_electing(seen: ClusterState, read: Mapping[str, int | NoAnswer]) -> bool:
     """Whether a majority answers and only a leader is missing: no read was refused for another reason."""
     voters = {name: each for name, each in seen.answering.items() if not each.learner}
-    corrupt = any(kind == "CORRUPT" for each in voters.values() for _, kind in each.alarms)
     refused = any(isinstance(each, NoAnswer) and each.kind != Unreachable.kind for each in read.values())
-    return not (seen.has_quorum or corrupt or refused) and len(voters) >= seen.quorum
+    return not (seen.has_quorum or seen.corrupt_ids or refused) and len(voters) >= seen.quorum
 
 
 def has_leader(statuses: Mapping[str, EtcdStatus | NoAnswer]) -> bool:

@@ -17,6 +17,7 @@ from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import MemberChange
 from quorate.errors import Denied, Failed, Missing, Refusal, Unreachable
 from quorate.etcd.consistency_checks import find_hash_mismatch
+from quorate.etcd.defragmentation import NOSPACE_ALARM, list_nospace_members
 from quorate.etcd.members import EtcdStatus, HashKV, ListedMember
 from quorate.etcd.membership import (
     UNKNOWN_MEMBER_ID,
@@ -132,17 +133,21 @@ class MemberReplacementActivities:
         return MemberChange(member_id=row.id)
 
     def _verify_members(self, task: ClusterStepInput) -> MemberChange:
-        seen, silent = self._look(task, task.shares)
+        serving = task.detail.serving if task.replaced else ()
+        node_plans = tuple(each for each in task.shares if not serving or each.member in serving)
+        seen, silent = self._look(task, node_plans)
         if silent:
             raise Unreachable(silent)
-        if wrong := find_membership_problem(seen, task.replaced.former if task.replaced else ""):
+        former = task.replaced.former if task.replaced else ""
+        if wrong := find_membership_problem(seen, former, has_silent=bool(serving)):
             raise Failed(f"this is not the expected cluster: {wrong}")
         is_spared = task.replaced and is_automatic(task.actor) and not is_scan_unnoticed(seen.values())
         hashes = {} if is_spared else self._hashes(task, seen)
         if hashes and (wrong := find_hash_mismatch(hashes)):
             raise Failed(f"the members differ: {wrong}")
-        cleared = self._disarm_former_alarms(task, seen) if task.replaced else ""
-        for node_plan in task.shares:
+        cleared = self._disarm_former_alarms(task, seen, is_compared=bool(hashes)) if task.replaced else ""
+        is_full = set(list_nospace_members(seen)) - {former, UNKNOWN_MEMBER_ID}  # then etcd refuses every write
+        for node_plan in () if is_full else node_plans:
             self._write_canary(task, node_plan)
         member_id = seen[task.replaced.member].member_id if task.replaced else None
         if is_spared:
@@ -159,13 +164,21 @@ class MemberReplacementActivities:
                 hashes[name] = etcd.hash_kv(revision)
         return hashes
 
-    def _disarm_former_alarms(self, task: ClusterStepInput, seen: dict[str, EtcdStatus]) -> str:
-        """Disarm the alarms of the removed member, because etcd never does."""
-        whose = (get_replaced(task).former, UNKNOWN_MEMBER_ID)
-        if not any(member in whose for each in seen.values() for member, _ in each.alarms):
+    def _disarm_former_alarms(self, task: ClusterStepInput, seen: dict[str, EtcdStatus], *, is_compared: bool) -> str:
+        """Disarm the alarms of the removed member, because etcd never does, and CORRUPT if the hashes refute it."""
+        silent = {row.id for row in get_member_list(seen)} - {each.member_id for each in seen.values()}
+        outdated = sorted(
+            (member, kind)
+            for member, kind in {alarm for each in seen.values() for alarm in each.alarms}
+            if member in {get_replaced(task).former, UNKNOWN_MEMBER_ID}
+            or (kind == "CORRUPT" and is_compared and member not in silent)
+        )
+        if not outdated:
             return ""
+        if any(kind == "CORRUPT" for _, kind in outdated):  # see `disarm_leftover_alarm`
+            outdated += ((each, NOSPACE_ALARM) for each in list_nospace_members(seen))
         with self._other(task) as etcd:
-            return ", ".join(etcd.disarm(whose))
+            return ", ".join(each for member, kind in outdated for each in etcd.disarm((member,), kind))
 
     def _write_canary(self, task: ClusterStepInput, node_plan: NodePlan) -> None:
         canary = build_canary_key(task.operation)

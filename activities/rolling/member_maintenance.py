@@ -11,11 +11,13 @@ from activities.continuous.compaction_wait import ReadFollowerState, read_no_fol
 from activities.rolling.member_drain import drain_member, end_drain
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices, find_leader
 from quorate.backup.catalogue import age
+from quorate.cluster.agreement import is_alarm_left_over
+from quorate.cluster.state import ClusterState
 from quorate.converge import Receipt
 from quorate.engine.member_scans import UNCOMPARED, is_scan_unnoticed
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import Compaction, Defragmentation, MemberChange, QuotaState
-from quorate.errors import CommandFailed, DidNotConverge, Failed, NoSpace, QuorateError, Unreachable
+from quorate.errors import CommandFailed, DidNotConverge, Failed, NoSpace, QuorateError, Refusal, Unreachable
 from quorate.etcd.compaction import KEPT_S, choose_compaction
 from quorate.etcd.consistency_checks import find_hash_mismatch
 from quorate.etcd.defragmentation import (
@@ -29,6 +31,7 @@ from quorate.etcd.defragmentation import (
     list_nospace_members,
     needs_drain,
 )
+from quorate.etcd.hash_comparison import describe_hashes
 from quorate.etcd.heartbeats import KUBERNETES_KEY
 from quorate.etcd.members import EtcdStatus
 from quorate.etcd.readiness import SETTLED_S, MemberReading, get_statuses
@@ -67,6 +70,11 @@ class MaintenanceActivities:
         Otherwise the fact `full` says what fills it. The fact `tight` does so if it will soon be full again.
         """
         return self.rolling.run(task, self._disarm_nospace)
+
+    @activity.defn(name="members.disarm_corrupt", no_thread_cancel_exception=True)
+    def disarm_corrupt(self, task: ClusterStepInput) -> Receipt:
+        """Disarm CORRUPT if it names no present member, and the members hold the same data at this moment."""
+        return self.rolling.run(task, disarm_leftover_alarm)
 
     @activity.defn(name="members.compare", no_thread_cancel_exception=True)
     def compare(self, task: ClusterStepInput) -> Receipt:
@@ -175,6 +183,26 @@ class MaintenanceActivities:
             if len({each.compact_revision for each in hashes.values()}) == 1 or clock.monotonic() >= until:
                 raise Failed(f"the members differ: {wrong}")
             clock.sleep(AGAIN_S)
+
+
+def disarm_leftover_alarm(cluster: RollingCluster) -> dict[str, str]:
+    """Disarm CORRUPT, and NOSPACE with it, which the next write that does not fit raises again.
+
+    Before 3.6, the end of one alarm lifts the other until a member restarts. That member would then reject writes
+    that the others apply.
+    """
+    statuses = cluster.statuses()
+    if silent := sorted(cluster.node_plans.keys() - statuses.keys()):
+        raise Unreachable(f"{', '.join(silent)} does not answer, so the members were not compared")
+    seen, disarmed = ClusterState({}, dict(statuses)), tuple[str, ...]()
+    if seen.corrupt_ids:  # an earlier attempt may have disarmed it
+        if not is_alarm_left_over(seen, hashes := cluster.hash(statuses)):
+            raise Refusal(f"the alarm CORRUPT is not left over any more: {describe_hashes(hashes)}")
+        with cluster.leader() as etcd:
+            disarmed = etcd.disarm(tuple(sorted(seen.corrupt_ids)), "CORRUPT")
+            disarmed += etcd.disarm(full, NOSPACE_ALARM) if (full := list_nospace_members(statuses)) else ()
+    cluster.settle(0.0)
+    return QuotaState(disarmed=", ".join(disarmed)).encode()
 
 
 def preload_databases(cluster: RollingCluster) -> None:

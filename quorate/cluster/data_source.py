@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import Protocol
 
 from quorate.advice import advise
+from quorate.cluster.agreement import list_outvoted_members
 from quorate.cluster.answers import PASSED
 from quorate.cluster.history import collect_member_data, find_newcomers, find_suspect_members, read_disk_data
 from quorate.cluster.revision_loss import count_revisions_since, describe_lost_revisions, describe_setback_loss
@@ -257,6 +258,8 @@ def describe_member_risks(source: MemberSource, seen: ClusterState) -> Iterator[
     """Describe the writes that the member may lack although nobody has seen them."""
     name, reach = source.member, seen.log_positions.get(source.member)
     yield from describe_setback_loss(seen, is_suspect=name in find_suspect_members(seen))
+    if seen.counting and name in list_outvoted_members(seen.counting[-1]):
+        yield f"the values in which {name} differs from the majority, as the backup {seen.counting[-1].id} has found"
     if source.how == BARE:
         yield f"writes that only the log of {name} had: its database is written only every 100 ms or 10,000 entries"
     if isinstance(reach, LogPosition) and reach.uncommitted:

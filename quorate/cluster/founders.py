@@ -1,7 +1,8 @@
-"""Find a server of a distribution that runs as a cluster of its own, after a loss of its data or a reset.
+"""Find a member that runs as a cluster of its own, after a loss of its data or a reset.
 
-Its ids may be those of the real cluster, and only its list of members gives it away. Nothing tells the two causes
-apart for certain, and in both cases it may have accepted writes that the majority lacks.
+The first node of kubeadm does so, and a server of a distribution. Its ids may be those of the real cluster, and only
+its list of members gives it away. Nothing tells the two causes apart for certain, and in both cases it may have
+accepted writes that the majority lacks.
 """
 
 from collections import Counter
@@ -16,7 +17,7 @@ from quorate.inventory.models import Cluster
 def list_lone_servers(settings: Cluster, seen: ClusterState) -> tuple[str, ...]:
     """List the servers that know no other member, if a majority serves the original cluster without them."""
     lone = tuple(name for name, each in sorted(seen.answering.items()) if each.leader and len(each.members) == 1)
-    if not (settings.distribution and lone):
+    if not lone:
         return ()
     others = {name: each for name, each in seen.answering.items() if name not in lone}
     followers = Counter((each.cluster_id, each.leader) for each in others.values() if each.leader)

@@ -2,9 +2,10 @@
 
 import shlex
 from collections.abc import Iterator
+from dataclasses import replace
 
 from quorate.advice import NO_ADVICE, Advice, advise
-from quorate.cluster.history import find_impostor_evidence
+from quorate.cluster.history import collect_member_data, find_foreign_members, find_impostor_evidence
 from quorate.cluster.outage_causes import OutageCause, SuspectMember
 from quorate.cluster.state import ClusterState
 from quorate.inventory.models import Cluster
@@ -31,7 +32,32 @@ def build_mount_cause(suspect: SuspectMember) -> OutageCause:
     script = " && ".join(map(shlex.join, commands))
     command = script if script == " ".join(commands[0]) else quote_script(script)
     comment = f"if the disk is dead: {NOT_MOUNTED_PAGE.format_command()}"
-    return suspect.cause(NOT_MOUNTED, what, Advice(command, comment=comment))
+    cause = suspect.cause(NOT_MOUNTED, what, Advice(command, comment=comment))
+    return add_hidden_database(suspect, cause) if hides_writes(suspect) else cause
+
+
+def hides_writes(suspect: SuspectMember) -> bool:
+    """Tell whether a database lies beneath the mount point, and no sound majority has its writes."""
+    has_data = suspect.node.has_database(suspect.data_dir)
+    return (
+        has_data and suspect.member.name not in suspect.seen.outage.blank_members and not has_sound_majority(suspect)
+    )
+
+
+def add_hidden_database(suspect: SuspectMember, cause: OutageCause) -> OutageCause:
+    """Name the loss. The mount stays the advice only if that database is known not to be the cluster's."""
+    data = collect_member_data(suspect.seen).get(cause.member)
+    position = f", which is at most at revision {data.revision}" if data and data.revision else ""
+    loses = f"the writes in the database beneath the mount point{position}"
+    advice = cause.advice
+    if cause.member not in find_foreign_members(suspect.seen):
+        advice = NOT_MOUNTED_PAGE.with_comment("if the disk has the right data, run", advice.with_comment(""))
+    return replace(cause, what=f"{cause.what}, and a database lies beneath it", advice=advice, loses=loses)
+
+
+def has_sound_majority(suspect: SuspectMember) -> bool:
+    seen = suspect.seen
+    return len(seen.reads.keys() - {name for name, node in seen.reachable.items() if node.unmounted}) >= seen.quorum
 
 
 def advise_before_mount(suspect: SuspectMember) -> Advice:
@@ -43,7 +69,6 @@ def advise_before_mount(suspect: SuspectMember) -> Advice:
     seen = suspect.seen
     if suspect.member.name in seen.reads and not find_impostor_evidence(seen):
         return NOT_MOUNTED_PAGE.with_comment("the cluster works: says how to keep its data")
-    sound = seen.reads.keys() - {name for name, node in seen.reachable.items() if node.unmounted}
-    if len(sound) >= seen.quorum or not suspect.settings.is_managed("freeze"):
+    if has_sound_majority(suspect) or not suspect.settings.is_managed("freeze"):
         return NO_ADVICE
     return advise("freeze", suspect.cluster, comment="stops etcd, so that the disk can be mounted")

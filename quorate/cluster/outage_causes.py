@@ -56,6 +56,7 @@ class OutageCause:
     id: str
     what: str
     advice: Advice
+    loses: str = ""  # only if it is not proved that the removal loses nothing
 
     def __str__(self) -> str:
         return f"{self.member}: {self.what}"
@@ -349,9 +350,9 @@ def find_nospace_alarm(settings: Cluster, cluster: str, seen: ClusterState) -> I
     """Find the alarm NOSPACE, under which writes fail as without a quorum.
 
     A restore would bring it back, since the data is as large as before. But only a majority can free space, so
-    without one the alarm waits, and the gate `quota` judges a restore.
+    without one, or under CORRUPT, the alarm waits, and the gate `quota` judges a restore.
     """
-    if len(seen.answering) < seen.quorum:
+    if len(seen.answering) < seen.quorum or seen.corrupt_ids:
         return
     names = {etcd.member_id: name for name, etcd in seen.answering.items()}
     raised = {member for etcd in seen.answering.values() for member, kind in etcd.alarms if kind == "NOSPACE"}

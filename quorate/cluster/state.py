@@ -16,7 +16,7 @@ from quorate.database.wal import LogPosition
 from quorate.distributions.start_checks import StartFindings
 from quorate.errors import NoAnswer
 from quorate.etcd.latencies import NODE_RECORDS, ClusterVitals, DatabaseFigures
-from quorate.etcd.members import EtcdStatus, ListedMember, compute_quorum
+from quorate.etcd.members import EtcdStatus, HashKV, ListedMember, compute_quorum
 from quorate.etcd.membership import get_member_list
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.node.facts.certificates import Certificate
@@ -81,6 +81,8 @@ class OutageDetails:
     dials: dict[str, dict[str, str] | NoAnswer] | NotAsked = NOT_ASKED  # by node and `host:port`
     snapshot_files: dict[str, tuple[FoundSnapshot, ...] | NoAnswer] | NotAsked = NOT_ASKED  # without a quorum
     blank_members: tuple[str, ...] = ()  # without a quorum: those whose only data is what a failed start has created
+    bare_revisions: dict[str, int] = field(default_factory=dict)  # of the databases whose log cannot be read
+    hashes: dict[str, HashKV | NoAnswer] = field(default_factory=dict)  # only under the alarm CORRUPT
     is_kept: bool = False  # `disks` describes the data that an operation has kept, and not the present data
 
 
@@ -231,6 +233,17 @@ class ClusterState:
     @property
     def has_quorum(self) -> bool:
         return bool(self.reads)
+
+    @property
+    def corrupt_ids(self) -> frozenset[str]:
+        """The member ids for which the alarm CORRUPT is raised."""
+        return frozenset(id_ for each in self.answering.values() for id_, kind in each.alarms if kind == "CORRUPT")
+
+    @property
+    def has_majority(self) -> bool:
+        """Whether a majority follows one leader. Under CORRUPT no read succeeds that could show it."""
+        leaders = [each.leader for each in self.answering.values() if each.leader and self.corrupt_ids]
+        return self.has_quorum or any(leaders.count(each) >= self.quorum for each in leaders)
 
     @property
     def is_write_stop_seen(self) -> bool:

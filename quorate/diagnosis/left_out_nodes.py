@@ -3,9 +3,10 @@
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
-from quorate.advice import advise
+from quorate.advice import Advice, advise
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.finding import Finding
+from quorate.diagnosis.finding import Finding, join_names
+from quorate.diagnosis.silent_nodes import advise_new_machines, describe_gone_nodes
 from quorate.node.facts.probe import NodeState, UnitState
 
 
@@ -39,16 +40,21 @@ def exclude_nodes(case: DiagnosisContext, out: Collection[str]) -> DiagnosisCont
     )
 
 
-def diagnose_left_out_nodes(case: DiagnosisContext) -> Iterator[Finding]:
-    """Report what each left-out node does now, and how to bring it back into the cluster."""
-    for name, operation in sorted(case.seen.left_out_by.items()):
+def diagnose_left_out_nodes(case: DiagnosisContext, *, is_complete: bool = False) -> Iterator[Finding]:
+    """Report what each left-out node does now, and how to bring it back into the cluster.
+
+    `is_complete` says that the cluster has its former size without them.
+    """
+    for name, operation in sorted(
+        case.seen.left_out_by.items(), key=lambda each: (each[0] in case.seen.unreachable, each)
+    ):
         node, again = case.seen.nodes.get(name), advise("replace-member", case.name, name)
         out = f"{operation} left out {name}"
         if not isinstance(node, NodeState):
             evidence = (
                 f"when it answers, its etcd and control plane are stopped; then `{again}` makes it a member again"
             )
-            advice = advise("doctor", case.name)
+            advice = advise_on_silent_nodes(case, is_complete=is_complete)
             yield Finding("left-out", "WARN", f"{out}, and it does not answer", evidence, advice)
         elif running := list_running_processes(case, node):
             evidence = (
@@ -61,6 +67,15 @@ def diagnose_left_out_nodes(case: DiagnosisContext) -> Iterator[Finding]:
         else:
             evidence = "it answers; its etcd and control plane are stopped and hold the data from before the restore"
             yield Finding("left-out", "WARN", f"{out}, and it is not a member", evidence, again)
+
+
+def advise_on_silent_nodes(case: DiagnosisContext, *, is_complete: bool) -> Advice:
+    silent = tuple(each for each in sorted(case.seen.left_out_by) if each not in case.seen.reachable)
+    look = advise("doctor", case.name)
+    if is_complete:
+        condition = f"if {describe_gone_nodes(silent)}, delete {join_names(silent)} from the inventory, and run"
+        return look.with_comment(condition, advise("inspect", case.name))
+    return advise_new_machines(case, silent, look, "instead")
 
 
 def list_running_processes(case: DiagnosisContext, node: NodeState) -> tuple[str, ...]:

@@ -1,4 +1,4 @@
-"""Findings about a member's data: damaged, deleted, different from the others', or of a removed member.
+"""Findings about a member's data: damaged, deleted, or of a removed member.
 
 A start does not help such a member. The others have the data.
 """
@@ -12,7 +12,6 @@ from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.failed_restores import list_damaged_members
 from quorate.diagnosis.finding import Finding
-from quorate.etcd.hash_comparison import DIFFERS_TEXT
 from quorate.etcd.membership import get_member_list
 from quorate.node.facts.probe import NodeState
 from quorate.node.supervision.log_errors import find_last_end, format_log_line, reports_damage
@@ -39,20 +38,6 @@ def has_ended_on_damage(case: DiagnosisContext, name: str) -> bool:
 def is_known_as_damaged(case: DiagnosisContext, name: str) -> bool:
     """Tell whether the member's last start, or a recent restore, has failed on its data."""
     return has_ended_on_damage(case, name) or name in list_damaged_members(case.failed_restores)
-
-
-def diagnose_data_mismatch(case: DiagnosisContext) -> Iterator[Finding]:
-    """Report differences found by the newest backup, until a newer one finds none or a member is replaced."""
-    newest, now = case.newest, {row.id for row in get_member_list(case.seen.answering)}
-    if case.claim or newest is None or not case.seen.has_quorum or {each.id for each in newest.members} != now:
-        return
-    if differing := [each for each in newest.findings if DIFFERS_TEXT in each]:
-        evidence = (
-            f"{'; '.join(differing)}; found by backup {newest.id}. A client reads different values from different "
-            "members"
-        )
-        advice = advise("replace-member", case.name, "--odd-one-out")
-        yield Finding("data-differs", "FAIL", "the members hold different data", evidence, advice)
 
 
 def diagnose_deleted_data(case: DiagnosisContext) -> Iterator[Finding]:

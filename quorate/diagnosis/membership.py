@@ -1,8 +1,10 @@
 """Findings about who belongs to the cluster: the inventory against etcd's own list, learners, and zones."""
 
 from collections.abc import Iterator
+from itertools import pairwise
 
 from quorate.advice import NO_ADVICE, Advice, advise
+from quorate.cluster.agreement import list_started_voters
 from quorate.cluster.history import find_impostor_evidence
 from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
@@ -16,14 +18,15 @@ from quorate.node.facts.flag_values import is_same_value
 def find_future_members(case: DiagnosisContext) -> tuple[str, ...]:
     """List the members of the inventory that a healthy cluster does not have: new nodes, and those that have left.
 
-    An even number of voters is a replacement that has stopped halfway, and a member of the newest backup that is
-    missing now was lost. Other findings report those.
+    An even number of voters is a replacement that has stopped halfway, unless a restore has left them. A member of
+    the newest backup that is missing now was lost. Other findings report those.
     """
     seen, rows = case.seen, get_member_list(case.seen.answering)
-    voters = [row for row in rows if not row.learner]
-    if not seen.has_quorum or len(seen.cluster_ids) > 1 or len(voters) % 2 == 0 or find_impostor_evidence(seen):
+    voters = [row for row in rows if row.name and not row.learner]
+    is_halfway = len(voters) % 2 == 0 and not find_former_size(case)
+    if not seen.has_quorum or len(seen.cluster_ids) > 1 or is_halfway or find_impostor_evidence(seen):
         return ()
-    if len(case.settings.members) <= len(rows):
+    if len(case.settings.members) <= len(voters):
         return ()
     backed_up = {each.name for each in case.newest.members} if case.newest and not case.is_newest_unlinked else set()
     unlisted = (each.name for each in case.settings.members if not find_member_row(rows, each.name, each.peer_urls))
@@ -59,7 +62,9 @@ def advise_taking_over(case: DiagnosisContext) -> Advice:
     dead = [name for name in present.gone if (node := present.seen.unreachable.get(name)) and not node.late]
     if not new or len(new) != len(dead) or set(new) & set(dead) or not case.settings.is_managed("migrate"):
         return NO_ADVICE
-    return advise("migrate", case.name, *(word for name in dead for word in ("--remove", name)))
+    leftovers = [row.name or row.id for row in get_member_list(case.seen.answering) if row.learner or not row.name]
+    removals = (word for name in dict.fromkeys((*dead, *leftovers)) for word in ("--remove", name))
+    return advise("scale" if leftovers else "migrate", case.name, *removals)
 
 
 def diagnose_future_members(case: DiagnosisContext) -> Iterator[Finding]:
@@ -80,6 +85,8 @@ def diagnose_future_members(case: DiagnosisContext) -> Iterator[Finding]:
     elif names:
         pairs = 2 * len(names) == len(present.settings.members)
         advice = advise_taking_over(case) or advise("migrate" if pairs else "scale", case.name, "--dry-run")
+        if len(present.settings.members) <= find_former_size(case):
+            advice = advise("scale", case.name)
         evidence = "a restore would make them members. Let new nodes join, and delete those that have left"
         yield Finding(
             "not-a-member",
@@ -98,15 +105,54 @@ def list_learners(case: DiagnosisContext) -> dict[str, str]:
 
 
 def diagnose_learners(case: DiagnosisContext) -> Iterator[Finding]:
-    for name in list_learners(case) if case.seen.has_quorum and not case.claim else ():
-        evidence = "no operation is adding it, and while it is listed no other member can be added or replaced"
-        yield Finding(
-            "learner",
-            "WARN",
-            f"{name} is a learner without a vote",
-            evidence,
-            advise("scale", case.name, "--remove", name),
-        )
+    """Report learners. etcd lists the name of one that has started, and somebody may still be adding that one."""
+    started = {row.id for row in get_member_list(case.seen.answering) if row.name}
+    for name, member_id in list_learners(case).items() if case.seen.has_quorum and not case.claim else ():
+        state, advice = "it has never started", advise("scale", case.name, "--remove", name)
+        if member_id in started:
+            state = "it has started, so a person or an installer may be adding it"
+            advice = advise("inspect", case.name, comment=f"if nobody is adding {name}, run", then=advice)
+        evidence = f"no operation is adding it; {state}. While it is listed, no other member can be added or replaced"
+        yield Finding("learner", "WARN", f"{name} is a learner without a vote", evidence, advice)
+
+
+def find_former_size(case: DiagnosisContext) -> int:
+    """Return the number of members before a restore with fewer; 0 if they are back, or were removed on purpose."""
+    related, former = case.seen.related(), 0
+    backups = [
+        (each.cluster_id, len(list_started_voters(each.members)))
+        for each in case.seen.counting
+        if each.cluster_id in related
+    ]
+    sizes = [
+        each
+        for each in (*backups, (case.seen.cluster_id, len(list_started_voters(case.seen.listed_voters))))
+        if all(each)
+    ]
+    for (earlier_id, earlier), (later_id, later) in pairwise(sizes):
+        if later < earlier:
+            former = 0 if later_id == earlier_id else max(former, earlier)
+        former = former if later < former else 0
+    return former
+
+
+def has_former_size(case: DiagnosisContext) -> bool:
+    """Tell whether the cluster needs no further member. Without backups, any size that survives a failure counts."""
+    voters = len(case.seen.listed_voters)
+    return voters > 1 and voters % 2 == 1 and not find_former_size(case)
+
+
+def diagnose_fewer_members(case: DiagnosisContext) -> Iterator[Finding]:
+    """Report that a restore has left the cluster with fewer members, until it has its former size."""
+    voters, former = len(case.seen.listed_voters), find_former_size(case)
+    if not (former and case.seen.has_quorum) or case.claim:
+        return
+    spare = (voters - 1) // 2
+    failures = f"only {spare} failure{'s' * (spare > 1)}" if spare else "no failure"
+    message = f"with {voters} of formerly {former} members, the cluster survives {failures}"
+    edit = f"write {former - voters} new machine{'s' * (former - voters > 1)} into the inventory, and run"
+    advice = advise("page", "scale", comment=edit, then=advise("hosts ls", case.name))
+    yield Finding("fewer-members", "WARN", message, "a restore has left the other members out", advice)
 
 
 def diagnose_moved_members(case: DiagnosisContext) -> Iterator[Finding]:

@@ -60,6 +60,8 @@ def merge_option_group(group: list[tuple[str, RecoveryOption]]) -> RecoveryOptio
 
 
 def add_other_members(advice: Advice, others: list[str]) -> Advice:
-    """Name the other members at the end of the line."""
+    """Name the other members at the end of the line, or before a second command that ends it."""
+    if advice.then:
+        return advice.with_comment(f"the same on {', '.join(others)}; {advice.comment}", advice.then)
     comments = filter(None, (advice.format_comment(), f"the same on {', '.join(others)}"))
     return advice.with_comment("; ".join(comments))

@@ -14,6 +14,7 @@ from quorate.diagnosis.failed_restores import choose_untried_option
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.member_facts import list_member_facts
 from quorate.diagnosis.recovery_options import (
+    find_conditional_options,
     find_majority_cluster_id,
     find_recovery_options,
     find_thaw_problem,
@@ -48,7 +49,7 @@ def get_quorum_state(case: DiagnosisContext) -> str:
 
 def diagnose_outage_causes(case: DiagnosisContext) -> Iterator[Finding]:
     """Report causes of an outage. Without a quorum they may be all that is wrong, and removing them loses nothing."""
-    if case.seen.has_quorum:
+    if case.seen.has_majority:
         return
     evidence = (
         "it would also keep a restored cluster down, and removing it loses no data: remove it first, then look again"
@@ -60,12 +61,16 @@ def diagnose_outage_causes(case: DiagnosisContext) -> Iterator[Finding]:
 
 def diagnose_missing_mounts(case: DiagnosisContext) -> Iterator[Finding]:
     """Report disks that are not mounted, those with a running etcd first: it has to stop before any disk returns."""
-    evidence = (
+    warning = (
         "the disk may still have all of etcd's data, and would cover what is written beneath its mount point: "
         "do NOT restore or replace anything before it is mounted"
     )
     for cause in sorted(case.mount_causes, key=lambda each: each.member not in case.seen.answering):
-        yield Finding("not-mounted", "FAIL", str(cause), evidence, cause.advice)
+        states = (
+            f"there are two states. Mounting the disk loses {cause.loses}. Keeping that database loses the writes "
+            "that only the disk has. Do NOT restore or replace anything before you have chosen"
+        )
+        yield Finding("not-mounted", "FAIL", str(cause), states if cause.loses else warning, cause.advice)
 
 
 def diagnose_impostor(case: DiagnosisContext) -> Iterator[Finding]:
@@ -149,7 +154,7 @@ def diagnose_frozen(case: DiagnosisContext) -> Iterator[Finding]:
             yield Finding(FROZEN_STATE, "FAIL", message, harm, advise("freeze", case.name))
             return
         if harm := find_thaw_problem(case):
-            ways = find_recovery_options(case)
+            ways = find_conditional_options(case)
             advice = ways[0].advice if ways else advise("plan restore", case.name)
             yield Finding(FROZEN_STATE, "FAIL", message, f"{evidence}; do not thaw it: {harm}", advice, ways)
             return
@@ -205,10 +210,9 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
     """Report a lost quorum: a majority may serve unseen, a start may be enough, or a restore is needed."""
     seen, undecided = case.seen, timeouts.is_state_undecided(case)
     if (
-        seen.has_quorum
+        seen.has_majority
         or case.closed_members
         or (undecided and not timeouts.is_majority_silent(case))
-        or (len(find_corrupt_members(case)) == 1 and has_agreed_leader(case))
         or (case.frozen and not case.claim and find_thaw_problem(case))
     ):
         return
@@ -234,9 +238,13 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
             f"({', '.join(sorted(seen.unreachable))})"
         )
         warning = "do NOT restore before you know that these machines are off: they may be serving clients"
-        advice = timeouts.advise_longer_inspection(case) if undecided else advise("doctor", case.name)
-        facts = (*facts, ("", warning))
-        yield Finding("majority-unreachable", "FAIL", message, f"{evidence}; {warning}", advice, facts=facts)
+        ways = () if undecided else find_conditional_options(case)
+        way = choose_untried_option(ways, case.failed_restores)
+        look = timeouts.advise_longer_inspection(case) if undecided else advise("doctor", case.name)
+        if not (undecided or seen.reachable or seen.answering):
+            look = look.with_comment("if all machines are gone for good, read", advise("page", "restore-lost-site"))
+        facts, advice = (*facts, ("", warning)), way.advice if way else look
+        yield Finding("majority-unreachable", "FAIL", message, f"{evidence}; {warning}", advice, ways, facts=facts)
         return
     message, ways = f"quorum is lost: {answer}", find_recovery_options(case)
     if not missing:
@@ -297,14 +305,14 @@ def diagnose_unknown_voters(case: DiagnosisContext) -> Iterator[Finding]:
 
 def diagnose_member_lost(case: DiagnosisContext) -> Iterator[Finding]:
     if (
-        not case.seen.has_quorum
+        not case.seen.has_majority
         or history.find_impostor_evidence(case.seen)
         or (len(case.seen.cluster_ids) > 1 and not find_majority_cluster_id(case.seen))
     ):
         return
-    by_member = {way.member: way for way in find_recovery_options(case)}
+    by_member = {way.member: way for way in find_recovery_options(case) if not way.source}
     slow = timeouts.list_slow_members(case)
-    for name, instead in case.gone.items():
+    for name, instead in sorted(case.gone.items(), key=lambda each: each[0] in case.seen.unreachable):
         if name in slow:
             continue
         warning = "The other members serve: do NOT restore, that would discard the data of a working cluster"
@@ -313,14 +321,3 @@ def diagnose_member_lost(case: DiagnosisContext) -> Iterator[Finding]:
         advice = way.advice if way else case.advise_on_node(name, case.process.format_log_command())
         message, ways = f"{name} is lost, the quorum holds", (way,) if way else ()
         yield Finding("member-lost", "FAIL", message, f"{instead}. {warning}", advice, ways, facts=facts)
-
-
-def find_corrupt_members(case: DiagnosisContext) -> set[str]:
-    """Return the members named by the alarm CORRUPT. It blocks all reads, so that the quorum only seems lost."""
-    return {member for each in case.seen.answering.values() for member, kind in each.alarms if kind == "CORRUPT"}
-
-
-def has_agreed_leader(case: DiagnosisContext) -> bool:
-    """Tell whether a majority agrees on a leader. Under CORRUPT no read succeeds that could show it."""
-    leaders = [each.leader for each in case.seen.answering.values() if each.leader]
-    return any(leaders.count(leader) >= case.seen.quorum for leader in leaders)

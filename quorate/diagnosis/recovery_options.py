@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from quorate.advice import Advice, advise
 from quorate.backup.catalogue import LATEST, is_after_moment
+from quorate.cluster.agreement import list_outvoted_members
 from quorate.cluster.answers import get_answer
 from quorate.cluster.data_source import (
     MemberHoldings,
@@ -26,6 +27,7 @@ from quorate.cluster.history import (
     find_impostor_evidence,
 )
 from quorate.cluster.late_answers import list_undecided
+from quorate.cluster.outage_causes import OutageCause
 from quorate.cluster.revision_loss import account_moment_loss, describe_lost_revisions, describe_setback_loss
 from quorate.cluster.state import ClusterState
 from quorate.cluster.unreadable_members import find_unreadable_members, is_member_hanging
@@ -41,7 +43,14 @@ from quorate.diagnosis.member_data import (
     has_ended_on_damage,
     is_known_as_damaged,
 )
-from quorate.diagnosis.refused_advice import advise_step_before_restore, replace_refused_advice
+from quorate.diagnosis.refused_advice import replace_refused_advice
+from quorate.diagnosis.silent_nodes import (
+    add_silent_nodes,
+    advise_new_machines,
+    assume_nodes_off,
+    describe_gone_nodes,
+    list_silent_nodes,
+)
 from quorate.diagnosis.snapshot_files import offer_snapshot_files
 from quorate.diagnosis.startup import START_WAIT_S, advise_waiting, is_member_starting, list_restarting_members
 from quorate.diagnosis.suspect_state import list_overrides, offer_suspect_state
@@ -68,6 +77,14 @@ def find_recovery_options(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     )
 
 
+def find_conditional_options(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
+    """Rank the options. If a majority is silent, rank the restores that are right if its machines are off."""
+    if not (case.seen.hides_majority and (names := list_silent_nodes(case))) or case.seen.has_majority:
+        return find_recovery_options(case)
+    ways = find_recovery_options(assume_nodes_off(case))
+    return tuple(replace(way, what=f"if {describe_gone_nodes(names)}, {way.what}") for way in ways if way.source)
+
+
 def rank_options(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     seen = case.seen
     if not case.claim and list_lone_servers(case.settings, seen):
@@ -78,11 +95,11 @@ def rank_options(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     if case.claim or (len(seen.cluster_ids) > 1 and not find_majority_cluster_id(seen)):
         return ()
     foreign = find_impostor_evidence(seen)
-    if seen.has_quorum and not foreign:
-        return tuple(offer_member_repair(case))
+    if seen.has_majority and not foreign:
+        return (*offer_member_repair(case), *(() if seen.has_quorum else offer_restores(case)))
     if is_state_undecided(case):
         return (offer_longer_look(case),)
-    if seen.hides_majority or find_unreadable_members(case.settings, seen):
+    if (seen.hides_majority and not seen.absences.powered_off) or find_unreadable_members(case.settings, seen):
         return ()
     return (*offer_file_restore(case), *(() if foreign else offer_lossless(case)), *offer_restores(case))
 
@@ -118,19 +135,15 @@ def offer_member_repair(case: DiagnosisContext) -> Iterator[RecoveryOption]:
     yield from (offer_longer_look(case, name) for name in sorted(slow))
     for name in sorted({*case.gone, *apart} - slow):
         if name in case.seen.unreachable:
-            yield build_option(
-                "reach", f"find out why {name} does not answer", NO_LOSS, case.advise_on_silent_node(name), name
-            )
+            off = tuple(each for each in list_silent_nodes(case) if each in case.gone) or (name,)
+            look = advise_new_machines(case, off, case.advise_on_silent_node(name), "under a new name")
+            yield build_option("reach", f"find out why {name} does not answer", NO_LOSS, look, name)
         elif causes := [cause for cause in case.causes if cause.member == name]:
-            yield build_option("remove-cause", f"remove the cause: {causes[0]}", NO_LOSS, causes[0].advice, name)
+            yield offer_cause_removal(causes[0])
         elif name in apart:
             yield offer_replacement(case, name, f"which is in another cluster, {apart[name]}")
-        elif case.wiped(name):
-            yield offer_replacement(case, name, "whose data is missing")
-        elif why := find_rejoin_problem(case, name):
-            yield offer_replacement(case, name, f"which cannot rejoin the cluster ({why})")
-        elif damage := find_damage_message(case.seen.reachable[name]):
-            yield offer_replacement(case, name, f"whose data is damaged ({damage})")
+        elif why := explain_unusable_data(case, name):
+            yield offer_replacement(case, name, why)
         elif case.stopped(name):
             yield offer_start(case, (name,))
         elif name in list_restarting_members(case):
@@ -140,7 +153,21 @@ def offer_member_repair(case: DiagnosisContext) -> Iterator[RecoveryOption]:
             yield build_option("look", f"read in the log why {name} does not start", NO_LOSS, log, name)
 
 
+def explain_unusable_data(case: DiagnosisContext, name: str) -> str:
+    """Say why a start cannot bring a member back; "" if it may."""
+    node = case.seen.reachable[name]
+    if case.wiped(name):
+        return "whose data is missing"
+    if why := find_rejoin_problem(case, name):
+        return f"which cannot rejoin the cluster ({why})"
+    if damage := find_damage_message(node):
+        return f"whose data is damaged ({damage})"
+    has_no_log = name in case.seen.outage.bare_revisions and case.unit(node).state != "active"
+    return "whose write-ahead log cannot be read" if has_no_log else ""
+
+
 def offer_lossless(case: DiagnosisContext) -> Iterator[RecoveryOption]:
+    """Offer the ways without a loss. Those that surely can be taken come before one that needs another machine."""
     if case.frozen and not find_thaw_problem(case):
         yield build_option(
             "thaw",
@@ -148,9 +175,7 @@ def offer_lossless(case: DiagnosisContext) -> Iterator[RecoveryOption]:
             NO_LOSS,
             advise("thaw", case.name),
         )
-    for cause in case.causes:
-        yield build_option("remove-cause", f"remove the cause: {cause}", NO_LOSS, cause.advice, cause.member)
-    yield from offer_unstarted_voters(case)
+    yield from map(offer_cause_removal, case.causes)
     if names := find_startable_members(case):
         yield offer_start(case, names)
     elif names := list_restarting_members(case):
@@ -161,6 +186,12 @@ def offer_lossless(case: DiagnosisContext) -> Iterator[RecoveryOption]:
             names[0], case.process.format_restart_command(case.unit(case.seen.reachable[names[0]]))
         )
         yield build_option("restart", what, NO_LOSS, advice, names[0])
+    yield from offer_unstarted_voters(case)
+
+
+def offer_cause_removal(cause: OutageCause) -> RecoveryOption:
+    what = f"remove the cause: {cause}"
+    return build_option("remove-cause", what, cause.loses or NO_LOSS, cause.advice, cause.member)
 
 
 def offer_unstarted_voters(case: DiagnosisContext) -> Iterator[RecoveryOption]:
@@ -235,7 +266,7 @@ def offer_replacement(case: DiagnosisContext, name: str, why: str, *, loses: str
 def offer_restores(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     """Offer a member's own data and the change log, the higher revision first, and then the newest backup.
 
-    Without any of them, offer databases without logs. Suspect data follows, and snapshot files come last.
+    A database without its log comes first if it is ahead of all these. Suspect data follows, and then snapshot files.
     """
     taken, backup = choose_restore_member(case), offer_backup_restore(case)
     member = offer_hanging_member(case, taken) or (
@@ -245,7 +276,7 @@ def offer_restores(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     newest = (moment, member) if member and is_change_log_ahead(case.seen, member.member) else (member, moment)
     found = tuple(way for way in (*newest, backup, *offer_uncompared_members(case)) if way)
     found = offer_moment_before_shrink(case.name, get_answer(case.seen.writes.suspect_moment, None), found)
-    found = (*(found or offer_database_only(case)), *filter(None, [offer_suspect_state(case)]))
+    found = (*add_bare_databases(case, found), *filter(None, [offer_suspect_state(case)]))
     return (
         *found,
         *offer_snapshot_files(case.name, case.seen, has_other_source=bool(found or case.seen.store_error)),
@@ -278,8 +309,9 @@ def advise_after_aborted_restore(case: DiagnosisContext) -> Advice | None:
     if way is None:
         return None
     advice = way.advice.with_arguments(*list_overrides(case, MemberHoldings("", ""), {"claimed", "learner"}))
-    if seen.unreachable:
-        return advise_step_before_restore(case.settings, seen, advice)
+    if names := list_silent_nodes(case):
+        condition = f"if {describe_gone_nodes(names)}, run"
+        return advise("page", "node-unreachable", comment=condition, then=add_silent_nodes(case, advice))
     return advice.with_comment(f"{case.claim} was aborted, and its cluster has lost the quorum")
 
 
@@ -340,7 +372,7 @@ def offer_slow_member(case: DiagnosisContext) -> RecoveryOption | None:
     The restore waits longer for it, and judges its data before anything is changed.
     """
     seen, foreign = case.seen, find_foreign_members(case.seen)
-    corrupt = {name for name, each in seen.answering.items() if (each.member_id, "CORRUPT") in each.alarms}
+    corrupt = {name for name, each in seen.answering.items() if each.member_id in seen.corrupt_ids}
     answers = (*seen.nodes.items(), *seen.log_positions.items())
     logged = {name for name, node in seen.reachable.items() if node.is_sudo_logged and case.has_data(node)}
     unread = {name for name, each in answers if isinstance(each, NoAnswer) and (each.late or name in logged)}
@@ -387,10 +419,18 @@ def offer_hanging_member(
     )
 
 
-def offer_database_only(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
-    """Offer every member's database without its log, as the last resort. Which one is newest cannot be known."""
-    able = [taken for member in case.settings.members if (taken := try_member_source(case, member.name))]
-    return tuple(offer_member_restore(case, *taken) for taken in able)
+def add_bare_databases(case: DiagnosisContext, ways: tuple[RecoveryOption, ...]) -> tuple[RecoveryOption, ...]:
+    """Add the databases whose log is lost, the highest revision first, unless the best way surely has as much."""
+    revisions, data = case.seen.outage.bare_revisions, collect_member_data(case.seen)
+    names = sorted((each.name for each in case.settings.members), key=lambda name: -revisions.get(name, 0))
+    able = [taken for name in names if (taken := try_member_source(case, name))]
+    if not ways:
+        return tuple(offer_member_restore(case, *taken) for taken in able)
+    best = max(data[way.member].revision if way.member in data else way.source.revision for way in ways if way.source)
+    is_known = best and all(way.member in data for way in ways if way.member) and not find_cluster_setback(case.seen)
+    ahead = [taken for taken in able if taken[1].unread and revisions.get(taken[0].member, 0) > best]
+    offered = tuple(offer_member_restore(case, *taken) for taken in ahead)
+    return (*offered, *ways) if is_known else (*ways, *offered)
 
 
 def offer_member_restore(case: DiagnosisContext, source: MemberSource, holdings: MemberHoldings) -> RecoveryOption:
@@ -403,11 +443,14 @@ def offer_member_restore(case: DiagnosisContext, source: MemberSource, holdings:
 
 
 def choose_restore_member(case: DiagnosisContext) -> tuple[MemberSource, MemberHoldings] | None:
-    """Choose the member whose data is offered: the one with the furthest log among those that can be read."""
+    """Choose the member whose data is offered: the one with the furthest log among those that can be read.
+
+    Among equal logs, a member comes last that the newest backup has found to differ from the majority.
+    """
     able, known, there = find_complete_members(case), build_cluster_history(case.seen), collect_member_data(case.seen)
-    best = find_furthest_data(
-        case.seen, [there[name] for name in able if name in there and is_comparable(case, known, there[name])]
-    )
+    names = [name for name in able if name in there and is_comparable(case, known, there[name])]
+    outvoted = list_outvoted_members(case.newest)
+    best = find_furthest_data(case.seen, [there[name] for name in sorted(names, key=outvoted.__contains__)])
     return able[best.member] if best else None
 
 
@@ -442,7 +485,7 @@ def try_member_source(case: DiagnosisContext, name: str) -> tuple[MemberSource, 
     etcd = case.seen.answering.get(name)
     if name in list_damaged_members(case.failed_restores):
         return None
-    if name in find_foreign_members(case.seen) or (etcd and (etcd.member_id, "CORRUPT") in etcd.alarms):
+    if name in find_foreign_members(case.seen) or (etcd and etcd.member_id in case.seen.corrupt_ids):
         return None
     try:
         source, holdings = find_member_source(name, case.name, case.settings, case.seen)

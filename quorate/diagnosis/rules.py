@@ -24,21 +24,19 @@ from quorate.diagnosis import (
 from quorate.diagnosis.advisor import CONSEQUENCES
 from quorate.diagnosis.bundle_choice import diagnose_ca_key_choice
 from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.differing_data import diagnose_corrupt_alarm, diagnose_data_mismatch
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.diagnosis.kept_data import diagnose_kept_data
 from quorate.diagnosis.kubernetes_api import diagnose_kubernetes_api
-from quorate.diagnosis.member_data import diagnose_data_mismatch, diagnose_deleted_data
+from quorate.diagnosis.member_data import diagnose_deleted_data
 from quorate.diagnosis.merge import merge_findings
-from quorate.diagnosis.recovery_options import try_member_source
-from quorate.diagnosis.refused_advice import (
-    advise_step_before_replacement,
-    advise_step_before_restore,
-    replace_refused_finding_advice,
-)
+from quorate.diagnosis.refused_advice import replace_refused_finding_advice
 from quorate.diagnosis.remedies import attach_remedies
 from quorate.diagnosis.restore_tools import diagnose_restore_tools
 from quorate.diagnosis.snapshot_files import advise_own_file
 from quorate.diagnosis.store_gaps import diagnose_single_stores
+from quorate.diagnosis.way_out import WayOut
+from quorate.etcd.defragmentation import list_nospace_members
 from quorate.inventory.fields import format_setting_duration
 from quorate.node.facts.probe import NodeState
 from quorate.node.supervision.process_kind import FROZEN_STATE
@@ -59,32 +57,16 @@ LATE_FACTOR = 2.0  # without an objective, a backup is late after this multiple 
 
 
 def diagnose_alarms(case: DiagnosisContext) -> Iterator[Finding]:
-    raised = sorted({kind for etcd in case.seen.answering.values() for _id, kind in etcd.alarms})
-    for kind in raised:
-        who = sorted(
-            {
-                get_member_name(case, member)
-                for e in case.seen.answering.values()
-                for member, k in e.alarms
-                if k == kind
-            }
-        )
-        if kind == "NOSPACE":
-            evidence = (
-                f"raised by {', '.join(who)}: etcd refuses writes until space is freed and the alarm is disarmed"
-            )
-            if advice := advise_quota_for_live_data(case):
-                evidence = f"raised by {', '.join(who)}: etcd refuses writes; {LIVE_DATA}"
-            advice = advice or advise_freeing_space(case.settings, case.name)
-            warning = "; do NOT restore" if len(case.seen.answering) >= case.seen.quorum else ""
-            yield Finding("nospace", "FAIL", f"etcd is out of space (alarm NOSPACE){warning}", evidence, advice)
-        else:
-            evidence = f"raised by {', '.join(who)}"
-            advice = advise("snapshots ls", case.name, comment="find one from before the alarm")
-            if len(who) == 1 and quorum.has_agreed_leader(case):
-                member = next((m.name for m in case.settings.members if m.name in who), "--odd-one-out")
-                advice = advise("plan replace-member", case.name, member)
-            yield Finding(kind.lower(), "FAIL", f"etcd has raised the alarm {kind}", evidence, advice)
+    yield from diagnose_corrupt_alarm(case)
+    if not (raised := list_nospace_members(case.seen.answering)):
+        return
+    who = join_names(get_member_name(case, each) for each in raised)
+    evidence = f"raised by {who}: etcd refuses writes until space is freed and the alarm is disarmed"
+    if advice := advise_quota_for_live_data(case):
+        evidence = f"raised by {who}: etcd refuses writes; {LIVE_DATA}"
+    advice = advice or advise_freeing_space(case.settings, case.name)
+    warning = "; do NOT restore" if len(case.seen.answering) >= case.seen.quorum else ""
+    yield Finding("nospace", "FAIL", f"etcd is out of space (alarm NOSPACE){warning}", evidence, advice)
 
 
 def get_member_name(case: DiagnosisContext, member_id: str) -> str:
@@ -252,14 +234,15 @@ FINDING_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
     quorum.diagnose_void_claims,
     quorum.diagnose_frozen,
     quorum.diagnose_quorum_lost,
-    quorum.diagnose_member_lost,
     diagnose_deleted_data,
-    diagnose_data_mismatch,
     diagnose_alarms,
+    quorum.diagnose_member_lost,
+    diagnose_data_mismatch,
     diagnose_kubernetes_api,
     diagnose_silent_nodes,
     membership.diagnose_learners,
     quorum.diagnose_unknown_voters,
+    membership.diagnose_fewer_members,
     diagnose_quota,
     cluster_size.diagnose_disk_space,
     cluster_size.diagnose_lagging_members,
@@ -310,15 +293,6 @@ def report_awaited_restore(case: DiagnosisContext) -> Finding:
     return Finding("not-restored", "FAIL", message, evidence, advice)
 
 
-def advise_despite_gates(case: DiagnosisContext, members: DiagnosisContext, finding: Finding) -> Advice:
-    """Evaluate the gates of the finding's command with what the survey knows. `members` has only present members."""
-    way = next((each for each in finding.ways if each.source and each.advice == finding.advice), None)
-    taken = try_member_source(members, way.member) if way and way.id == "from-member" else None
-    origin = taken[1] if taken else members.newest if way and not way.member else None
-    advice = advise_step_before_restore(members.settings, members.seen, finding.advice, origin)
-    return advise_step_before_replacement(case, advice)
-
-
 def explain_servers_without_space(case: DiagnosisContext, findings: list[Finding]) -> list[Finding]:
     """Under NOSPACE, a server of K3s ends again and again. It is not lost, but `maintain` would need it."""
     alarm, seen = next((each for each in findings if each.id == "nospace"), None), case.seen
@@ -352,14 +326,15 @@ def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
         return (report_awaited_restore(case),)
     members = membership.select_members(case)
     findings = [
-        *left_out_nodes.diagnose_left_out_nodes(case),
         *membership.diagnose_future_members(case),
+        *left_out_nodes.diagnose_left_out_nodes(case, is_complete=membership.has_former_size(case)),
         *attach_remedies(members, [finding for rule in FINDING_RULES for finding in rule(members)]),
     ]
-    findings = [replace(each, advice=advise_despite_gates(case, members, each)) for each in findings]
     if migration := membership.advise_taking_over(case):
-        findings = [replace(each, advice=migration) if each.id == "member-lost" else each for each in findings]
+        waits = [each for each in findings if each.id == "member-lost" and each.ways and each.ways[0].id == "reach"]
+        findings = [replace(each, advice=migration) if each in waits else each for each in findings]
     findings = explain_servers_without_space(members, findings)
+    findings = list(map(WayOut(case, members, findings).correct_finding, findings))
     if case.claim:
         findings = [replace(finding, advice=advise("watch", case.claim)) for finding in findings]
     if frozen := next((finding for finding in findings if finding.id == FROZEN_STATE), None):

@@ -80,11 +80,11 @@ def build_coverage_row(
 
 
 def find_due_reason(last: DrillRun | None, good: DrillRun | None, within_s: float | None, now: datetime) -> str:
-    """Return why a drill is due, or "". A failed one is due whatever the policy says; one without policy never is."""
-    if last and last.verdict == DrillVerdict.FAILED:
-        return "the last one failed: fix the cause, and run it again"
+    """Return why a drill is due, or "". One that the inventory does not require never is, even if it has failed."""
     if within_s is None:
         return ""
+    if last and last.verdict == DrillVerdict.FAILED:
+        return "the last one failed: fix the cause, and run it again"
     if good is None:
         return "it was never completed" if last else "it has never run"
     age_s = (now - good.began).total_seconds()

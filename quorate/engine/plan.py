@@ -108,6 +108,7 @@ class Plan:
     is_automatic: bool = False  # a remedy or a schedule has asked, so the steps leave out the scans that they can
     silent_ports: tuple[str, ...] = ()  # `host:port` of members that a restore cannot stop; they must stay silent
     answering: tuple[str, ...] = ()  # the members that have answered the survey of a restore
+    leaves_fault: bool = False  # another fault stays, so the result leads to the diagnosis
     boots: dict[str, str] = field(default_factory=dict)  # by node, the id of its boot at the survey
     # The next three are only for a restore of one member first.
     log_positions: dict[str, LogPosition] = field(default_factory=dict)  # at the survey

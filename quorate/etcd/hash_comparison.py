@@ -1,5 +1,6 @@
 """Check that members hold the same data by comparing their hashes of all keys at one revision."""
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
@@ -7,6 +8,7 @@ from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, HashKV, parse_vendor_version
 
 DIFFERS_TEXT = "does not hold the same data as"  # part of findings in stored backups
+DIFFERENCE = re.compile(rf"(\S+) {DIFFERS_TEXT} (\S+) at revision \d+: HashKV (\d+) and (\d+)")
 SMALL_DATABASE_BYTES = 4 << 20  # a member scans so much in a few hundredths of a second, also from its disk
 
 
@@ -43,6 +45,14 @@ def compare_member_hashes(source: str, mine: HashKV, others: Mapping[str, HashKV
                 f"{name} {DIFFERS_TEXT} {source} at revision {mine.revision}: HashKV {each.hash} and {mine.hash}"
             )
     return MemberAgreement(tuple(findings), tuple(notes))
+
+
+def parse_differences(findings: Iterable[str]) -> tuple[str, dict[str, int]] | None:
+    """Read a stored backup's findings: the member that all were compared with, and the hashes that they name."""
+    found = [match for each in findings if (match := DIFFERENCE.fullmatch(each))]
+    if not found:
+        return None
+    return found[0][2], {found[0][2]: int(found[0][4])} | {each[1]: int(each[3]) for each in found}
 
 
 def list_outvoting_differences(source: str, findings: Iterable[str], voter_count: int) -> tuple[str, ...]:

@@ -79,8 +79,11 @@ def count_votes(rows: Iterable[ListedMember], seen: Mapping[str, EtcdStatus]) ->
     return count_votes_without(rows, "", seen)
 
 
-def find_membership_problem(seen: Mapping[str, EtcdStatus], former: str) -> str:
-    """Say why this is not one cluster of exactly these members, all voters; "" if it is."""
+def find_membership_problem(seen: Mapping[str, EtcdStatus], former: str, *, has_silent: bool = False) -> str:
+    """Say why this is not one cluster of exactly these members, all voters; "" if it is.
+
+    With `has_silent`, the cluster may list further members.
+    """
     ids = {each.cluster_id for each in seen.values()}
     if len(ids) > 1:
         return f"the members are in different clusters: {', '.join(sorted(ids))}"
@@ -90,7 +93,8 @@ def find_membership_problem(seen: Mapping[str, EtcdStatus], former: str) -> str:
             return f"{name} has no leader"
         if each.member_id == former:
             return f"{name} still has the id {former}, which was removed"
-        if sorted(row.id for row in each.members) != members:
+        listed = (row.id for row in each.members if not has_silent or row.id in {*members, former})
+        if sorted(listed) != members:
             return f"{name} lists members {', '.join(row.id for row in each.members)}, but {members} answer"
         if any(row.learner for row in each.members):
             return f"{name} lists a learner"

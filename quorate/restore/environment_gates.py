@@ -15,6 +15,7 @@ from quorate.cluster.control_plane import (
 from quorate.cluster.data_source import MemberHoldings, RestoreOrigin
 from quorate.cluster.outage_causes import list_control_plane_certificates, list_etcd_certificates
 from quorate.cluster.state import ClusterState
+from quorate.etcd.membership import find_member_row
 from quorate.etcd.space_usage import parse_quota_flag
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
@@ -109,9 +110,11 @@ def get_quota_bytes(cluster: Cluster, seen: ClusterState, name: str, node: NodeS
     return parse_quota_flag(unit.flags)
 
 
-def check_learners(_: Cluster, seen: ClusterState) -> str:
-    rows = {row.name or row.id for etcd in seen.answering.values() for row in etcd.members if row.learner}
-    found = sorted(rows | {name for name, etcd in seen.answering.items() if etcd.learner})
+def check_learners(cluster: Cluster, seen: ClusterState) -> str:
+    """Refuse if a member of the inventory is a learner. Any other learner is no member after the restore."""
+    rows = [row for etcd in seen.answering.values() for row in etcd.members if row.learner]
+    listed = {each.name for each in cluster.members if find_member_row(rows, each.name, each.peer_urls)}
+    found = sorted(listed | {name for name, etcd in seen.answering.items() if etcd.learner})
     return f"{', '.join(found)} is a learner; a restore makes every member a voter" if found else ""
 
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from quorate.backup.catalogue import UNKNOWN_CLUSTER_ID, Manifest
 from quorate.cluster import history, unreadable_members
+from quorate.cluster.agreement import is_data_disputed
 from quorate.cluster.answers import NOT_ASKED, get_answer
 from quorate.cluster.data_source import (
     MemberHoldings,
@@ -23,7 +24,8 @@ from quorate.engine.plan import Gate
 from quorate.errors import LoginRefused
 from quorate.etcd.members import get_minor_version, parse_vendor_version
 from quorate.etcd.revision_bump import can_bump_revision
-from quorate.etcd.tunable_flags import is_tunable
+from quorate.etcd.space_usage import parse_quota_flag
+from quorate.etcd.tunable_flags import QUOTA_FLAG, is_tunable
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.data.data_directory import is_inside
@@ -43,6 +45,8 @@ from quorate.restore.former_members import compare_members
 from quorate.restore.login_rehearsal import list_login_doubts
 from quorate.restore.mount_gate import build_mount_gate
 from quorate.restore.untrusted_sources import UNTRUSTED_GATE
+
+SOURCE_TIME_ERROR_S = 1.0  # a manifest has the time in whole seconds
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,12 +68,23 @@ def check_quorum_lost(case: RestoreCase) -> str:
         else ""
     )
     revision = max(case.seen.reads.values())
-    if case.origin.revision > revision:
+    if is_data_disputed(case.seen):
+        return f"etcd has a quorum and takes writes on {names}, although the members hold different data"
+    if case.origin.revision > revision and is_older_than_survey(case):
         return (
             f"etcd has a quorum and answers on {names}, but only at revision {revision}, and the source has "
             f"{case.origin.revision}: it may have begun anew without its data. A restore discards what it holds now"
         )
     return f"etcd has a quorum and answers on {names} at revision {revision}: this cluster works{instead}"
+
+
+def is_older_than_survey(case: RestoreCase) -> bool:
+    """Tell whether the source was complete before the members were asked. A later one may have later writes."""
+    if not isinstance(case.origin, Manifest):
+        return not isinstance(case.origin, MemberHoldings) or case.origin.member not in case.seen.answering
+    survey = case.seen.restore.moment_survey
+    complete_at = survey.moment.not_after if survey else case.origin.created_at.timestamp() + case.origin.duration_s
+    return not 0 < case.seen.asked_at - SOURCE_TIME_ERROR_S <= complete_at
 
 
 def check_unclaimed(case: RestoreCase) -> str:
@@ -212,7 +227,8 @@ def list_configuration_differences(
 ) -> Iterator[str]:
     """Compare the flags of the process, or else of its unit, with the inventory and with those at the backup.
 
-    A flag of `set-flags` may also be as at the `newest` backup: the cluster has served with that value.
+    A flag of `set-flags` may also be as at the `newest` backup: the cluster has served with that value. A larger
+    quota only gives the data more room.
     """
     name, unit = member.name, node.units.get(cluster.etcd.process)
     if unit is None or unit.load != "loaded":
@@ -224,6 +240,7 @@ def list_configuration_differences(
         changing = list_upgraded_flags({*then, *now}) if upgraded else set()
         changing |= {flag for flag in (*then, *now) if moved and flag.endswith("-urls")}
         changing |= {flag for flag in now if is_tunable(flag) and now[flag] == (newest or {}).get(flag)}
+        changing |= {QUOTA_FLAG} if parse_quota_flag(now) > parse_quota_flag(then) > 0 else set()
         # These had a reason to change, so their present value counts as the recorded one.
         then = {flag: value for flag, value in then.items() if flag not in changing}
         then = {**then, **{flag: value for flag, value in now.items() if flag in changing}}
@@ -361,8 +378,8 @@ def check_source_damage(case: RestoreCase) -> str:
 
 def check_corrupt_alarm(case: RestoreCase) -> str:
     """Refuse if a member has raised the alarm CORRUPT: its peers may have copied the damage."""
-    sick = sorted({kind for etcd in case.seen.answering.values() for _id, kind in etcd.alarms if kind == "CORRUPT"})
-    return "a member has raised the alarm CORRUPT: make sure that the snapshot was taken before" if sick else ""
+    evidence = "a member has raised the alarm CORRUPT: make sure that the snapshot was taken before"
+    return evidence if case.seen.corrupt_ids else ""
 
 
 def check_revision_bump(case: RestoreCase) -> str:
@@ -550,19 +567,7 @@ RESTORE_GATES: GateTable[RestoreCase] = (
     *CONTROL_PLANE_GATES,
 )
 RESTORE_GATE_IDS = list_gate_ids(RESTORE_GATES)
-NODE_GATE_IDS = frozenset(
-    {
-        *("node-unreachable", "certificate", "clock-skew", "learner", "second-etcd", "encryption-key-missing"),
-        *("pki-differs", "not-mounted", *list_gate_ids(CONTROL_PLANE_GATES)),
-    }
-)
 
 
 def list_restore_gates(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> tuple[Gate, ...]:
     return tuple(list_gates(RESTORE_GATES, RestoreCase(cluster, seen, origin)))
-
-
-def find_refusing_node_gate(cluster: Cluster, seen: ClusterState) -> str:
-    """Return the first gate that refuses every source; "" if none does. The other gates need the survey of a plan."""
-    any_source = RestoreCase(cluster, seen, MemberHoldings("", ""))
-    return next((rule.id for rule in RESTORE_GATES if rule.id in NODE_GATE_IDS and rule.check(any_source)), "")

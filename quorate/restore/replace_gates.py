@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from quorate.cluster import history
+from quorate.cluster.agreement import HashesByMember
 from quorate.cluster.control_plane import describe_duplicate_manifests, find_duplicate_manifests
 from quorate.cluster.deleted_data import find_ending_members, is_data_deleted
 from quorate.cluster.founders import list_lone_founders
@@ -17,7 +18,7 @@ from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids
 from quorate.engine.operation import OperationRequest
 from quorate.errors import BadInput, NoAnswer
 from quorate.etcd.hash_comparison import describe_hashes, find_differing_members, has_hash_mismatch
-from quorate.etcd.members import EtcdStatus, HashKV, ListedMember, parse_version
+from quorate.etcd.members import EtcdStatus, ListedMember, parse_version
 from quorate.etcd.membership import (
     UNKNOWN_MEMBER_ID,
     VoteCount,
@@ -36,7 +37,6 @@ from quorate.restore.environment_gates import QUOTA_PART_MAX, find_certificate_p
 from quorate.restore.gates import find_mount_problem, list_configuration_differences
 from quorate.restore.mount_gate import build_mount_gate
 
-HashesByMember = Mapping[str, HashKV | NoAnswer]
 ADDS_WITH_ONE_DOWN = ((3, 5, 30), (3, 6, 11))
 
 
@@ -83,8 +83,15 @@ class ReplaceContext:
         return frozenset({*self.seen.left_out_by, *dropped}) - {self.name}
 
     @property
+    def silent(self) -> frozenset[str]:
+        """Other members that do not answer. The replacement does not wait for them."""
+        return frozenset({each.name for each in self.settings.members} - {self.name, *self.seen.answering})
+
+    @property
     def members(self) -> tuple[Member, ...]:
-        return tuple(member for member in self.settings.members if member.name not in self.left_out)
+        """The members whose nodes are claimed. Another machine that is off takes no part."""
+        off = {name for name, each in self.seen.unreachable.items() if name in self.silent and not each.late}
+        return tuple(member for member in self.settings.members if member.name not in self.left_out | off)
 
     @property
     def others(self) -> dict[str, EtcdStatus]:
@@ -161,11 +168,8 @@ def complete_etcd_flags(context: ReplaceContext) -> NodeState:
 
 def check_quorum(context: ReplaceContext) -> str:
     """Refuse without a quorum. Under the alarm CORRUPT no read works, so a majority with a known leader is enough."""
-    now, corrupt = (
-        count_votes(context.rows, context.others),
-        any(kind == "CORRUPT" for _, kind in list_alarms(context)),
-    )
-    if any(name in context.seen.reads for name in context.others) or (corrupt and now.holds):
+    is_corrupt = context.seen.corrupt_ids and count_votes(context.rows, context.others).holds
+    if is_corrupt or any(name in context.seen.reads for name in context.others):
         return ""
     return explain_timed_out_reads(context.settings, context.seen) or (
         "none of the other members serves a linearizable read: without a quorum no member can be removed or "
@@ -237,22 +241,21 @@ def check_other_data(context: ReplaceContext) -> str:
 
 
 def check_other_corrupt_alarm(context: ReplaceContext) -> str:
-    """Refuse if CORRUPT names another member, or no member while the hashes do not point to this one."""
+    """Refuse if CORRUPT names another member or none, unless the hashes point to this one.
+
+    A leader with damaged data raises the alarm for the sound members.
+    """
+    if find_differing_members(context.hashes) == (context.name,):
+        return ""
     others = {row.id: row.name for row in context.rows if row.id != context.former}
-    sick = sorted(others[member] for member, kind in list_alarms(context) if kind == "CORRUPT" and member in others)
-    if sick:
+    if sick := sorted(others[member] for member in context.seen.corrupt_ids if member in others):
         return f"{', '.join(sick)} has the alarm CORRUPT: replace that member first"
-    unnamed = any(kind == "CORRUPT" and member == UNKNOWN_MEMBER_ID for member, kind in list_alarms(context))
-    if unnamed and find_differing_members(context.hashes) != (context.name,):
+    if UNKNOWN_MEMBER_ID in context.seen.corrupt_ids:
         return (
             f"the alarm CORRUPT names no member, and the hashes do not point to {context.name}: "
             f"{describe_hashes(context.hashes)}"
         )
     return ""
-
-
-def list_alarms(context: ReplaceContext) -> set[tuple[str, str]]:
-    return {alarm for each in context.seen.answering.values() for alarm in each.alarms}
 
 
 def check_member_broken(context: ReplaceContext) -> str:
@@ -276,13 +279,15 @@ def check_member_broken(context: ReplaceContext) -> str:
 
 
 def check_all_nodes_reachable(context: ReplaceContext) -> str:
-    """Refuse if a node is unreachable: every node is claimed, and the member's node is fenced."""
-    silent = {name: each for name, each in context.seen.unreachable.items() if name not in context.left_out}
-    return "; ".join(each.reason for _, each in sorted(silent.items()))
+    """Refuse if a node is unreachable that takes part: each is claimed, and the member's node is fenced."""
+    names = {each.name for each in context.members}
+    return "; ".join(each.reason for name, each in sorted(context.seen.unreachable.items()) if name in names)
 
 
 def check_member_causes_removed(context: ReplaceContext) -> str:
-    mine = (each for each in find_outage_causes(context.settings, context.seen) if each.member == context.name)
+    """Refuse for a cause on the member's node. Its alarm is none, because the replacement disarms that."""
+    causes = find_outage_causes(context.settings, context.seen)
+    mine = (each for each in causes if each.member == context.name and each.id != "alarm")
     return "; ".join(f"{each} (`{each.advice}`)" for each in mine)
 
 

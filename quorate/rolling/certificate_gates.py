@@ -12,7 +12,9 @@ from quorate.cluster.state import ClusterState
 from quorate.comparison.observations import format_time
 from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids
 from quorate.engine.operation import OperationRequest
+from quorate.etcd.members import compute_quorum
 from quorate.node.facts.certificates import CLOCK_ALLOWANCE_S, DAY_S, EXPIRY_NOTICE_DAYS, Certificate
+from quorate.node.supervision.log_errors import find_last_end, reports_damage
 from quorate.node.supervision.supervised_processes import get_etcd_process, may_any_be_from_kubeadm
 from quorate.node.tls.leaf_files import LeafCertificate, NodeLeaves
 from quorate.node.tls.leaf_renewal import AuthorityKey
@@ -53,6 +55,26 @@ class RotationContext:
                 if leaf.certificate and leaf.certificate.expired(self.seen.reachable[name].now)
             ),
         )
+
+    @property
+    def stopped(self) -> tuple[str, ...]:
+        """The members that stay down after a rotation: the node is silent, or etcd is stopped or has no data."""
+        settings, seen = self.request.settings, self.seen
+
+        def is_stopped(name: str) -> bool:
+            node = seen.reachable.get(name)
+            if node is None or get_etcd_process(settings).seen(node).gone:
+                return True
+            has_data = node.has_database(settings.etcd.data_dir) and name not in seen.outage.blank_members
+            return not has_data or reports_damage(find_last_end(node.signs.words))
+
+        silent = sorted(seen.etcd.keys() - seen.answering.keys() - seen.left_out_by.keys())
+        return tuple(filter(is_stopped, silent))
+
+    @property
+    def can_regain_quorum(self) -> bool:
+        members = self.seen.etcd.keys() - self.seen.left_out_by.keys()
+        return self.seen.has_quorum or len(members) - len(self.stopped) >= compute_quorum(len(members))
 
     def find_signer(self, member: str, leaf: LeafCertificate) -> AuthorityKey | None:
         """Return the authority's key in the inventory, or else on the member's own node or on any other."""

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
+from quorate.cluster.agreement import is_alarm_left_over
 from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids
 from quorate.engine.plan import Gate
 from quorate.etcd.defragmentation import (
@@ -83,13 +84,16 @@ MAINTAIN_GATES: GateTable[RollingContext] = (
     GateRule("single-member", check_other_members, Override.ALLOWED),
 )
 MAINTAIN_GATE_IDS = list_gate_ids(MAINTAIN_GATES)
+# Only these apply while the alarm CORRUPT is left over, because nothing but the alarm is changed then.
+DISARM_GATE_IDS = frozenset({"not-mounted", "mixed-ids", "impostor", "member-down", "node-unreachable"})
 
 
 def list_maintain_gates(case: RollingContext) -> Iterator[Gate]:
     """List every gate that refuses, in the order of MAINTAIN_GATES.
 
-    Space comes before a lost member: the replacement of one ends with a write, which NOSPACE would refuse.
+    Under an alarm etcd refuses writes, so a person may decide not to wait for a lost member.
     """
-    for rule in MAINTAIN_GATES:
-        override = Override.ALLOWED if rule.id == "member-down" and case.nospace else rule.override
+    disarms = is_alarm_left_over(case.seen, case.hashes)
+    for rule in (each for each in MAINTAIN_GATES if not disarms or each.id in DISARM_GATE_IDS):
+        override = Override.ALLOWED if rule.id == "member-down" and (case.nospace or disarms) else rule.override
         yield from replace(rule, override=override).judge_case(case)

@@ -66,6 +66,12 @@ class MembershipContext(RollingContext):
         )
 
     @property
+    def is_cleanup(self) -> bool:
+        """Whether only learners and voters that never started leave. That makes no quorum less safe."""
+        rows = [row for each in self.leaving if (row := self.find_row(each))]
+        return bool(rows) and not self.joining and all(row.learner or not row.name for row in rows)
+
+    @property
     def final(self) -> tuple[Member, ...]:
         """The members at the end."""
         return (*(each for each in self.members if self.find_row(each) and each not in self.leaving), *self.joining)
@@ -194,16 +200,18 @@ class MembershipContext(RollingContext):
 def add_leaving_members(settings: Cluster, rows: tuple[ListedMember, ...], names: tuple[str, ...]) -> Cluster:
     """Add the members to remove that the inventory no longer has; their nodes are at the hosts of their peer URLs.
 
+    One at the address of another member has no node, so that the other member's etcd is not stopped in its place.
     BadInput for a name that neither the inventory nor the cluster knows.
     """
     known = {row.name or row.id: row for row in rows}
     missing = [name for name in names if all(each.name != name for each in settings.members)]
     if rows and (unknown := [name for name in missing if name not in known]):
         raise BadInput(f"there is no member {', '.join(unknown)}; members: {', '.join(sorted(known))}")
+    taken = {host for each in settings.members for host in each.hosts} | LOOPBACK_HOSTS
     more = (
         Member.model_construct(
             name=name,
-            host=get_host(row.peer_urls[0]),
+            host="" if (host := get_host(row.peer_urls[0])) in taken else host,
             peer_urls=row.peer_urls,
             client_urls=row.client_urls or row.peer_urls,  # one that never started has none
         )

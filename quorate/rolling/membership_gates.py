@@ -210,3 +210,11 @@ MEMBERSHIP_GATES: GateTable[MembershipContext] = (
     GateRule("pods", check_dependent_pods, Override.ALLOWED),
     GateRule("unknown-clients", check_clients, Override.ALLOWED),
 )
+# A member without a vote or a start has no data, and etcd lets it leave whatever else is wrong.
+CLEANUP_GATES = omit_gates(
+    MEMBERSHIP_GATES, "learner", "member-down", "inventory-differs", "even-size", "members-differ", "nospace"
+)
+
+
+def get_membership_gates(case: MembershipContext) -> GateTable[MembershipContext]:
+    return CLEANUP_GATES if case.is_cleanup else MEMBERSHIP_GATES

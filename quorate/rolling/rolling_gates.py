@@ -13,7 +13,7 @@ from quorate.errors import NoAnswer
 from quorate.etcd.defragmentation import list_nospace_members
 from quorate.etcd.hash_comparison import describe_hashes, has_hash_mismatch
 from quorate.etcd.members import EtcdStatus, HashKV, ListedMember, get_minor_version
-from quorate.etcd.membership import get_member_list
+from quorate.etcd.membership import find_member_row, get_member_list
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState, UnitState
@@ -41,6 +41,12 @@ class RollingContext:
     def serving(self) -> tuple[str, ...]:
         """The names of the members that answer, in the order of their turns."""
         return tuple(sorted(self.up))
+
+    @property
+    def stopped(self) -> tuple[str, ...]:
+        """The members that the cluster lists and that do not answer. No step waits for them."""
+        silent = (each for each in self.members if each.name not in self.up)
+        return tuple(each.name for each in silent if find_member_row(self.rows, each.name, each.peer_urls))
 
     def describe_uncompared(self) -> tuple[str, ...]:
         """Name the members whose hash is unknown, with the reason."""
@@ -115,15 +121,14 @@ def check_data(case: RollingContext) -> str:
 
 
 def check_corrupt_alarm(case: RollingContext) -> str:
-    raised = {member for each in case.up.values() for member, kind in each.alarms if kind == "CORRUPT"}
     names = {each.member_id: name for name, each in case.up.items()}
-    return (
-        f"the alarm CORRUPT is raised by {', '.join(sorted(names.get(id_, id_) for id_ in raised))}" if raised else ""
-    )
+    raised = ", ".join(sorted(names.get(id_, id_) for id_ in case.seen.corrupt_ids))
+    return raised and f"the alarm CORRUPT is raised by {raised}"
 
 
 def check_learner(case: RollingContext) -> str:
-    found = sorted(row.name or row.id for row in get_member_list(case.up) if row.learner)
+    """Refuse while a learner is listed. Under NOSPACE space comes first, since no learner can be removed then."""
+    found = sorted(row.name or row.id for row in get_member_list(case.up) if row.learner and not case.nospace)
     return f"{', '.join(found)} is a learner: a change of the members has not ended" if found else ""
 
 

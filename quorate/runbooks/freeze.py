@@ -3,7 +3,7 @@
 A cluster is frozen if its nodes are. No separate record holds that state, so no record can disagree with the nodes.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
 
 from quorate.advice import advise
@@ -40,6 +40,7 @@ from quorate.runbooks.restore import (
     RELEASE_STEP,
     describe_members,
     list_processes,
+    list_remaining_apis,
 )
 
 FREEZE_STEPS = (
@@ -95,8 +96,9 @@ def build_fence_plan(
     node_plans: tuple[NodePlan, ...],
     *,
     asks_api: bool = False,
+    stopped: Collection[str] = (),
 ) -> Plan:
-    """Build a plan that moves no data. `asks_api`: a step asks the API servers."""
+    """Build a plan that moves no data. `asks_api`: a step asks the API servers, except those beside `stopped`."""
     settings = request.settings
     kubernetes = settings.kubernetes if asks_api else None
     chosen = ApprovedPlan(
@@ -111,18 +113,24 @@ def build_fence_plan(
         approvers=settings.approval.names,
         signers=settings.approval.signers,
         kubeconfig=kubernetes.kubeconfig if kubernetes else "",
-        api_urls=kubernetes.api_urls if kubernetes else (),
+        api_urls=omit_apis_of(settings, stopped) if kubernetes else (),
     )
     return Plan(
         request.operation,
         chosen,
         seen=tuple(describe_members(seen)),
         had_quorum=seen.has_quorum,
+        leaves_fault=bool(stopped),
         boots={name: node.boot for name, node in seen.reachable.items() if node.boot},
         ways=list_ways_after_timeouts(request, seen),
         incident=request.incident,
         reason=request.reason,
     )
+
+
+def omit_apis_of(settings: Cluster, names: Collection[str]) -> tuple[str, ...]:
+    """List the URLs of the API servers that are not on the nodes of these members."""
+    return list_remaining_apis(settings, tuple(each for each in settings.members if each.name in names))
 
 
 def select_fence_steps(settings: Cluster, steps: tuple[Step, ...]) -> tuple[Step, ...]:

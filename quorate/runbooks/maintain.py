@@ -1,9 +1,13 @@
-"""The runbook `maintain`: remove old revisions, defragment one member after another, disarm the alarm NOSPACE."""
+"""The runbook `maintain`: remove old revisions, defragment one member after another, disarm the alarm NOSPACE.
+
+While the alarm CORRUPT is left over, it only disarms that one.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from math import ceil
 
+from quorate.cluster.agreement import is_alarm_left_over
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import Step
 from quorate.engine.operation import OperationRequest, OperationResult
@@ -12,6 +16,7 @@ from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.engine.step_detail import StepDetail
 from quorate.errors import NoAnswer
 from quorate.etcd.defragmentation import estimate_defragmentation_s, needs_drain
+from quorate.etcd.hash_comparison import describe_hashes
 from quorate.etcd.members import HashKV
 from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.restore.untried_distributions import UNTRIED_GATE
@@ -52,6 +57,13 @@ MAINTAIN_STEPS = (
     READY_STEP,
     RELEASE_STEP,
 )
+DISARM_CORRUPT_STEP = Step(
+    "disarm-corrupt",
+    "Compare the members again, and disarm the CORRUPT alarm",
+    "members.disarm_corrupt",
+    "cluster",
+    patience_s=900,
+)
 FULL_OUTCOME = "full"
 
 
@@ -65,10 +77,23 @@ def plan_maintain(request: OperationRequest, seen: ClusterState, hashes: Mapping
         for member in case.members
         if member.name in (seen.reachable if case.settings.has_nodes else case.up)
     )
+    if is_alarm_left_over(seen, hashes):
+        disarm = replace(DISARM_CORRUPT_STEP, detail=StepDetail(case.serving))
+        claimed = (CLAIM_STEP, disarm, RELEASE_STEP) if case.settings.has_nodes else (disarm,)
+        whole = build_fence_plan(request, seen, "maintain", claimed, node_plans)
+        return replace(
+            whole,
+            refusals=refusals,
+            overridden=overridden,
+            changes=(f"the alarm CORRUPT is disarmed; it names no present member ({describe_hashes(hashes)})",),
+            losses=("nothing",),
+            afterwards=("the members hold the same data, so the alarm CORRUPT was disarmed; no space was freed",),
+            leaves_fault=bool(case.stopped) or case.nospace,
+        )
     steps = tuple(select_maintain_steps(case, backs_up=all(gate.id != "no-backup" for gate in overridden)))
     draining = {each.node for step in steps if step.detail for each in step.detail.drains}
     node_plans += tuple(build_api_plan(case, each) for each in case.settings.api_servers if each.name in draining)
-    whole = build_fence_plan(request, seen, "maintain", steps, node_plans, asks_api=True)
+    whole = build_fence_plan(request, seen, "maintain", steps, node_plans, asks_api=True, stopped=case.stopped)
     return replace(
         whole,
         refusals=refusals,
@@ -128,7 +153,7 @@ RUNBOOK = Runbook(
     title="Maintenance",
     steps=MAINTAIN_STEPS,
     endings=(
-        Ending("maintained", 0, Judgement.PASSED, "The members have released the unused space of their databases."),
+        Ending("maintained", 0, Judgement.PASSED, "The maintenance is done, and the members serve."),
         Ending(
             FULL_OUTCOME,
             3,

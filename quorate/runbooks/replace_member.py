@@ -8,9 +8,9 @@ A server of a distribution adds its member and gets its vote by itself. There Qu
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from urllib.parse import urlsplit
 
 from quorate.advice import advise
+from quorate.cluster.agreement import HashesByMember
 from quorate.cluster.founders import describe_lone_loss, list_lone_servers
 from quorate.cluster.state import ClusterState
 from quorate.distributions.rejoin import build_join_file, list_rejoin_changes, list_rejoin_followups
@@ -21,6 +21,7 @@ from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import ReplacementOptions
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.step_detail import StepDetail
 from quorate.errors import BadInput, NoAnswer
 from quorate.etcd.hash_comparison import describe_hashes, find_differing_members
 from quorate.etcd.membership import VoteCount, count_votes, find_member_row
@@ -41,12 +42,11 @@ from quorate.restore.node_plans import build_node_plan, equip_to_join
 from quorate.restore.replace_gates import (
     REPLACE_GATE_IDS,
     REPLACE_GATES,
-    HashesByMember,
     ReplaceContext,
     build_replacement_etcd,
 )
 from quorate.restore.untried_distributions import UNTRIED_GATE
-from quorate.runbooks.freeze import require_unclaimed
+from quorate.runbooks.freeze import omit_apis_of, require_unclaimed
 from quorate.runbooks.lay import has_no_data
 from quorate.runbooks.restore import (
     BAR_STEP,
@@ -183,6 +183,7 @@ def plan_replace_member(
         changes=tuple(list_rejoin_changes(context.rejoin)) if context.rejoin else (),
         seen=tuple(describe_members(seen)),
         had_quorum=seen.has_quorum,
+        leaves_fault=bool(context.silent),
         afterwards=tuple(list_replace_followups(context)),
         incident=request.incident,
         reason=request.reason,
@@ -216,16 +217,14 @@ def approve_replace_plan(context: ReplaceContext) -> ApprovedPlan:
     if context.joins_itself:
         steps = select_rejoin_steps(lets_in=shut is not None, asks_api=kubernetes is not None)
     else:
-        steps = select_replace_steps(
-            node_plans, lets_in=shut is not None, fences=context.name in context.seen.left_out_by
-        )
+        steps = select_replace_steps(node_plans, lets_in=shut is not None, fences=has_foreign_control_plane(context))
     return ApprovedPlan(
         runbook="replace-member",
         cluster=context.request.cluster,
         cluster_id=next(iter(sorted({each.cluster_id for each in context.others.values()})), ""),
         store=context.request.store,
         shares=node_plans,
-        steps=steps,
+        steps=tuple(narrow_verification(context, each) for each in steps),
         overrides=tuple(sorted(set(context.request.overrides))),
         people=settings.approval.people,
         approvers=settings.approval.names,
@@ -234,9 +233,16 @@ def approve_replace_plan(context: ReplaceContext) -> ApprovedPlan:
             context.name, context.former, joiner, build_join_file(context.rejoin) if context.rejoin else None
         ),
         kubeconfig=kubernetes.kubeconfig if kubernetes else "",
-        api_urls=select_serving_apis(context, kubernetes.api_urls) if kubernetes else (),
+        api_urls=omit_apis_of(settings, context.left_out | context.silent) if kubernetes else (),
         absent=shut,
     )
+
+
+def narrow_verification(context: ReplaceContext, step: Step) -> Step:
+    """Verify only the members that will serve, if another fault has stopped some."""
+    if step.key != "verify" or not (context.silent - context.left_out or context.left.up < context.left.voters):
+        return step
+    return replace(step, detail=StepDetail(tuple(sorted({context.name, *context.others}))))
 
 
 def get_remaining_block(context: ReplaceContext) -> BlockedAddresses | None:
@@ -260,7 +266,7 @@ def get_remaining_block(context: ReplaceContext) -> BlockedAddresses | None:
 def build_replace_node_plan(context: ReplaceContext, member: Member, joiner: JoiningEtcd) -> NodePlan:
     """Plan one node. On the member's node only etcd is touched, on the others nothing; control planes keep running.
 
-    If a restore had left the member out, its control plane is stopped too and started on the new data. Components
+    If the member was in another cluster, its control plane is stopped too and started on the new data. Components
     that do not run because etcd has no data, as after `quorate lay`, are started too.
     """
     mine = member == context.member
@@ -275,10 +281,15 @@ def build_replace_node_plan(context: ReplaceContext, member: Member, joiner: Joi
     )
 
 
+def has_foreign_control_plane(context: ReplaceContext) -> bool:
+    """Tell whether the API server on the member's node may have the data of another cluster in its cache."""
+    return context.name in {*context.seen.left_out_by, *list_lone_servers(context.settings, context.seen)}
+
+
 def select_processes_to_start(
     context: ReplaceContext, control: tuple[SupervisedProcess, ...]
 ) -> tuple[SupervisedProcess, ...]:
-    if context.name in context.seen.left_out_by:
+    if has_foreign_control_plane(context):
         return control
     if context.node is None or not has_no_data(context.settings, context.node):
         return ()
@@ -314,12 +325,6 @@ def select_rejoin_steps(*, lets_in: bool, asks_api: bool) -> tuple[Step, ...]:
     (fence,) = (step for step in steps if step.key == "fence")
     others = tuple(step for step in steps if step != fence)
     return insert_before("prepare", UNBLOCK_STEP, insert_before("prepare", fence, others))
-
-
-def select_serving_apis(context: ReplaceContext, api_urls: tuple[str, ...]) -> tuple[str, ...]:
-    """Leave out the API servers of other servers that a restore has left out."""
-    gone = {host for each in context.settings.members if each.name in context.left_out for host in each.hosts}
-    return tuple(url for url in api_urls if urlsplit(url).hostname not in gone)
 
 
 def describe_quorum_changes(context: ReplaceContext) -> Iterator[str]:

@@ -98,7 +98,9 @@ def plan_rotation(
     outside = list_node_plans(RollingContext(request, seen, {}), ())
     node_plans += tuple(add_renewals(case, each) for each in outside)
     steps = tuple(order_rotation_steps(case, tuple(node_plan.member for node_plan in node_plans if node_plan.renews)))
-    whole = build_fence_plan(request, seen, "rotate-certificates", steps, node_plans, asks_api=True)
+    whole = build_fence_plan(
+        request, seen, "rotate-certificates", steps, node_plans, asks_api=True, stopped=case.stopped
+    )
     earlier = announce_earlier_ends(case.list_ends())
     lost = "no data" if earlier else "nothing"
     return replace(
@@ -150,7 +152,8 @@ def order_rotation_steps(case: RotationContext, members: tuple[str, ...]) -> Ite
     """Give each member steps of its own.
 
     Each is checked before the next is changed. If certificates have expired, none may serve before all have new ones;
-    then a failed check is no reason to undo them, so a person decides.
+    then a failed check is no reason to undo them, so a person decides. A check needs a quorum, and no step waits for
+    a member that another fault has stopped.
     """
     settings, expired = case.request.settings, bool(case.expired)
     lay = replace(LAY_STEP, commits=expired, may_skip=expired)
@@ -172,14 +175,14 @@ def order_rotation_steps(case: RotationContext, members: tuple[str, ...]) -> Ite
             member=name,
         )
         for name in members
-        if name in case.seen.etcd
+        if name in case.seen.etcd and name not in case.stopped and case.can_regain_quorum
     ]
     in_turn = [step for name in members for step in (*lays, *checks) if step.member == name]
     for step in ROTATE_STEPS:
         if step is LAY_STEP:
             yield from (*lays, *checks) if expired else in_turn
         elif step is READY_STEP and expired:
-            yield replace(step, patience_s=OUTAGE_PATIENCE_S, may_skip=True)
+            yield from (replace(step, patience_s=OUTAGE_PATIENCE_S, may_skip=True),) * case.can_regain_quorum
         elif step is OWN_STEP:
             yield from (step,) * has_own_files(settings)
         elif step is not CHECK_STEP and (step is not READY_STEP or settings.kubernetes):
@@ -212,6 +215,9 @@ def describe_end(left_s: float) -> str:
 
 def list_rotation_followups(case: RotationContext) -> Iterator[str]:
     request, ends = case.request, case.list_ends()
+    if case.stopped:
+        unchecked = "there" if case.can_regain_quorum else "anywhere, because the other members are no quorum"
+        yield f"etcd is down on {', '.join(case.stopped)}: the new certificates were not checked {unchecked}"
     yield from summarize_ends(ends, request.cluster)
     if (last := max((each.old for each in ends), default=0.0)) > case.seen.asked_at:
         yield (
@@ -252,7 +258,7 @@ RUNBOOK = Runbook(
     title="Rotation of certificates",
     steps=ROTATE_STEPS,
     endings=(
-        Ending("rotated", 0, Judgement.PASSED, "The members serve with new certificates and keys."),
+        Ending("rotated", 0, Judgement.PASSED, "The members have new certificates and keys."),
         *PLANNED_ENDINGS,
     ),
     fields=("duration_s", "findings", "steps"),

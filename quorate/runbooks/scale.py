@@ -26,14 +26,23 @@ from quorate.node.programs.restore_tool import IMAGE_ETCD
 from quorate.node.programs.temporary_etcd import choose_etcd_program
 from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.restore.node_plans import equip_to_join
-from quorate.rolling.api_servers import ApiProcess, choose_servers, get_host
+from quorate.rolling.api_servers import ApiProcess, choose_servers
 from quorate.rolling.membership_context import MembershipContext
-from quorate.rolling.membership_gates import DISK_RULE, MEMBERSHIP_GATES, describe_lost_etcds, describe_pods
+from quorate.rolling.membership_gates import (
+    DISK_RULE,
+    MEMBERSHIP_GATES,
+    describe_lost_etcds,
+    describe_pods,
+    get_membership_gates,
+)
+from quorate.runbooks.freeze import omit_apis_of
 from quorate.runbooks.restore import BAR_STEP, EQUIP_STEP, UNBAR_STEP, UNEQUIP_STEP
 from quorate.runbooks.rolling_plan import (
     API_STEP,
+    COMPARE_STEP,
     FIRST_STEPS,
     LAST_STEPS,
+    READY_STEP,
     RECORD_STEP,
     assign_step,
     build_api_step,
@@ -158,16 +167,22 @@ def plan_membership(case: MembershipContext, runbook: str) -> Plan:
     steps = tuple(order.list_steps())
     node_plans = (adjust_node_plan(case, each) for each in list_node_plans(case, (*case.final, *case.leaving)))
     whole = build_rolling_plan(
-        case, runbook, list_gates(MEMBERSHIP_GATES, case), steps, node_plans, after=order.serving
+        case, runbook, list_gates(get_membership_gates(case), case), steps, node_plans, after=order.serving
     )
-    gone = {host for each in case.leaving for host in each.hosts}
-    api_urls = tuple(url for url in whole.chosen.api_urls if get_host(url) not in gone)
+    gone = {*case.stopped, *(each.name for each in case.leaving if each.host)}
+    api_urls = omit_apis_of(case.settings, gone)
+    needless = (COMPARE_STEP.key, READY_STEP.key) if case.is_cleanup else ()  # another fault could fail them
     return replace(
         whole,
-        chosen=replace(whole.chosen, api_urls=api_urls),
+        chosen=replace(
+            whole.chosen,
+            api_urls=api_urls,
+            steps=tuple(each for each in whole.chosen.steps if each.key not in needless),
+        ),
         seen=tuple(
             line for line in whole.seen if not line.startswith(tuple(f"{each.name}:" for each in case.joining))
         ),
+        leaves_fault=case.is_cleanup,
         changes=(*describe_members(case), *whole.changes),
         losses=(*whole.losses, *describe_losses(case)),
         quorum=(f"now: {count_votes(case.rows, case.up)}", *order.votes),
@@ -203,7 +218,7 @@ class MembershipOrder:
                 complete = all(each.name in self.voters for each in case.joining)
                 yield from self._follow(without=[each.name for each in alive if complete or each == old])
                 yield from self._remove(old)
-        if case.request.options.only_remove and not alive:
+        if case.is_cleanup or (case.request.options.only_remove and not alive):
             return  # a remedy restarts no API server
         yield from self._follow(without=[])
         recorded = ApiProcess("", "", read_etcd_servers(case.kubeadm_config))
@@ -264,7 +279,8 @@ class MembershipOrder:
         yield assign_step(REMOVE_STEP, name, StepDetail(self.serving, member_id=row.id))
         yield from (assign_step(RETIRE_STEP, name),) * (reachable and case.get_unit(name).load == "loaded")
         self.voters = [each for each in self.voters if each != name]
-        self.votes.append(f"without {name}: {VoteCount(len(self.voters), len(self.voters))}")
+        silent = sum(not each.learner and each.name not in case.up for each in case.staying_rows) * case.is_cleanup
+        self.votes.append(f"without {name}: {VoteCount(len(self.voters) + silent, len(self.voters))}")
 
     def _follow(self, *, without: list[str]) -> Iterator[Step]:
         """Restart each API server that stays and has another list than that of the voters."""
@@ -305,7 +321,10 @@ def describe_members(case: MembershipContext) -> Iterator[str]:
         if case.joins_by_kubeadm(each):
             yield f"{each.name} gets the settings of the present nodes: {case.choose_join_settings(each).describe()}"
     for each in case.leaving:
-        yield f"{each.name} ({each.host}) leaves; its data stays in {case.settings.etcd.data_dir}"
+        if (row := case.find_row(each)) and not row.name:
+            yield f"{each.name} ({','.join(row.peer_urls)}), which has never started, is removed"
+        else:
+            yield f"{each.name} ({each.host}) leaves; its data stays in {case.settings.etcd.data_dir}"
 
 
 def describe_losses(case: MembershipContext) -> Iterator[str]:
@@ -328,7 +347,7 @@ def list_followups(case: MembershipContext) -> Iterator[str]:
     for lost in describe_lost_etcds(case, case.leaving):
         yield f"{lost}: move that etcd and change the flag before you retire the machine"
     for each in case.leaving:
-        yield from describe_retirement(case, each)
+        yield from describe_retirement(case, each) if each.host and (row := case.find_row(each)) and row.name else ()
     if case.endpoint_pods and (
         lacking := [each.name for each in case.joining if each.name not in case.endpoint_pods]
     ):
@@ -337,6 +356,8 @@ def list_followups(case: MembershipContext) -> Iterator[str]:
             f"no pod of the virtual IP runs on {', '.join(lacking)}: copy {', '.join(case.endpoint_pods[holder])} "
             f"from {holder} to each of them, after the files that these pods mount"
         )
+    if case.is_cleanup:
+        return
     if settings.control_plane:
         yield "update the load balancer or DNS name of the API servers"
     elif settings.kubernetes and not settings.api_servers:
@@ -365,9 +386,7 @@ RUNBOOK = Runbook(
     title="Scaling",
     steps=SCALE_STEPS,
     endings=(
-        Ending(
-            "scaled", 0, Judgement.PASSED, "The cluster has the planned members. All vote and hold the same data."
-        ),
+        Ending("scaled", 0, Judgement.PASSED, "The cluster has the planned members."),
         *PLANNED_ENDINGS,
     ),
     fields=("duration_s", "findings", "steps"),

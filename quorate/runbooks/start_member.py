@@ -73,7 +73,7 @@ def check_causes(case: StartContext) -> str:
 
 
 START_GATES: GateTable[StartContext] = (
-    *omit_gates(ROLLING_GATES, "member-down", "members-differ", "no-backup", "not-mounted"),
+    *omit_gates(ROLLING_GATES, "learner", "member-down", "members-differ", "no-backup", "not-mounted"),
     build_mount_gate(lambda case: (case.seen, (*case.up, case.request.options.member))),
     GateRule("not-failed", check_failed, Override.NEVER),
     GateRule("no-data", check_data, Override.NEVER),

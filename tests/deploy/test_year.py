@@ -70,7 +70,8 @@ def test_year_ends_with_every_incident_and_every_fault_of_machines(lab: str) -> 
         steps = draw_year(lab, seed)
         assert steps[:18] == draw_sequence(lab, seed)
         cases = [draw_machine_case(int(each.argument)) for each in steps if each.kind == "machines"]
-        assert {each.kind for each in steps[-3 - len(cases) :][:3]} == set(INCIDENTS)
+        incidents = set(INCIDENTS) - ({"pair"} if lab == "k3s" else set())
+        assert {each.kind for each in steps[-len(incidents) - len(cases) :][: len(incidents)]} == incidents
         drawn = len({each.fault for each in cases}), len({each.operation for each in cases})
         assert drawn == ((0, 0) if lab == "k3s" else (4, 3))
         assert parse_sequence(lab, format_sequence(steps)) == steps

@@ -194,7 +194,7 @@ def test_corrupt_member_is_replaced_despite_its_alarm(bare: QuorateCli) -> None:
     wait_until(lambda: answers(made, node))
     raised(made, node)
     findings = {each["id"]: each for each in bare.json("inspect", made.name, exit_code=3)["findings"]}
-    assert findings["corrupt"]["next"].endswith(f"plan replace-member {made.name} {node.name}")
+    assert findings["corrupt"]["next"].endswith(f"replace-member {made.name} {node.name}")
     assert "quorum-lost" not in findings
     with GrpcEtcds(LocalSecrets({})).at(etcd_target(made, made.nodes[1])) as etcd, pytest.raises(QuorateError):
         etcd.put("/quorate-story/refused", b"x")

@@ -223,7 +223,10 @@ SERIOUS = (
     (nodes(b=node_with_flags(spaces={LIVE: 100 << 20})), {"disk-low": "b: only 100 MiB are free"}),
     (nodes(b=node_with_flags(spaces={LIVE: 10 * GIB})), {}),
     (
-        replace(nodes(), etcd={**HEALTHY.etcd, "a": etcd_status("1", revision=20_100)}),
+        replace(
+            nodes(),
+            etcd={**HEALTHY.etcd, "a": etcd_status("1", revision=20_100, raft_index=20_109, raft_applied=20_109)},
+        ),
         {"member-behind": "is 20059 revisions behind"},
     ),
 )

@@ -20,8 +20,8 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.daemon_absence import add_missing_daemon, advise_adoption
 from quorate.diagnosis.failed_restores import FailedRestore
 from quorate.diagnosis.finding import Finding
-from quorate.diagnosis.refused_advice import advise_step_before_replacement
 from quorate.diagnosis.rules import collect_findings
+from quorate.diagnosis.way_out import WayOut
 from quorate.errors import NoAnswer, Unreachable
 from quorate.etcd.members import ListedMember
 from quorate.node.controllers.controller_pause import SCRIPT
@@ -167,7 +167,8 @@ def test_replacement_waits_once_for_another_member_that_restarts(tmp_path, waite
     )
     store = inventory(tmp_path).stores["here"]
     case = DiagnosisContext("demo", get_demo_settings(), seen, BACKUP_TIME, store=store, waited=waited)
-    assert str(advise_step_before_replacement(case, advise("replace-member", "demo", "c"))).startswith(command)
+    lost = Finding("member-lost", "FAIL", "c is lost", "", advise("replace-member", "demo", "c"))
+    assert str(WayOut(case, case, (lost,)).correct_finding(lost).advice).startswith(command)
 
 
 def test_claim_that_the_daemon_does_not_run_leads_to_adoption():

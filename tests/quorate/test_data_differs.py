@@ -24,7 +24,9 @@ def test_differing_members_are_a_finding_until_one_is_replaced(
 ) -> None:
     mine, other = (HashKV(each, 41, 0) for each in hashes)
     findings = compare_member_hashes("a", mine, {"b": other}).findings
-    peers = tuple(ManifestMember(name=each, id=each, peer_urls=()) for each in backed_up)
+    peers = tuple(
+        ManifestMember(name=name, id=each, peer_urls=()) for name, each in zip("abc", backed_up, strict=True)
+    )
     outcome = "degraded" if findings else "verified"
     newest = manifest().model_copy(update={"findings": findings, "outcome": outcome, "members": peers})
     seen = change_state(HEALTHY, manifests=(newest,))

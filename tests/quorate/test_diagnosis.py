@@ -13,7 +13,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.member_polls import is_majority_stopped, list_refusing_majority
 from quorate.diagnosis.rules import Finding, collect_findings
 from quorate.etcd.latencies import ClusterVitals, DatabaseFigures, MemberLatencies
-from quorate.etcd.members import ListedMember
+from quorate.etcd.members import HashKV, ListedMember
 from quorate.inventory.backup_policy import Schedule
 from quorate.inventory.machines import Sandbox
 from quorate.inventory.people import Objectives
@@ -41,23 +41,28 @@ def test_healthy_cluster_with_backup_has_no_findings(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("raised", "following"),
+    ("raised", "hashes", "following"),
     [
-        ((("2", "CORRUPT"),), "quorate plan replace-member demo b"),
-        ((("0", "CORRUPT"),), "quorate plan replace-member demo --odd-one-out"),
-        ((("1", "CORRUPT"), ("2", "CORRUPT")), "quorate snapshots ls demo  # find one from before the alarm"),
+        ("2", "787", "quorate replace-member demo b"),
+        ("2", "777", "quorate replace-member demo b"),
+        ("0", "778", "quorate replace-member demo c"),
+        ("23", "877", "quorate replace-member demo a"),
+        ("9", "777", "quorate maintain demo"),
+        ("9", "778", "quorate replace-member demo c"),
+        ("9", "77", "quorate restore demo --from-member a --override-gate corrupt --reason why"),
+        ("23", "", "quorate restore demo --snapshot latest --override-gate corrupt --reason why"),
     ],
+    ids=["named", "named only", "unnamed", "leader", "left over", "removed", "one unknown", "all unknown"],
 )
-def test_single_corrupt_member_leads_to_its_replacement(
-    raised: tuple[tuple[str, str], ...], following: str, tmp_path: Path
-) -> None:
+def test_hashes_decide_what_the_alarm_corrupt_leads_to(raised, hashes, following, tmp_path):
     rows = tuple(ListedMember(str(n), name, (), ()) for n, name in enumerate("abc", 1))
-    etcd = {name: etcd_status(str(n), alarms=raised, members=rows) for n, name in enumerate("abc", 1)}
-    findings = {
-        each.id: str(each.advice) for each in found(replace(HEALTHY, etcd=etcd, reads={}), tmp_path)
-    }  # nobody reads then
-    assert findings["corrupt"] == following
-    assert ("quorum-lost" in findings) is (len(raised) > 1)
+    alarms = tuple((each, "CORRUPT") for each in raised)
+    etcd = {name: etcd_status(str(n), alarms=alarms, members=rows) for n, name in enumerate("abc", 1)}
+    answers = dict.fromkeys("abc", NO_ANSWER) | {
+        name: HashKV(int(each), 41, 0) for name, each in zip("abc", hashes, strict=False)
+    }
+    (finding,) = found(change_state(HEALTHY, etcd=etcd, reads={}, hashes=answers), tmp_path)  # nobody reads then
+    assert (finding.id, str(finding.advice.then or finding.advice)) == ("corrupt", following)
 
 
 def test_shrunken_cluster_finding_leaves_decision_to_a_person(tmp_path: Path) -> None:

@@ -61,7 +61,10 @@ def test_left_out_nodes_are_findings_with_next_command(offline: OperationsOnFake
     }
     assert [str(each.advice) for each in findings.values()] == [
         "quorate replace-member demo b",
-        "quorate doctor demo",
+        (
+            "quorate doctor demo  # if c is off for good, write a new machine into the inventory instead, and run: "
+            "quorate hosts ls demo"
+        ),
     ]
 
 

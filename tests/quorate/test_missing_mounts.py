@@ -217,3 +217,12 @@ def test_member_without_its_disk_is_not_replaced_started_thawed_or_tidied(tmp_pa
         plan_thaw(request, ONE_DOWN, {})
     with pytest.raises(Refusal, match="not-mounted"):
         decide_leftovers(replace(request, options=TidyOptions()), ONE_DOWN, (), 0.0)
+
+
+def test_database_beneath_the_mount_point_leaves_the_choice_to_a_person(tmp_path):
+    beneath = replace(ALL_DOWN, nodes=dict.fromkeys("abc", unmount(node_with_etcd("inactive"))))
+    finding = collect_findings(diagnose(beneath, tmp_path))[0]
+    assert finding.advice.format_command() == "quorate page not-mounted"
+    assert finding.advice.then.format_command() == f"{ON_A} mount /var/lib/etcd"
+    assert "Mounting the disk loses the writes in the database beneath" in finding.evidence
+    assert "Keeping that database loses the writes that only the disk has" in finding.evidence

@@ -431,10 +431,10 @@ class TestDue:
         found = self.why(self.held("restore-sandbox", "passed-with-findings", 25))
         assert found["restore-sandbox"] == "the last good one is 1 d 1 h old, at most 1 d 0 h is allowed"
 
-    def test_failed_drill_is_due_again_without_policy(self) -> None:
+    def test_failed_drill_is_due_again_only_while_the_inventory_requires_it(self) -> None:
         found = self.why(self.held("restore-sandbox", "passed", 3), self.held("restore-sandbox", "failed", 2))
         assert "the last one failed" in found["restore-sandbox"]
-        assert "the last one failed" in self.why(self.held("network-partition", "failed", 1))["network-partition"]
+        assert self.why(self.held("network-partition", "failed", 1))["network-partition"] == ""
 
     def test_stopped_drill_does_not_count_as_run(self) -> None:
         assert self.why(self.held("restore-sandbox", "stopped", 1))["restore-sandbox"] == ("it was never completed")

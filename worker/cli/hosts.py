@@ -47,7 +47,7 @@ def ls(ctx: typer.Context, cluster: OptionalCluster = "", output: OutputOption =
     if output is OutputForm.JSON:
         print_json(host_list_json(comparisons))
     else:
-        print_text(render_host_keys(comparisons, cli.style))
+        print_text(render_host_keys(comparisons, cli.style, cluster))
     if advise_trust(comparisons):
         return FINDINGS
     return UNREACHABLE if any(each.error for each in comparisons) else 0

@@ -13,6 +13,8 @@ def maintain(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions)
     This also works when etcd refuses every write (alarm NOSPACE). Quorate removes old revisions and defragments one
     member after another, while the others keep serving.
 
+    If the alarm CORRUPT is left over from a removed member, Quorate compares the members and only disarms it.
+
     The exit code is 3 if the data itself fills the quota.
 
     If the daemon does not run, use `quorate defrag`, which takes no backup.

@@ -81,13 +81,6 @@ def format_page_time(moment: datetime | float) -> str:
     return f"{moment:%H:%M:%S}Z" if moment.date() == datetime.now(UTC).date() else f"{moment:%Y-%m-%d %H:%M:%S}Z"
 
 
-def format_shown_loss(cluster: ClusterSummary) -> str:
-    """If the cluster has ways to recover, round and word its loss as they do."""
-    if cluster.loss and any(each.ways for each in cluster.findings):
-        return cluster.loss.describe().removesuffix(" of writes")
-    return cluster.format_loss()
-
-
 TEMPLATES = build_environment(Path(__file__).with_name("templates"))
 TEMPLATES.filters.update(
     iso=format_iso_second,
@@ -95,7 +88,7 @@ TEMPLATES.filters.update(
     left=partial(render_live_duration, "left"),
     clock=format_page_time,
     duration=format_elapsed,  # as in the reports
-    loss=format_shown_loss,
+    loss=ClusterSummary.format_loss,
     whole_words=keep_words_whole,
     prose=render_prose,
     actor=mark_unproved,

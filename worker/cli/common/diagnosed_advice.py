@@ -1,4 +1,4 @@
-"""After a refusal or a failure, run the diagnosis for the person, so that `next:` is the command that mends."""
+"""After an operation or its refusal, run the diagnosis for the person, so that `next:` is the command that mends."""
 
 import asyncio
 from contextlib import suppress

@@ -6,7 +6,7 @@ from collections.abc import Callable, Coroutine, Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from quorate.advice import advise
+from quorate.advice import advise, decode_advice
 from quorate.errors import Detached, Held, StillRunning
 from worker.cli.common.context import CliContext
 from worker.cli.common.diagnosed_advice import replace_inspection
@@ -231,6 +231,8 @@ def print_result(result: RunbookResult, cli: CliContext, output: OutputForm) -> 
             print_warning(format_error_lines(result.error.message, cli.format_advice(advice)))
         elif repair := get_next_repair(result, cli.style):
             print_text(format_next(cli.format_advice(repair)))
+        elif is_operation_result(result) and result.next:
+            print_text(format_next(cli.format_advice(replace_inspection(cli, decode_advice(result.next)))))
         elif data.get("next"):
             print_text(format_next(data["next"]))
     return get_result_exit_code(result)

@@ -9,7 +9,8 @@ from worker.service.host_keys import TrustResult, advise_trust
 from worker.service.json.host_keys import format_node_name
 
 
-def render_host_keys(comparisons: list[HostKeyComparison], style: ViewStyle) -> str:
+def render_host_keys(comparisons: list[HostKeyComparison], style: ViewStyle, cluster: str = "") -> str:
+    """Render the keys. For one cluster with nothing to pin, the diagnosis is next."""
     rows = [["", "CLUSTER", "NODE", "HOST", "TYPE", "PINNED", "SHOWN", ""]]
     for each in comparisons:
         node, error = each.node, each.error
@@ -24,7 +25,9 @@ def render_host_keys(comparisons: list[HostKeyComparison], style: ViewStyle) -> 
         for row in each.rows:
             rows.append([*machine, row.type, " ".join(row.pinned) or "-", row.shown or "-", error or row.standing])
             machine = [""] * len(machine)
-    next_lines = [format_next(style.format_advice(advice)) for advice in advise_trust(comparisons)]
+    is_done = cluster and all(each.equal or each.error for each in comparisons)
+    following = [advise("inspect", cluster)] if is_done else advise_trust(comparisons)
+    next_lines = [format_next(style.format_advice(advice)) for advice in following]
     return "\n".join([format_table(rows), *(["", *next_lines] if next_lines else [])])
 
 
@@ -36,4 +39,5 @@ def render_trust_result(result: TrustResult, format_advice: AdviceFormat) -> str
     lines = [f"{node.name}: {pin.key} is now pinned in {node.ssh.known_hosts}", f"  before     {old_keys}"]
     if pin.kept:
         lines.append(f"  kept       {pin.kept}")
-    return "\n".join([*lines, f"  on record  {format_advice(advise('audit show', result.operation))}"])
+    lines.append(f"  on record  {format_advice(advise('audit show', result.operation))}")
+    return "\n".join([*lines, format_next(format_advice(advise("inspect", node.cluster)))])

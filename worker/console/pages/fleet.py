@@ -11,7 +11,7 @@ from starlette.responses import Response
 from quorate.text.control_characters import show_invisible
 from worker.console.lists import select_page
 from worker.console.operation_view import format_operation_title
-from worker.console.rendering import format_shown_loss, render_live_duration
+from worker.console.rendering import render_live_duration
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
 from worker.service.health.cluster_summary import UNKNOWN, ClusterSummary
@@ -57,7 +57,7 @@ def render_figures(cluster: ClusterSummary, fleet: Fleet) -> Markup:
     return Markup(  # noqa: S704 - every text is escaped
         f'<td role="cell"><span class="label">quorum </span>{escape_text(quorum.text)}{polled}</td>\n'
         f'<td role="cell"><span class="label">backup </span>{escape_text(backup)}{listed}</td>\n'
-        f'<td role="cell"><span class="label">a restore loses </span>{escape_text(format_shown_loss(cluster))}</td>\n'
+        f'<td role="cell"><span class="label">a restore loses </span>{escape_text(cluster.format_loss())}</td>\n'
         f'<td role="cell" class="proved">{escape_text(cluster.format_restore_proof(now))}</td>\n'
         f'<td role="cell" class="drill">{escape_text(drill)}</td>'
     )

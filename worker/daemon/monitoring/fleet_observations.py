@@ -319,7 +319,9 @@ class ClusterObservations:
         if self.lacks_member_diagnosis and context.seen.etcd:
             advice = advise("watch", self.node_operation) if self.node_operation else advise("inspect", self.name)
             findings += (
-                replace(each, advice=advice, evidence=RESTORE_EVIDENCE if self.is_restoring else each.evidence)
+                replace(
+                    each, advice=advice, evidence=RESTORE_EVIDENCE if self.is_restoring else each.evidence, ways=()
+                )
                 for each in (*diagnose_polled_members(context, quorum.state), *diagnose_alarms(context))
             )
         age_s = max(0.0, context.now.timestamp() - self.survey.diagnosed_at) if self.survey else 0.0

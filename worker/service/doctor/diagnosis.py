@@ -50,8 +50,12 @@ def choose_next_command(overview: Overview, checks: Sequence[DoctorCheck]) -> Ad
 
     That does not hold while a cluster or a member is down: then the failed checks are consequences.
     """
-    failed, advice = [each for each in checks if not each.ok], skip_doctor(advise_next(overview))
+    failed, diagnosed = [each for each in checks if not each.ok], advise_next(overview)
+    advice = skip_doctor(diagnosed)
     is_down = has_outage(overview) or any(each.id == "etcd" for each in failed)
     remedies = [each.advice for each in sorted(failed, key=lambda each: each.id == "usable")]
     candidates = (advice, *remedies) if is_down else (*remedies, advice)
-    return next(filter(None, (*candidates, *(each.advice for each in checks if each.is_warning))), NO_ADVICE)
+    chosen = next(filter(None, (*candidates, *(each.advice for each in checks if each.is_warning))), NO_ADVICE)
+    if chosen and diagnosed.then and not advice:  # the condition that has led here still leads on
+        return chosen.with_comment(" ".join(filter(None, (chosen.comment, diagnosed.comment))), diagnosed.then)
+    return chosen

@@ -139,8 +139,7 @@ def advise_on_silent_node(node: Node, survey: ClusterState) -> Advice:
         return advise_login(node, "uptime", "the machine accepts connections: is it overloaded, or paused?")
     if node.name in survey.answering:
         return advise_login(node, comment="its etcd answers: does sshd run there, and does it accept this login?")
-    question = "is the machine switched on and connected to the network?"
-    return advise_login(node, comment=f"{question} If it is gone for good, see `quorate page member-lost`")
+    return advise_login(node, comment="is the machine switched on and connected to the network?")
 
 
 def check_etcd(cluster: Cluster, node: Node, survey: ClusterState, jump_remedy: Advice = NO_ADVICE) -> DoctorCheck:

@@ -107,6 +107,8 @@ class ClusterSummary:
         """Format the loss as a range, because etcd does not record when it has written."""
         if self.loss is None:
             return UNKNOWN
+        if any(each.ways for each in self.findings):  # rounded and worded as they are
+            return self.loss.describe().removesuffix(" of writes")
         least, most = map(format_seconds, round_outwards(self.loss.least_s, self.loss.most_s))
         return f"{least} to {most}" if self.loss.least_s else f"at most {most}"
 
