@@ -91,7 +91,7 @@ robustness: setup  ## operations with a fault or two each, judged by the cluster
 	@$(BIN)/python -m tests.tools.robustness --runs $(RUNS) --seed $(SEED) --labs $(LABS) --faults $(FAULTS) --control-plane $(WITH) \
 		$(if $(ONLY),--only $(ONLY)) $(if $(AT),--at $(AT)) $(if $(LOST),--lost) $(if $(SURVIVOR),--survivor) $(WITH_LINK) $(WITH_RESULT)
 
-year: setup  ## 18 operations and faults in a row, three incidents and four faults of machines, each judged by the cluster alone: ON=kubeadm (or systemd, uutils, kubespray, cfssl, k3s) SEED=1 ONLY= (machines) SEQUENCE= LINK= RECORD=
+year: setup  ## 18 operations and faults in a row, four incidents and four faults of machines, each judged by the cluster alone: ON=kubeadm (or systemd, uutils, kubespray, cfssl, k3s) SEED=1 ONLY= (machines) SEQUENCE= LINK= RECORD=
 	@$(BIN)/python -m tests.tools.year --lab $(ON) --seed $(SEED) $(if $(ONLY),--only $(ONLY)) $(if $(SEQUENCE),--sequence $(SEQUENCE)) $(WITH_LINK) $(WITH_RESULT)
 
 soak: setup  ## scheduled runs back to back through one daemon, then a year of records: RUNS=2000 RECORD=

@@ -25,7 +25,7 @@ AREAS = {
     "diagnosis": """advi api_rights before_and_after cluster_history cluster_observer comparison corruption
         data_differs deleted_data diagnosis doctor empty_clusters exit_reason finding health inspect junit
         key_differences next_commands outage preflight probe recovery_options slow_ speed_limits starting_members
-        survey overview unusable_kubernetes""",
+        survey overview unusable_kubernetes fault_pairs two_fault""",
     "distributions": """bootstrap containerd control_plane distribution endpoint_pods external_api installer k0s k3s
         kubeadm kubelet rke2 server_state shapes stand_in start_survey static_pod supervisor uutils virtual_ip""",
     "drill": "drill member_guard member_watch proof prove rehearsal sandbox scenario test_fault timing",
@@ -34,7 +34,8 @@ AREAS = {
         without_ssh yaml""",
     "members": """day_two dead_node defrag drain flag joining maintain member new_node remedies replacement rolling
         scal upgrade v2_check voters year""",
-    "monitoring": "alerts dashboards fleet hanging_targets metrics monitor notification periodic polling watching",
+    "monitoring": """alerts causes dashboards fleet hanging_targets metrics monitor notification periodic polling
+        watching""",
     "project": """architecture changelog deploy/ documentation lab/ layout manual module_imports runbooks
         service_layer structure""",
     "records": "audit durable_files incidents operations record regressions report",

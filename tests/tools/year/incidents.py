@@ -3,6 +3,7 @@
 import subprocess
 import time
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from deploy.lab.errors import LabError
@@ -12,10 +13,12 @@ from deploy.lab.machine import NodeFile
 from deploy.lab.process import poll_until
 from deploy.lab.supervised import get_supervisor
 from deploy.lab.wreck import node_exec, run_checked, start_etcd, stop_etcd, wipe_data
+from tests.support.e2e.quorate_cli import QuorateCli
+from tests.support.e2e.two_faults import LabPerson, strike_lab
 from tests.tools.year.advice import follow_advice
 from tests.tools.year.empty_machine import begin_with_init
 from tests.tools.year.restores import judge_restore
-from tests.tools.year.site import POLL_S
+from tests.tools.year.site import POLL_S, CommandError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -53,6 +56,20 @@ def meet_two_faults(site: Site, second: str) -> None:
             site.flaws.append("no daemon runs after the restore")
     finally:
         site.start_daemon()
+
+
+def meet_pair(site: Site, pair: str) -> None:
+    """Cause two faults that need no restore, on the last members. The advice has to mend both."""
+    members, (first, second) = site.expected.members, pair.split("+")
+    site.wiped = True
+    strike_lab(site.lab, {first: members[::-1], second: members[-2::-1]})
+    person = LabPerson(QuorateCli(site.lab, Path(site.lab.config)), known_warnings=site.expected_warnings)
+    try:
+        person.follow_advice()
+    except AssertionError as error:
+        raise CommandError(f"the advice does not lead out: {error}") from error
+    site.note = f"mended by {', '.join(person.actions)}"
+    site.flaws += [f"the advice has led to `{each}`" for each in person.actions if each == "restore"]
 
 
 def begin_with_empty_machine(site: Site, source: str) -> None:

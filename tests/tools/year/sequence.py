@@ -3,6 +3,7 @@
 import random
 from dataclasses import dataclass, replace
 from functools import reduce
+from itertools import combinations
 from typing import TYPE_CHECKING
 
 from tests.tools.robustness.machine_cases import MACHINES
@@ -31,7 +32,10 @@ KINDS = (
     "deletion",
     "lose-site",
 )
-INCIDENTS = ("empty-machine", "corrupt", "two-faults")  # they follow the drawn kinds
+INCIDENTS = ("empty-machine", "corrupt", "two-faults", "pair")  # they follow the drawn kinds
+# No pair of these needs a restore. One that needs a working cluster stands before those that stop it.
+PAIRED_FAULTS = ("learner", "old-revisions-fill-quota", "leftover-alarm", "stopped", "wiped")
+PAIRS = tuple(map("+".join, combinations(PAIRED_FAULTS, 2)))
 LEFT_TO_K3S = ("certificates", "authority", "upgrade", "scale", "migrate")  # Quorate refuses them there
 MACHINE_SEEDS = range(1, 1000)
 SHOWN_STEPS = 25
@@ -83,6 +87,7 @@ class Situation:
             "empty-machine": ("file", "member") if self.members > 1 else ("file",),
             "corrupt": ("all", "majority") if self.members > 1 else ("all",),
             "two-faults": ("daemon", "corrupt") if self.members > 1 else (),
+            "pair": PAIRS if self.members >= MEMBERS and self.lab != "k3s" else (),
             "restore": range(max(self.site_lost_at, self.machine_lost_at), self.steps_done + 1),
             MACHINES: MACHINE_SEEDS if self.members >= MEMBERS and self.lab != "k3s" else (),
             "lose-site": () if self.site_lost_at else ("",),
@@ -125,7 +130,7 @@ def draw_year(lab: str, seed: int, length: int = LENGTH) -> tuple[Step, ...]:
     if reduce(Situation.apply_step, steps, Situation(lab)).members < MEMBERS:
         steps += (Step("scale", str(MEMBERS)),)
     chance = random.Random(f"{lab} {seed} incidents")
-    incidents = draw_steps(lab, chance.sample(INCIDENTS, len(INCIDENTS)), chance)
+    incidents = draw_steps(lab, (*chance.sample(INCIDENTS[:-1], len(INCIDENTS) - 1), INCIDENTS[-1]), chance)
     return (*steps, *incidents, *draw_machine_steps(lab, seed))
 
 

@@ -28,7 +28,13 @@ from tests.tools.year import administrator
 from tests.tools.year.advice import follow_advice
 from tests.tools.year.checker import compare_values
 from tests.tools.year.client_data import NAMESPACES, mark_revision, read_secrets, write_changes, write_secrets
-from tests.tools.year.incidents import begin_with_empty_machine, corrupt_members, lose_quorum, meet_two_faults
+from tests.tools.year.incidents import (
+    begin_with_empty_machine,
+    corrupt_members,
+    lose_quorum,
+    meet_pair,
+    meet_two_faults,
+)
 from tests.tools.year.inventory import add_members, format_distant_cron
 from tests.tools.year.labs import NEXT_ETCD, count_fixed_members
 from tests.tools.year.machine_step import meet_machine_fault
@@ -209,5 +215,6 @@ STEPS: dict[str, Callable[[Site, str], None]] = {
     "empty-machine": begin_with_empty_machine,
     "corrupt": corrupt_members,
     "two-faults": meet_two_faults,
+    "pair": meet_pair,
     "machines": meet_machine_fault,
 }

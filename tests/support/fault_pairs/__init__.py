@@ -1,0 +1,1 @@
+"""A model of a cluster with faults, and a person who follows the advice on it."""
