@@ -286,8 +286,9 @@ class RestoreSurveyor(ClusterSurveyor):
         ways = offer_moment_before_shrink(request.cluster, seen.restore.moment_survey or None, ways)
         ways = omit_planned_file(ways, str(file.location)) if file else ways
         plan = replace(plan_restore(request, seen, case.now.timestamp(), file_source), ways=ways)
+        unread = tuple(self._name_unread_stores(request, seen))
         plan = replace(
-            plan, losses=(*plan.losses, *self._warn_of_leased_keys(context), *self._name_unread_stores(request, seen))
+            plan, losses=(*plan.losses, *self._warn_of_leased_keys(context), *unread), has_unread_store=bool(unread)
         )
         plan = add_outside_members(plan, context, outside)
         plan, size_bytes = add_leave_gate(plan, self, context, self.fold_directory), context.origin.size_bytes

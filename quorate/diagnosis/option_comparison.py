@@ -60,6 +60,8 @@ def judge_other_ways(plan: Plan) -> OtherWayVerdict | None:
 def judge_unranked_plan(plan: Plan) -> OtherWayVerdict:
     if file := find_later_file(plan):
         return OtherWayVerdict("Perhaps", f"A file that Quorate has not read may have newer data: {file.what}")
+    if plan.has_unread_store:
+        return OtherWayVerdict("Unknown", "Quorate has not read every store, so another source may lose less")
     if plan.had_quorum:
         return OtherWayVerdict("Perhaps", "The cluster had a quorum, and keeps its present data without a restore")
     return OtherWayVerdict("Unknown", "Quorate could not rank this plan among the ways to recover")
@@ -83,7 +85,7 @@ def compare_recovery_options(plan: Plan) -> OptionComparison:
     better = tuple(way for way in (lossless if rank is None else plan.ways[:rank]) if is_alternative(plan, way))
     newer = list_newer_restores(plan) if rank is None else ()
     others = tuple(way for place, way in enumerate(plan.ways) if place != rank and way not in (*better, *newer))
-    is_undisputed = not better and all(way.id != SUSPECT_OPTION for way in others)
+    is_undisputed = not (better or plan.has_unread_store) and all(way.id != SUSPECT_OPTION for way in others)
     is_best = is_undisputed and not find_later_file(plan) and (rank is not None or is_newest_file(plan))
     return OptionComparison(better, others, is_best=is_best, newer=newer)
 

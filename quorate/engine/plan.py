@@ -114,6 +114,7 @@ class Plan:
     log_positions: dict[str, LogPosition] = field(default_factory=dict)  # at the survey
     last_answer: LastAnswer | None = None  # of the member whose data is restored
     left_out: tuple[str, ...] = ()  # the members whose join a person has skipped
+    has_unread_store: bool = False  # then `ways` may lack the best source
 
     def get_expected_s(self, step: Step) -> float:
         return self.estimate.step_s.get(step.key, step.expected_s) if self.estimate else step.expected_s

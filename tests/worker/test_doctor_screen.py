@@ -80,3 +80,9 @@ def test_remedy_of_a_check_is_taken_where_the_diagnosis_sees_less(
 ) -> None:
     overview = build_overview(finding_id, advice)
     assert choose_next_command(overview, [*check_usable(overview), *failed]) == expected
+
+
+def test_doctor_advises_itself_only_after_a_repair() -> None:
+    failed = [DoctorCheck("daemon", "backups", ok=False, evidence=RAW_ERROR, advice=advise("doctor", "demo"))]
+    advice = choose_next_command(build_overview("store-unreachable", advise("doctor", "demo")), failed)
+    assert advice.comment == "after you mended what these checks name"

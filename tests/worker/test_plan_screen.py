@@ -153,3 +153,14 @@ def test_command_is_never_broken_across_rows() -> None:
     command = "`kubectl -n kube-system delete secret agent-1.node-password.k3s`"
     plan = replace(plan_after_lost_quorum(), afterwards=(f"if an agent was installed again, run {command}",))
     assert any(command in row for row in render_rows(plan, 80))
+
+
+def test_plan_does_not_call_its_source_the_best_while_a_store_is_unread() -> None:
+    plan = replace(plan_after_lost_quorum(from_member="a"), has_unread_store=True)
+    assert render_words(plan).endswith("Quorate has not read every store, so another source may lose less.")
+
+
+def test_way_that_a_person_takes_by_hand_is_named_in_words() -> None:
+    way = RecoveryOption("start-added", "start the added voter", NO_LOSS, "quorate inspect demo")
+    plan = plan_after_lost_quorum(from_member="a")
+    assert render_words(replace(plan, ways=(way, *plan.ways))).endswith("loses nothing: start the added voter.")

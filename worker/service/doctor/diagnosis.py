@@ -56,6 +56,8 @@ def choose_next_command(overview: Overview, checks: Sequence[DoctorCheck]) -> Ad
     remedies = [each.advice for each in sorted(failed, key=lambda each: each.id == "usable")]
     candidates = (advice, *remedies) if is_down else (*remedies, advice)
     chosen = next(filter(None, (*candidates, *(each.advice for each in checks if each.is_warning))), NO_ADVICE)
+    if chosen and not chosen.comment and not skip_doctor(chosen):
+        chosen = chosen.with_comment("after you mended what these checks name")
     if chosen and diagnosed.then and not advice:  # the condition that has led here still leads on
         return chosen.with_comment(" ".join(filter(None, (chosen.comment, diagnosed.comment))), diagnosed.then)
     return chosen

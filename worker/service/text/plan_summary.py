@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from quorate.advice import NO_ADVICE, Advice
+from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.continuous.moment_text import describe_moment
 from quorate.diagnosis.option_comparison import compare_recovery_options, is_planned_option, judge_other_ways
 from quorate.engine.approved_plan import Step
@@ -281,6 +281,8 @@ def describe_other_way(plan: Plan) -> OtherWay | None:
             if comparison.is_best
             else OtherWay(f"{verdict.sentence}.")
         )
+    if way.advice.command == advise("inspect").command:  # the way is what a person does before that look
+        return OtherWay(f"{verdict.sentence}.")
     if way.is_lossless:
         return OtherWay("Another way loses nothing:", way.advice)
     if verdict.word == "Yes":
