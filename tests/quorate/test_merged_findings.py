@@ -29,11 +29,11 @@ def test_equal_findings_of_several_nodes_are_merged() -> None:
     assert str(found.advice) == "ssh a renew  # then restart; the same on b, c"
 
 
-def test_other_members_are_named_after_a_second_command() -> None:
+def test_other_members_are_named_before_a_second_command() -> None:
     commands = {name: f"ssh {name} df -h  # free space, then: quorate inspect demo" for name in "ab"}
     ways = [RecoveryOption("remove-cause", f"remove: {name}: full", "", commands[name], name) for name in "ab"]
     (way,) = merge_options(ways)
-    assert way.command == "ssh a df -h  # free space, then: quorate inspect demo; the same on b"
+    assert way.command == "ssh a df -h  # the same on b; free space, then: quorate inspect demo"
 
 
 def test_different_findings_stay_separate_and_ordered() -> None:

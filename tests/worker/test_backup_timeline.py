@@ -51,7 +51,7 @@ def test_time_in_a_gap_gives_the_last_backup_that_counts_and_the_reason(cli, day
     point = find_restore_point(*read_store(cli), day.get_time(10.5))
     assert str(point.advice) == f"quorate restore demo --snapshot {day.backups[9]}"
     assert "etcd has compacted" in point.notes[0]
-    assert "--revision" in point.nearest.arguments
+    assert "--revision" in point.second_choice.arguments
 
 
 def test_time_before_every_backup_gives_no_restore(cli, day):

@@ -52,7 +52,7 @@ def seen() -> ClusterState:
     ends = {"/etc/etcd/pki/server.crt": (Certificate("etcd", 0.0, BACKUP_TIME.timestamp() + 86400 * 203),)}
     quick = ((0.001, 50.0), (0.002, 99.0), (0.004, 100.0), (float("inf"), 100.0))
     etcd = {name: member(number) for number, name in enumerate(NAMES, 1)}
-    etcd["etcd-eu-2"] = member(2, revision=184_220_309)
+    etcd["etcd-eu-2"] = member(2, revision=184_220_309, raft_index=99, raft_applied=91)
     return build_state(
         nodes={**{name: machine(203) for name in NAMES}, "etcd-eu-3": SILENT},
         etcd={**etcd, "etcd-eu-3": NoAnswer("etcd-eu-3: timed out")},
@@ -114,7 +114,9 @@ production-eu  FAIL member-lost: etcd-eu-3 is lost, the quorum holds
   find out why etcd-eu-3 does not answer; loses nothing
 
 to learn more, add --verbose, or run: quorate page member-lost
-next: quorate doctor production-eu"""
+next: quorate doctor production-eu
+      # if etcd-eu-3 is off for good, write a new machine into the inventory under a new name, and run: \
+quorate hosts ls production-eu"""
 
 
 def test_inspect_screen_of_five_members_fits_120_columns(tmp_path: Path) -> None:
@@ -126,7 +128,7 @@ def test_inspect_screen_of_five_members_fits_120_columns(tmp_path: Path) -> None
 def test_inspect_screen_exceeds_width_only_for_commands(tmp_path: Path, columns: int) -> None:
     """Names of twelve letters, as many members as anybody has."""
     text = render_cluster(looked(tmp_path, seen()), ViewStyle(HERE.format_advice, TextColours(on=True), columns))
-    wide = [line for line in text.splitlines() if measure_text(line) > columns and "next: " not in line]
+    wide = [line for line in text.splitlines() if measure_text(line) > columns and "run: quorate" not in line]
     assert wide == []
 
 
@@ -225,7 +227,7 @@ def test_status_screen_fits_80_columns(tmp_path: Path) -> None:
         Overview((summarize_health(looked(tmp_path, seen())),), ServerState({"production-eu": "restore-1"})),
         ViewStyle(HERE.format_advice, TextColours(on=True), 80),
     )
-    wide = [line for line in text.splitlines() if measure_text(line) > 80 and "next: " not in line]
+    wide = [line for line in text.splitlines() if measure_text(line) > 80 and "run: quorate" not in line]
     assert wide == []
     assert "\n    rpo now: " in text
 
@@ -251,9 +253,10 @@ def test_status_screen_ends_with_command_of_most_urgent_finding(tmp_path: Path, 
     )
     urgent = found.findings[0]
     assert urgent.level == "FAIL"
-    assert text.splitlines()[-2:] == [
+    assert text.splitlines()[-3:] == [
         f"to learn more, add --verbose, or run: quorate page {urgent.id}",
-        f"next: {urgent.advice}",
+        f"next: {urgent.advice.format_command()}",
+        f"      # {urgent.advice.format_comment()}",
     ]
 
 
@@ -273,5 +276,6 @@ def test_status_screen_names_obstacle_to_backups_above_the_next_command(
         Overview((summarize_health(looked(tmp_path, seen())),), ServerState(error=trouble)),
         ViewStyle(HERE.format_advice, TextColours()),
     ).splitlines()
+    lines = [each for each in lines if not each.lstrip().startswith("#")]
     assert lines[-1] == last
     assert any(line.startswith(str(trouble)) for line in lines[-3:])
