@@ -31,6 +31,7 @@ def add_unread_certificates(hosts: RemoteNodes, node: Node, settings: Cluster, s
         signs,
         pems=signs.pems | {path: tuple(PEM_BLOCK.findall(text)) for path, text in files.pems.items()},
         control_plane=signs.control_plane - set(wanted),
+        unfit_keys=(),  # they may fit a certificate that the survey's script has missed
         absent=tuple(path for path in wanted if path in signs.absent or (path in unread and path not in files.reals)),
     )
     return replace(seen, signs=complete)

@@ -120,6 +120,14 @@ def find_expired_certificates(suspect: SuspectMember) -> Iterator[OutageCause]:
         )
 
 
+def find_unfit_keys(suspect: SuspectMember) -> Iterator[OutageCause]:
+    """Find keys with which etcd does not start. A missing certificate is a cause of its own."""
+    if suspect.silent and not (suspect.node.signs.absent or suspect.settings.distribution):
+        for path in suspect.node.signs.unfit_keys:
+            what = f"the key {path} is damaged, or fits no certificate of etcd"
+            yield OutageCause(suspect.member.name, "certificate", what, advise_rotation(suspect.cluster))
+
+
 def advise_rotation(cluster: str) -> Advice:
     """Advise the command that renews the certificates of etcd's members and their clients, but no authority."""
     return advise("rotate-certificates", cluster)
@@ -319,6 +327,7 @@ def find_damaged_block_rule(suspect: SuspectMember) -> Iterator[OutageCause]:
 CAUSE_RULES: tuple[Callable[[SuspectMember], Iterator[OutageCause]], ...] = (
     find_stopped_kubelet_cause,
     find_expired_certificates,
+    find_unfit_keys,
     find_missing_addresses,
     find_full_disk,
     find_wrong_owner,

@@ -1,6 +1,6 @@
 """The gates of a rotation of certificates: reasons to refuse it before anything is changed.
 
-What certificates that have expired break is no reason to refuse: their rotation is what mends it.
+What expired certificates or unfit keys break is no reason to refuse: their rotation is what mends it.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -55,6 +55,12 @@ class RotationContext:
                 if leaf.certificate and leaf.certificate.expired(self.seen.reachable[name].now)
             ),
         )
+
+    @property
+    def is_repair(self) -> bool:
+        """Tell whether the old pairs keep members down, so that going back to them is of no use."""
+        silent = (node for name, node in self.seen.reachable.items() if name not in self.seen.answering)
+        return bool(self.expired) or any(node.signs.unfit_keys for node in silent)
 
     @property
     def stopped(self) -> tuple[str, ...]:
@@ -152,7 +158,7 @@ def check_authority_end(case: RotationContext) -> str:
     gain_s = min((each.new for each in ends), default=0.0) - min((each.old for each in ends), default=0.0)
     soon = case.seen.asked_at + (EXPIRY_NOTICE_DAYS if gain_s >= DAY_S else NO_GAIN_DAYS) * DAY_S
     cut = [each.new for each in ends if each.cut_s and each.new < soon]
-    if not cut or case.expired:
+    if not cut or case.is_repair:
         return ""
     return (
         f"the authority ends {format_time(min(cut))}, and new certificates would end with it; "
@@ -172,7 +178,7 @@ def check_clocks(case: RotationContext) -> str:
 
 
 def check_quorum(case: RotationContext) -> str:
-    if case.expired or case.seen.has_quorum:
+    if case.is_repair or case.seen.has_quorum:
         return ""
     return explain_timed_out_reads(case.request.settings, case.seen) or (
         "no member serves a linearizable read, and no certificate has expired: something else is wrong"
@@ -182,7 +188,7 @@ def check_quorum(case: RotationContext) -> str:
 def check_members_up(case: RotationContext) -> str:
     down = sorted(case.seen.etcd.keys() - case.seen.answering.keys() - case.seen.left_out_by.keys())
     return f"{', '.join(down)} does not answer, so its new certificate cannot be verified" * bool(
-        down and not case.expired
+        down and not case.is_repair
     )
 
 
@@ -198,7 +204,7 @@ def check_nodes_reachable(case: RotationContext) -> str:
 
 def check_backup(case: RotationContext) -> str:
     newest = max((each.created_at.timestamp() for each in case.seen.counting), default=0.0)
-    if case.expired or case.seen.asked_at - newest <= RECENT_BACKUP_S:
+    if case.is_repair or case.seen.asked_at - newest <= RECENT_BACKUP_S:
         return ""
     return f"there is no backup of the last 24 hours; `quorate backup {case.request.cluster}` takes one"
 

@@ -151,13 +151,13 @@ def list_shown_hosts(member: Member, uses: tuple[str, ...], certificate: Certifi
 def order_rotation_steps(case: RotationContext, members: tuple[str, ...]) -> Iterator[Step]:
     """Give each member steps of its own.
 
-    Each is checked before the next is changed. If certificates have expired, none may serve before all have new ones;
+    Each is checked before the next is changed. In a repair, none may serve before all have new ones;
     then a failed check is no reason to undo them, so a person decides. A check needs a quorum, and no step waits for
     a member that another fault has stopped.
     """
-    settings, expired = case.request.settings, bool(case.expired)
-    lay = replace(LAY_STEP, commits=expired, may_skip=expired)
-    check = replace(CHECK_STEP, patience_s=OUTAGE_PATIENCE_S, may_skip=True) if expired else CHECK_STEP
+    settings, is_repair = case.request.settings, case.is_repair
+    lay = replace(LAY_STEP, commits=is_repair, may_skip=is_repair)
+    check = replace(CHECK_STEP, patience_s=OUTAGE_PATIENCE_S, may_skip=True) if is_repair else CHECK_STEP
     lays = [
         replace(
             lay,
@@ -180,8 +180,8 @@ def order_rotation_steps(case: RotationContext, members: tuple[str, ...]) -> Ite
     in_turn = [step for name in members for step in (*lays, *checks) if step.member == name]
     for step in ROTATE_STEPS:
         if step is LAY_STEP:
-            yield from (*lays, *checks) if expired else in_turn
-        elif step is READY_STEP and expired:
+            yield from (*lays, *checks) if is_repair else in_turn
+        elif step is READY_STEP and is_repair:
             yield from (replace(step, patience_s=OUTAGE_PATIENCE_S, may_skip=True),) * case.can_regain_quorum
         elif step is OWN_STEP:
             yield from (step,) * has_own_files(settings)
@@ -203,7 +203,7 @@ def describe_leaves(case: RotationContext) -> Iterator[str]:
         if leaf.certificate:
             left = leaf.certificate.not_after - case.seen.reachable[name].now
             yield f"{name}: {leaf.place.cert} {describe_end(left)}"
-    if case.expired:
+    if case.is_repair:
         newest = find_newest_backup(case.seen.counting, case.seen.related())
         yield f"newest stored backup: {newest.id if newest else 'none'}"
 

@@ -20,7 +20,7 @@ from tests.support.e2e.next_commands import type_command
 from tests.support.e2e.quorate_cli import run_on_node
 from tests.support.e2e.replaced_member import etcd_target, hash_all_members
 from tests.support.e2e.rolling_work import list_members, name_authority, run_changing_lab
-from tests.support.e2e.two_faults import LabPerson, call_etcd, strike_lab
+from tests.support.e2e.two_faults import LabPerson, call_etcd, replace_key, strike_lab
 from tests.support.fault_pairs.faults import strike_world
 from tests.support.fault_pairs.person import Person
 from tests.support.fault_pairs.world import build_world
@@ -78,6 +78,18 @@ def lead_out(cli, **places):
     return person
 
 
+def lead_out_of_unfit_key(cli):
+    nodes, key = list_members(cli), write_key(cli, "unfit")
+    replace_key(cli.lab, nodes[0])
+    wreck(cli.lab, "wipe", nodes[1].name)
+    await_words(cli, "fits no certificate")
+    person = LabPerson(cli)
+    person.follow_advice()
+    assert person.actions[0] == "rotate-certificates", person.format_session()
+    assert "restore" not in person.actions, person.format_session()
+    assert_whole(cli, 3, key)
+
+
 def assert_whole(cli, size, key):
     nodes = list_members(cli)
     assert len(call_etcd(cli.lab, nodes[0], "cluster/member/list", {})["members"]) == len(nodes) == size
@@ -104,6 +116,9 @@ class TestOnThreeMembers:
     )
     def test_advice_leads_out_as_on_the_model(self, three, places):
         lead_out(three, **places)
+
+    def test_member_whose_key_does_not_fit_gets_a_new_pair(self, three):
+        lead_out_of_unfit_key(three)
 
 
 def test_two_gone_machines_are_replaced_with_eight_commands(with_spares):
@@ -187,6 +202,7 @@ def restore_each_by_hand(lab):
 def test_first_node_of_kubeadm_that_founds_its_own_cluster_is_replaced(kubeadm_lab):
     cli, first = kubeadm_lab, kubeadm_lab.lab.nodes[0]
     lead_out(cli, learner="abc", wiped="cab")
+    lead_out_of_unfit_key(cli)
     key = write_key(cli, "founder")
     wreck(cli.lab, "wipe", first.name)
     only_itself = f"--initial-cluster={first.name}={first.peer_url}"

@@ -66,6 +66,7 @@ def test_stopped_member_alone_has_no_outage_cause(tmp_path: Path) -> None:
     ("seen", "key", "message"),
     [
         (certified(replace(GOOD, not_after=NOW - 3 * DAY)), "certificate", "/pki/peer.crt expired 3.0 days ago"),
+        (with_b(replace(SOUND, signs=replace(SOUND.signs, unfit_keys=("/k",)))), "certificate", "/k is damaged"),
         (certified(replace(GOOD, not_before=NOW + DAY)), "certificate", "not yet valid by the node's clock"),
         (
             with_b(replace(SOUND, signs=NodeDiagnostics(absent=("/pki/server.crt",)))),

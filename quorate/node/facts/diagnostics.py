@@ -59,6 +59,7 @@ class NodeDiagnostics:
     pems: dict[str, tuple[str, ...]] = field(default_factory=dict)  # certificates by file
     control_plane: frozenset[str] = frozenset()  # the files in `pems` that are not in etcd's flags
     absent: tuple[str, ...] = ()  # certificates in etcd's flags that do not exist
+    unfit_keys: tuple[str, ...] = ()  # keys in etcd's flags that fit none of its certificates; only while it is down
     addresses: frozenset[str] = frozenset()  # of every interface; empty = unknown
     words: tuple[str, ...] = ()  # last messages of etcd and of systemd about it; only if it is not active
     clients: dict[str, int] = field(default_factory=dict)  # connections to the client ports, by address
@@ -91,6 +92,13 @@ done
   /-----BEGIN CERTIFICATE-----/ {on = ++n[FILENAME] <= 16; if (on) printf "cert\t%s\t", FILENAME}
   on {printf "%s ", $0}
   /-----END CERTIFICATE-----/ && on {on = 0; print ""}' "$@"
+if [ -z "$(ours etcd)" ] && certified=$(for f; do openssl x509 -in "$f" -noout -pubkey; done 2>/dev/null; true) &&
+  [ -n "$certified" ]; then
+  for f in $(printf '%s\n%s\n' "$t" "$c" | told 'key-file$' | cut -d' ' -f2 | sort -u); do
+    public=$(openssl pkey -in "$f" -passin pass: -pubout 2>/dev/null) || public=none
+    case $certified in *"$public"*) ;; *) [ -r "$f" ] && printf 'unfit\t%s\n' "$f" ;; esac
+  done
+fi
 """
 
 # Certificates of the control plane and in its kubeconfigs. Only the first one of a file: its chain may follow it.
@@ -180,6 +188,7 @@ def parse_diagnostics(lines: list[str], rows: list[list[str]]) -> NodeDiagnostic
         pems=others | pems,
         control_plane=frozenset(others.keys() - pems.keys()),
         absent=tuple(row[1] for row in rows if row[0] == "absent" and len(row) == 2),
+        unfit_keys=tuple(row[1] for row in rows if row[0] == "unfit" and len(row) == 2),
         addresses=frozenset(_parse_addresses(lines)),
         words=tuple(line.partition("\t")[2] for line in lines if line.startswith("word\t")),
         clients=_parse_clients(rows),

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import Lab, Node, wreck
+from deploy.lab.leaf_certificates import leaf_certificates
 from deploy.lab.ready import connect_etcd
 from deploy.lab.supervised import get_supervisor
 from deploy.lab.wreck import run_checked
@@ -59,6 +60,13 @@ def damage_log(lab: Lab, nodes: Sequence[Node]) -> None:
     wreck(lab, "stop", nodes[0].name)
     script = 'for f in "$0"/member/wal/*.wal; do echo damaged >"$f"; done'
     run_checked(lab, nodes[0], "sh", "-c", script, get_supervisor(lab.spec).data_dir)
+
+
+def replace_key(lab: Lab, node: Node) -> None:
+    """Give a member a key that does not fit its certificate, and start it again."""
+    key = leaf_certificates(lab.spec, node)[-1].removesuffix(".crt") + ".key"
+    run_checked(lab, node, "sh", "-c", 'openssl genpkey -algorithm RSA >"$0"', key)
+    run_checked(lab, node, *get_supervisor(lab.spec).restart)
 
 
 LAB_FAULTS: dict[str, Callable[[Lab, Sequence[Node]], None]] = {
