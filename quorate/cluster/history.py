@@ -124,7 +124,10 @@ class ClusterHistory(ClusterRecords):
         group = [each for each in (data, *others) if (each.cluster_id, each.term) == (data.cluster_id, data.term)]
         majority = sorted((each.revision for each in group), reverse=True)[self.quorum - 1 : self.quorum]
         backed_up = [each.revision for each in reversed(self.suspects) if each.cluster_id == data.cluster_id]
-        suspect_revision = next(chain(majority, backed_up), None)
+        # A member that has forced a cluster of its own serves without a majority of the inventory.
+        is_behind = not data.is_on_disk and data.revision < setback.revision
+        alone = [data.revision] if is_behind and data.cluster_id in self.majority_revisions else []
+        suspect_revision = next(chain(majority, backed_up, alone), None)
         if suspect_revision is None:
             return
         is_near = 0 <= data.revision - setback.revision < abs(data.revision - suspect_revision)

@@ -282,10 +282,11 @@ def find_invalid_flags(suspect: SuspectMember) -> Iterator[OutageCause]:
         invalid = [(refused[1], f"last log line: {refused[0]}; an upgrade removes old flags")]
     for flag, right in invalid:
         what = f"etcd does not start, since it has no flag --{flag}: {right}"
-        yield suspect.cause("flag", what, suspect.process.advise_flag_removal(flag), terminal=True)
+        yield suspect.cause("flag", what, suspect.process.advise_flag_removal(flag, suspect.node), terminal=True)
     if not invalid and (log_line := suspect.said(CONFLICTING_SETTINGS_ERROR)):
         what = f"etcd does not start with its settings, last log line: {log_line}"
-        yield suspect.cause("settings", what, suspect.process.advise_flag_removal("the wrong setting"), terminal=True)
+        removal = suspect.process.advise_flag_removal("the wrong setting", suspect.node)
+        yield suspect.cause("settings", what, removal, terminal=True)
 
 
 def find_blocked_ports(suspect: SuspectMember) -> Iterator[OutageCause]:

@@ -77,7 +77,7 @@ def advise_flag_removal(case: DiagnosisContext, name: str, flag: str) -> Advice:
         return advise(
             "page", "distributions", comment=f"remove {flag} from the configuration of {distribution.title}"
         )
-    removal = case.process.advise_flag_removal(flag)
+    removal = case.process.advise_flag_removal(flag, case.seen.reachable.get(name))
     return case.advise_on_node(name, removal.command, comment=removal.comment, terminal=True)
 
 

@@ -30,6 +30,7 @@ GATE_FINDINGS = {
     "cause-not-removed": ("cause-not-removed", "member-lost"),
     "node-unreachable": ("member-lost",),
     "learner": ("learner",),
+    "config-differs": ("force-new-cluster",),
     "inventory-differs": ("voter-unknown",),
     "nospace": ("nospace",),
     "corrupt": ("corrupt", "member-lost"),

@@ -29,6 +29,7 @@ from tests.support.waiting import wait_until
 from tests.tools.year.incidents import CRON_SNAPSHOT, save_snapshot
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
+FIND_MANIFEST = "$(find /etc/kubernetes -name 'etcd.yaml' -o -name 'etcd.yaml.*')"
 
 
 @pytest.fixture(scope="class")
@@ -53,7 +54,7 @@ def five():
     yield from run_changing_lab("two5", members=5, spares=1)
 
 
-@pytest.fixture
+@pytest.fixture(scope="class")
 def kubeadm_lab():
     yield from run_changing_lab("twok", control_plane="static-pods")
 
@@ -199,18 +200,38 @@ def restore_each_by_hand(lab):
 
 
 @pytest.mark.kubeadm
-def test_first_node_of_kubeadm_that_founds_its_own_cluster_is_replaced(kubeadm_lab):
-    cli, first = kubeadm_lab, kubeadm_lab.lab.nodes[0]
-    lead_out(cli, learner="abc", wiped="cab")
-    lead_out_of_unfit_key(cli)
-    key = write_key(cli, "founder")
-    wreck(cli.lab, "wipe", first.name)
-    only_itself = f"--initial-cluster={first.name}={first.peer_url}"
-    edit = f"s|--initial-cluster=.*|{only_itself}|; s|--initial-cluster-state=.*|--initial-cluster-state=new|"
-    run_on_node(cli.lab, f"sed -i '{edit}' $(find /etc/kubernetes -name 'etcd.yaml*')")
-    wreck(cli.lab, "start", first.name)
-    await_words(cli, "cluster of its own", 180)
-    person = LabPerson(cli)
-    person.follow_advice()
-    assert person.actions == ["replace-member"], person.format_session()
-    assert_whole(cli, 3, key)
+class TestOnKubeadm:
+    def test_learner_and_wiped_member_are_mended_as_on_the_model(self, kubeadm_lab):
+        lead_out(kubeadm_lab, learner="abc", wiped="cab")
+
+    def test_member_whose_key_does_not_fit_gets_a_new_pair(self, kubeadm_lab):
+        lead_out_of_unfit_key(kubeadm_lab)
+
+    def test_first_node_that_founds_its_own_cluster_is_replaced(self, kubeadm_lab):
+        cli, first = kubeadm_lab, kubeadm_lab.lab.nodes[0]
+        key = write_key(cli, "founder")
+        wreck(cli.lab, "wipe", first.name)
+        only_itself = f"--initial-cluster={first.name}={first.peer_url}"
+        edit = f"s|--initial-cluster=.*|{only_itself}|; s|--initial-cluster-state=.*|--initial-cluster-state=new|"
+        run_on_node(cli.lab, f"sed -i '{edit}' {FIND_MANIFEST}")
+        wreck(cli.lab, "start", first.name)
+        await_words(cli, "cluster of its own", 180)
+        person = LabPerson(cli)
+        person.follow_advice()
+        assert person.actions == ["replace-member"], person.format_session()
+        assert_whole(cli, 3, key)
+
+    def test_stale_member_that_forces_a_cluster_is_frozen_and_the_newest_data_restored(self, kubeadm_lab):
+        cli, lab = kubeadm_lab, kubeadm_lab.lab
+        wreck(lab, "stop", lab.nodes[2].name)
+        keys = [write_key(cli, f"late-{number}") for number in range(300)]
+        cli.run("backup", cli.cluster)
+        keys.append(write_key(cli, "after-the-backup"))
+        wreck(lab, "wipe", lab.nodes[0].name)
+        run_on_node(lab, rf"sed -i 's/^\( *\)- --name=.*/&\n\1- --force-new-cluster=true/' {FIND_MANIFEST}", 2)
+        wreck(lab, "start", lab.nodes[2].name)
+        await_words(cli, "not the original cluster", 180)
+        person = LabPerson(cli, known_warnings=("log-gap",))
+        person.follow_advice()
+        assert person.actions == ["freeze", "restore"], person.format_session()
+        assert_whole(cli, 3, keys[-1])

@@ -5,11 +5,15 @@ from datetime import timedelta
 
 import pytest
 
-from quorate.continuous.follower_state import ChainEnd, FollowerState
+from quorate.cluster.history import find_impostor_evidence
+from quorate.continuous.follower_state import ChainEnd, FollowerState, LogHead
 from quorate.diagnosis.rules import collect_findings
+from quorate.engine.gates import list_gates
+from quorate.errors import NoAnswer
 from quorate.etcd.members import ListedMember
 from quorate.restore.gates import RestoreCase, check_quorum_lost
 from quorate.rolling.membership_context import add_leaving_members
+from quorate.runbooks.freeze import FREEZE_GATES
 from tests.support.fault_pairs.faults import change_data, strike_world
 from tests.support.fault_pairs.world import BACKUP_REVISION, REVISION, build_world
 from tests.support.rolling_states import settings, url
@@ -53,3 +57,16 @@ def test_database_without_its_log_is_offered_if_it_is_ahead_of_the_backup(revisi
     world = strike_world(build_world(3), {"majority-wiped": list("bca")})
     change_data(world, "a", has_log=False, revision=revision)
     assert [each.member for each in collect_findings(world.examine())[0].ways] == members
+
+
+def test_member_that_forces_a_cluster_of_its_own_behind_the_change_log_may_be_frozen():
+    world = build_world(3)
+    seen = world.survey()
+    alone = replace(seen.answering["c"], revision=REVISION - 1, leader=seen.answering["c"].member_id)
+    alone = replace(alone, members=tuple(each for each in alone.members if each.name == "c"))
+    head = LogHead(alone.cluster_id, REVISION, world.now.timestamp())
+    etcd = {"a": NoAnswer("refused"), "b": NoAnswer("refused"), "c": alone}
+    seen = change_state(seen, etcd=etcd, reads={"c": REVISION - 1}, log_head=head)
+    assert seen.has_quorum
+    assert "has gone back behind" in find_impostor_evidence(seen)
+    assert not list(list_gates(FREEZE_GATES, seen))

@@ -221,7 +221,7 @@ class ProcessKind(ABC):
         """Format the commands that stop these processes, also across a reboot."""
 
     @abstractmethod
-    def advise_flag_removal(self, flag: str) -> Advice:
+    def advise_flag_removal(self, flag: str, seen: NodeState | None, /) -> Advice:
         """Advise how to remove a flag. The command may need a terminal."""
 
     @abstractmethod

@@ -259,7 +259,9 @@ class StaticPod(ProcessKind):
     def format_disable_commands(cls, processes: Sequence[Self]) -> tuple[str, ...]:
         return tuple(f"mv {each.manifest} {each.parked}" for each in processes)
 
-    def advise_flag_removal(self, flag: str) -> Advice:
+    def advise_flag_removal(self, flag: str, seen: NodeState | None, /) -> Advice:
+        if seen and self.seen(seen).assert_failed:
+            return Advice(f"vi {self.parked}", comment=f"remove {flag}")
         return Advice(f"vi {self.manifest}", comment=f"remove {flag}; the kubelet then restarts the pod")
 
     def advise_renewal(self, _path: str, /) -> Advice:

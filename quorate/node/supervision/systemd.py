@@ -255,7 +255,7 @@ class SystemdUnit(ProcessKind):
     def format_disable_commands(cls, processes: Sequence[Self]) -> tuple[str, ...]:
         return (f"systemctl disable --now {' '.join(each.unit for each in processes)}",)
 
-    def advise_flag_removal(self, flag: str) -> Advice:
+    def advise_flag_removal(self, flag: str, _seen: NodeState | None, /) -> Advice:
         edit = f"remove {flag} from the unit, or from the file that it refers to"
         restart = f"systemctl daemon-reload && systemctl restart {self.unit}"
         return Advice(f"systemctl cat {self.unit}", comment=f"{edit}; then: {restart}")

@@ -121,11 +121,13 @@ class LabPerson:
         while advice.then and advice.comment.startswith(("if ", "after ")):
             self.edit_inventory(advice.comment)
             advice = advice.then
-        return advice.with_comment("")
+        return advice if " vi " in advice.command else advice.with_comment("")
 
     def complete_command(self, advice: Advice) -> str:
         words = list_command_words(advice)
         assert "fetch-etcd" not in words, f"a test downloads nothing:\n{self.format_session()}"
+        if (removal := re.fullmatch(r"remove ([\w-]+)", advice.comment)) and " vi " in advice.command:
+            return advice.command.replace(" vi ", f" sed -i /--{removal[1]}/d ")
         if words[:2] == ("hosts", "trust"):
             key = run_checked(self.cli.lab, self.cli.lab.node(words[2]), "ssh-keygen", "-lf", HOST_KEY)
             return f"{advice} --fingerprint {key.split()[1]}"
