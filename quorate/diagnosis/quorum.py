@@ -230,7 +230,9 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
         return
     missing = (*case.gone.values(), *describe_unknown_voters(case))
     evidence = "; ".join(missing) or "every member answers, but none serves a linearizable read"
-    answer = f"{count_answering_voters(seen)} of {seen.voters} members answer, {seen.quorum} are needed"
+    count = count_answering_voters(seen)
+    lack = f"{seen.quorum} are needed" if count < seen.quorum else "but none of them serves"
+    answer = f"{count} of {seen.voters} members answer, {lack}"
     facts = (*list_member_facts(case, seen.etcd), *(("", each) for each in describe_unknown_voters(case)))
     if seen.hides_majority:
         message = (

@@ -102,7 +102,7 @@ def describe_retired_nodes(nodes: str, distribution: Distribution | None) -> Ite
     """Report the Nodes of former members. `kubeadm upgrade` refuses while one of them is not ready."""
     warning = ". Keep the Node of a server that has joined again, or it loses its member" if distribution else ""
     yield (
-        "the restored data has Nodes of machines that are no members any more: "
+        "the restored data has Nodes of machines that are no members any more. If they stay away: "
         f"`kubectl delete node {nodes}`{warning}"
     )
 

@@ -48,7 +48,7 @@ def summarize_operation(result: OperationResult) -> Iterator[Fact]:
         yield volumes[0] if len(volumes) == 1 else ("volumes", f"{len(volumes)} are reserved for their claims")
     yield from describe_loss(result)
     if result.outcome == "restored" and not result.loss:
-        yield "lost", f"any writes after revision {result.revision}; their number and time are unknown"
+        yield "lost", f"any writes that revision {result.revision} lacks; their number and time are unknown"
     yield from summarize_differences(result)
     yield from describe_degraded_backup(result)
     if [each.verb for each in parse_decisions(result.decisions)] != [APPROVED] or result.decisions[1:]:
