@@ -20,7 +20,7 @@ from tests.support.e2e.next_commands import type_command
 from tests.support.e2e.quorate_cli import run_on_node
 from tests.support.e2e.replaced_member import etcd_target, hash_all_members
 from tests.support.e2e.rolling_work import list_members, name_authority, run_changing_lab
-from tests.support.e2e.two_faults import LabPerson, call_etcd, replace_key, strike_lab
+from tests.support.e2e.two_faults import LabPerson, call_etcd, call_until_accepted, replace_key, strike_lab
 from tests.support.fault_pairs.faults import strike_world
 from tests.support.fault_pairs.person import Person
 from tests.support.fault_pairs.world import build_world
@@ -61,7 +61,7 @@ def kubeadm_lab():
 
 def write_key(cli, name, node=None):
     key = b64encode(f"/two/{name}".encode()).decode()
-    call_etcd(cli.lab, node or list_members(cli)[0], "kv/put", {"key": key, "value": key})
+    call_until_accepted(cli.lab, node or list_members(cli)[0], "kv/put", {"key": key, "value": key})
     return key
 
 

@@ -29,18 +29,21 @@ def call_etcd(lab: Lab, node: Node, path: str, body: dict[str, object]) -> dict:
     return connect_etcd(lab, node.client_url).call("POST", f"/v3/{path}", body)
 
 
+def call_until_accepted(lab: Lab, node: Node, path: str, body: dict[str, object]) -> None:
+    def is_accepted() -> bool:
+        try:
+            return bool(call_etcd(lab, node, path, body))
+        except NoAnswerError:
+            return False
+
+    wait_until(is_accepted, 60, 1)
+
+
 def add_member(lab: Lab, nodes: Sequence[Node], *, is_learner: bool) -> None:
     """Add a member at an address of the lab's network that no machine has. etcd first wants five quiet seconds."""
     address = f"{nodes[0].address.rpartition('.')[0]}.{200 + is_learner}"
     body = {"peerURLs": [f"https://{address}:2380"], "isLearner": is_learner}
-
-    def is_added() -> bool:
-        try:
-            return bool(call_etcd(lab, nodes[0], "cluster/member/add", body))
-        except NoAnswerError:
-            return False
-
-    wait_until(is_added, 60, 1)
+    call_until_accepted(lab, nodes[0], "cluster/member/add", body)
 
 
 def raise_alarm(lab: Lab, node: Node, kind: str, member_id: int = 0) -> None:
