@@ -548,9 +548,15 @@ class TestMembers:
 
     def test_only_alarm_of_replaced_member_is_disarmed(self) -> None:
         membership = self.whole()
+        membership.cluster.alarms = (("a", "NOSPACE"), ("b", "NOSPACE"))
+        facts = membership.run("verify")
+        assert (facts["cleared"], membership.cluster.alarms) == ("a NOSPACE", (("b", "NOSPACE"),))
+
+    def test_nospace_is_disarmed_together_with_corrupt(self) -> None:
+        membership = self.whole()
         membership.cluster.alarms = (("a", "CORRUPT"), ("b", "NOSPACE"))
         facts = membership.run("verify")
-        assert (facts["cleared"], membership.cluster.alarms) == ("a CORRUPT", (("b", "NOSPACE"),))
+        assert (facts["cleared"], membership.cluster.alarms) == ("a CORRUPT, b NOSPACE", ())
         assert membership.cluster.keys() == {}  # the canary is gone
 
 

@@ -391,6 +391,9 @@ class Elected:
     def look(self) -> EtcdStatus:
         return self.etcd.look()
 
+    def hash_kv(self, revision: int):
+        return self.etcd.hash_kv(revision)
+
     def linearizable_revision(self) -> int:
         if self.electing.refusals:
             self.electing.refusals -= 1

@@ -230,7 +230,8 @@ class TestCommandsWithoutDaemon:
         code, out, _ = cli()
         assert code == 3
         assert "no daemon: " in out
-        assert out.endswith(" doctor demo\n")  # no node answers, and a daemon would not change that
+        assert out.splitlines()[-2].endswith(" doctor demo")  # no node answers, and a daemon would not change that
+        assert out.endswith(" page restore-lost-site\n")
         code, output = cli.json()
         assert (code, output["daemon"], [each["cluster"] for each in output["clusters"]]) == (3, False, ["demo"])
 

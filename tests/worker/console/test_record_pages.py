@@ -70,11 +70,11 @@ def build_schedule(cluster, note=""):
 async def test_due_drills_come_first_and_leave_when_they_have_passed(browser, console):
     page = await browser.open_page(console, "/drills")
     due = page.locator(".due-drills li")
-    await expect(due).to_contain_text(["drill start data-loss demo", "member-loss", "restore-sandbox"])
+    await expect(due).to_contain_text(["drill start member-loss demo", "restore-sandbox"])
     await check_appearance(page, "drills")
-    record_drill(console.settings.operations, time.time(), 30, scenario="data-loss")
+    record_drill(console.settings.operations, time.time(), 30, scenario="member-loss")
     publish_records(console)
-    await expect(due).to_have_count(2)
+    await expect(due).to_have_count(1)
 
 
 async def test_reports_plot_every_recovery_and_show_damage_without_a_reload(browser, console):
