@@ -26,6 +26,7 @@ from tests.support.s3_dialects import (
 )
 from tests.support.s3_fault_proxy import Fault, FaultRule, S3Request, S3Traffic, run_fault_proxy
 from tests.support.s3_stores import open_s3_store
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.server
 MIB = 24  # three parts of 5 MiB: half of it is compressed away
@@ -107,7 +108,7 @@ BUSY = Fault(status=503, code="SlowDown")
 LONG_BUSY = pytest.param(BUSY, marks=pytest.mark.long)  # the client backs off for seconds before it gives up
 BROKEN = Fault(status=500, code="InternalError")
 EXPIRED = Fault(status=403, code="ExpiredToken")
-AMIDST = 700  # pieces of 32 KiB: the first parts are in the store by then
+AMIDST = 700  # pieces of 32 KiB: enough for the first parts
 PART, BEGIN, END = ("PUT", "partNumber"), ("POST", "uploads"), ("POST", "uploadId")
 OBJECT = ("GET", "snapshot.db")
 
@@ -229,6 +230,7 @@ class TestTwoDaemons:
         def meanwhile(blobs: Iterator[bytes]) -> Iterator[bytes]:
             for number, piece in enumerate(database.large(blobs, MIB)):
                 if number == AMIDST:
+                    wait_until(lambda: bool(faulty_store.list_open_uploads()))  # another thread begins the upload
                     found.append(second.carry_out())
                 yield piece
 
