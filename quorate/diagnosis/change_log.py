@@ -77,7 +77,7 @@ def find_last_gap(follower: FollowerState, now: float) -> ChainEnd | None:
 
 
 def diagnose_gap(follower: FollowerState, now: float) -> Iterator[Finding]:
-    """Report the last gap until a full backup has closed it, and for an hour after that."""
+    """Report the last gap until a full backup has closed it. For an hour after that, it is a note."""
     if gap := find_last_gap(follower, now):
         message, reason = f"the change log has a gap after revision {gap.revision}", gap.reason.rstrip(".")
         if not gap.closed_at:
@@ -85,7 +85,7 @@ def diagnose_gap(follower: FollowerState, now: float) -> Iterator[Finding]:
             yield Finding("log-gap", "WARN", message, evidence, advise("backup", follower.cluster))
         elif now - gap.closed_at < CLOSED_GAP_SHOWN_S:
             evidence = f"{reason}. A full backup closed the gap {format_seconds(now - gap.closed_at)} ago"
-            yield Finding("log-gap", "WARN", message, evidence, advise("changes", follower.cluster))
+            yield Finding("log-gap", "NOTE", message, evidence, advise("changes", follower.cluster))
 
 
 def diagnose_quarantines(stored: StoredLog) -> Iterator[Finding]:

@@ -154,6 +154,14 @@ def test_open_gap_is_a_finding_and_the_backup_counts(cli: InProcessCli) -> None:
     assert (check.state, str(check.advice)) == ("WARN", "quorate backup demo")
 
 
+def test_gap_that_a_backup_has_closed_is_only_a_note(cli: InProcessCli) -> None:
+    follower = build_follower(time.time(), gaps=(replace(GAP, closed_at=time.time() - 50),))
+    write_follower_states(cli.root / "state", [follower])
+    findings = cli.json("inspect", "demo")[1]["findings"]
+    assert [each["level"].upper() for each in findings if each["id"] == "log-gap"] == ["NOTE"]
+    assert all(each.ok and each.state != "WARN" for each in check_change_log(load_settings(cli.config), "demo"))
+
+
 def test_doctor_names_the_new_default_source_of_an_inventory_that_has_none(cli: InProcessCli) -> None:
     note, _ = check_change_log(load_settings(cli.config), "demo")
     assert (note.ok, note.is_note) == (True, True)

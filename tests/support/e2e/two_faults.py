@@ -98,7 +98,6 @@ class LabPerson:
     """Affirms every condition, confirms every plan, and types `quorate` after a command that advises nothing."""
 
     cli: QuorateCli
-    known_warnings: tuple[str, ...] = ()  # the ids of findings that an earlier fault has left
     trail: list[TypedCommand] = field(default_factory=list)
     actions: list[str] = field(default_factory=list)  # as the person of the model lists them
     pending: list[str] = field(default_factory=list)  # one screen advises a command for each host key
@@ -113,8 +112,7 @@ class LabPerson:
             is_diagnosis = list_command_words(advice)[:1] in {(), ("inspect",)} and advice.command.startswith(
                 "quorate"
             )
-            urgent = re.search(r"or run:\s+quorate\s+page\s+(\S+)", typed.said)
-            if is_diagnosis and (not typed.next or (urgent and urgent[1] in self.known_warnings)):
+            if is_diagnosis and not typed.next:
                 return
             advice = self.choose_command(typed)
 

@@ -63,7 +63,7 @@ def meet_pair(site: Site, pair: str) -> None:
     members, (first, second) = site.expected.members, pair.split("+")
     site.wiped = True
     strike_lab(site.lab, {first: members[::-1], second: members[-2::-1]})
-    person = LabPerson(QuorateCli(site.lab, Path(site.lab.config)), known_warnings=site.expected_warnings)
+    person = LabPerson(QuorateCli(site.lab, Path(site.lab.config)))
     try:
         person.follow_advice()
     except AssertionError as error:

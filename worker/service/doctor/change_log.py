@@ -26,7 +26,7 @@ def check_change_log(settings: Settings, name: str) -> Iterator[DoctorCheck]:
     evidence = f"change log: {describe_change_log(follower, now)}"
     if follower is None:  # as before the first start of the daemon, which another check reports
         yield DoctorCheck(CHECK_ID, name, ok=True, evidence=evidence, is_note=True)
-    elif findings := tuple(diagnose_change_log(policy, follower, now)):
+    elif findings := [each for each in diagnose_change_log(policy, follower, now) if each.level != "NOTE"]:
         for each in findings:
             is_circular = each.advice == advise("doctor", name)
             advice = advise("page", each.id) if is_circular else each.advice
