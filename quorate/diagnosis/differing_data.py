@@ -135,8 +135,6 @@ def offer_moment_before_gap(case: DiagnosisContext) -> Iterator[RecoveryOption]:
         what = f"restore revision {gap.revision}, the last one before the gap in the change log"
         loss = WriteLoss(f"after revision {gap.revision} (the gap was found at {format_log_time(gap.found_at)})")
         advice = advise("restore", case.name, "--snapshot", backup.id, "--revision", str(gap.revision))
-        if backup.cluster_id not in case.seen.related():  # restores by hand have given the cluster a new id
-            advice = advice.with_arguments("--override-gate", "lineage", "--reason", "why")
         yield build_restore_option(
             MOMENT_OPTION, what, RestoreSource("before the gap", loss, revision=gap.revision), advice
         )

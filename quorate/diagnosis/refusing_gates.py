@@ -36,7 +36,7 @@ NODE_GATE_IDS = frozenset(
         *("majority-unreachable", "pki-differs", "not-mounted", *list_gate_ids(CONTROL_PLANE_GATES)),
     }
 )
-SOURCE_GATE_IDS = frozenset({"quorum-healthy", "impostor", "mixed-ids", "corrupt", "wal-not-replayed"})
+SOURCE_GATE_IDS = frozenset({"quorum-healthy", "impostor", "mixed-ids", "corrupt", "wal-not-replayed", "lineage"})
 SIZE_GATE_IDS = frozenset({"layout", "suspect", "no-space", "quota", "no-bump", "config-differs"})
 MEMBERSHIP_GATE_IDS = frozenset({*list_gate_ids(CHANGE_GATES), "inventory-differs", "even-size"})
 REPLACE_PLAN_GATE_IDS = ("member-healthy", "no-program", "cannot-join", "keys-differ", "rancher-agent")

@@ -21,7 +21,7 @@ from quorate.engine.recovery_option import RecoveryOption
 from quorate.node.programs.restore_tool import advise_fetch, lacks_restore_tool
 
 SILENT_MEMBERS = ("member-lost", "voter-unknown")
-# By gate, the findings whose remedies open it.
+# The findings whose remedies open each gate.
 GATE_FINDINGS = {
     "member-down": SILENT_MEMBERS,
     "another-down": SILENT_MEMBERS,
@@ -38,7 +38,7 @@ GATE_FINDINGS = {
     "mixed-ids": ("mixed-ids",),
     "impostor": ("impostor",),
 }
-# By gate, what only a person knows. Under that condition, the advice has the override.
+# The fact about each gate that only a person knows. Under that condition, the advice has the override.
 GATE_CONDITIONS = {
     "member-down": "the silent members cannot be brought back now",
     "another-down": "the other member cannot be brought back now",
@@ -50,6 +50,7 @@ GATE_CONDITIONS = {
     "mixed-ids": "the writes to the other cluster may be lost",
     "corrupt": "this data is not the damaged one",
     "suspect": "this backup has the right data",
+    "lineage": "this backup is from this cluster, before its id changed",
     "wal-not-replayed": "you accept the loss of the writes in its damaged log",
 }
 LOOKING_COMMANDS = frozenset({"page", "doctor", "inspect", "hosts", "snapshots", "status"})
