@@ -223,6 +223,11 @@ class ClusterState:
         return {name: seen for name, seen in self.etcd.items() if isinstance(seen, EtcdStatus)}
 
     @property
+    def silent_members(self) -> tuple[str, ...]:
+        """The members that do not answer, except those that a restore has left out."""
+        return tuple(sorted(self.etcd.keys() - self.answering.keys() - self.left_out_by.keys()))
+
+    @property
     def reachable(self) -> dict[str, NodeState]:
         return {name: seen for name, seen in self.nodes.items() if isinstance(seen, NodeState)}
 
@@ -241,13 +246,13 @@ class ClusterState:
 
     @property
     def has_majority(self) -> bool:
-        """Whether a majority follows one leader. Under CORRUPT no read succeeds that could show it."""
+        """Tell whether a majority follows one leader. Under CORRUPT no read succeeds that could show it."""
         leaders = [each.leader for each in self.answering.values() if each.leader and self.corrupt_ids]
         return self.has_quorum or any(leaders.count(each) >= self.quorum for each in leaders)
 
     @property
     def is_write_stop_seen(self) -> bool:
-        """Whether too many members are off, have no leader, or have a closed port on a node that answers."""
+        """Tell whether too many members are off, have no leader, or have a closed port on a node that answers."""
         stopped = [
             name
             for name, etcd in self.etcd.items()

@@ -62,7 +62,7 @@ class OutageTracker:
 
     @property
     def is_undecided(self) -> bool:
-        """Whether something looks wrong, and has not lasted long enough yet."""
+        """Tell whether something looks wrong, and has not lasted long enough yet."""
         return bool(self.seen_since) and self.polled_at < self.seen_since + CONFIRM_S
 
     def record_poll(self, poll: Poll) -> None:
@@ -84,16 +84,18 @@ class OutageTracker:
         """Count from the poll at which the majority fell silent: the others notice that only a moment later."""
         answers = sum(isinstance(each, EtcdStatus) for each in poll.statuses.values())
         had_majority, self.has_majority = self.has_majority, answers >= compute_quorum(len(poll.statuses))
-        before = self.seen.outcome if self.seen else NO_QUORUM_OUTCOME
-        is_same = seen and (
-            (self.seen and seen.outcome == before)
-            or (not self.confirmed and {seen.outcome, before} <= WITHOUT_LEADER)
-        )
-        if is_same and self.seen_since:
+        if seen and self.seen_since and self._is_same_state(seen):
             self.seen_since = min(self.seen_since, poll.asked_at)
         else:
             self.seen_since = poll.asked_at if seen or (had_majority and not self.has_majority) else 0.0
         self.seen, self.polled_at = seen, poll.asked_at
+
+    def _is_same_state(self, seen: Outage) -> bool:
+        """Compare with the last poll. Until an outage is confirmed, all states without a leader are one."""
+        if self.seen and seen.outcome == self.seen.outcome:
+            return True
+        had_no_leader = self.seen is None or self.seen.outcome in WITHOUT_LEADER  # None: the majority fell silent
+        return not self.confirmed and had_no_leader and seen.outcome in WITHOUT_LEADER
 
     def expect_new_cluster(self, statuses: MemberStatuses) -> None:
         """Forget the revisions as soon as a restore has stopped the cluster that had them."""

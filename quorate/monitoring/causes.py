@@ -32,7 +32,7 @@ class Handling(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Cause:
-    """What is or was wrong with one cluster or with its store."""
+    """A present or past fault of one cluster or of its store."""
 
     symptoms: frozenset[str]
     since: float

@@ -112,7 +112,7 @@ class Notification:
         pattern, kind = TITLE_BY_OUTCOME.get(self.outcome, "{kind} {outcome}"), NOUN_BY_KIND.get(self.kind, self.kind)
         return f"{self.cluster or 'all clusters'}: {self.event or pattern.format(kind=kind, outcome=self.outcome)}"
 
-    def repeats(self, last_sent: Notification) -> bool:
+    def is_repeat_of(self, last_sent: Notification) -> bool:
         """Tell whether it adds nothing to the last notification of its open incident."""
         is_worse = self.severity == "critical" != last_sent.severity
         is_other_outage = self.outcome in OUTAGE_OUTCOMES and self.outcome != last_sent.outcome

@@ -83,14 +83,14 @@ class ReplaceContext:
         return frozenset({*self.seen.left_out_by, *dropped}) - {self.name}
 
     @property
-    def silent(self) -> frozenset[str]:
+    def silent_peers(self) -> frozenset[str]:
         """Other members that do not answer. The replacement does not wait for them."""
         return frozenset({each.name for each in self.settings.members} - {self.name, *self.seen.answering})
 
     @property
     def members(self) -> tuple[Member, ...]:
         """The members whose nodes are claimed. Another machine that is off takes no part."""
-        off = {name for name, each in self.seen.unreachable.items() if name in self.silent and not each.late}
+        off = {name for name, each in self.seen.unreachable.items() if name in self.silent_peers and not each.late}
         return tuple(member for member in self.settings.members if member.name not in self.left_out | off)
 
     @property

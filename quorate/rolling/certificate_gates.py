@@ -63,7 +63,7 @@ class RotationContext:
         return bool(self.expired) or any(node.signs.unfit_keys for node in silent)
 
     @property
-    def stopped(self) -> tuple[str, ...]:
+    def unstartable_members(self) -> tuple[str, ...]:
         """The members that stay down after a rotation: the node is silent, or etcd is stopped or has no data."""
         settings, seen = self.request.settings, self.seen
 
@@ -74,13 +74,12 @@ class RotationContext:
             has_data = node.has_database(settings.etcd.data_dir) and name not in seen.outage.blank_members
             return not has_data or reports_damage(find_last_end(node.signs.words))
 
-        silent = sorted(seen.etcd.keys() - seen.answering.keys() - seen.left_out_by.keys())
-        return tuple(filter(is_stopped, silent))
+        return tuple(filter(is_stopped, seen.silent_members))
 
     @property
     def can_regain_quorum(self) -> bool:
         members = self.seen.etcd.keys() - self.seen.left_out_by.keys()
-        return self.seen.has_quorum or len(members) - len(self.stopped) >= compute_quorum(len(members))
+        return self.seen.has_quorum or len(members) - len(self.unstartable_members) >= compute_quorum(len(members))
 
     def find_signer(self, member: str, leaf: LeafCertificate) -> AuthorityKey | None:
         """Return the authority's key in the inventory, or else on the member's own node or on any other."""
@@ -186,10 +185,9 @@ def check_quorum(case: RotationContext) -> str:
 
 
 def check_members_up(case: RotationContext) -> str:
-    down = sorted(case.seen.etcd.keys() - case.seen.answering.keys() - case.seen.left_out_by.keys())
-    return f"{', '.join(down)} does not answer, so its new certificate cannot be verified" * bool(
-        down and not case.is_repair
-    )
+    if case.is_repair or not case.seen.silent_members:
+        return ""
+    return f"{', '.join(case.seen.silent_members)} does not answer, so its new certificate cannot be verified"
 
 
 def check_impostor(case: RotationContext) -> str:

@@ -67,7 +67,7 @@ class MembershipContext(RollingContext):
 
     @property
     def is_cleanup(self) -> bool:
-        """Whether only learners and voters that never started leave. That makes no quorum less safe."""
+        """Tell whether only learners and voters that never started leave. That makes no quorum less safe."""
         rows = [row for each in self.leaving if (row := self.find_row(each))]
         return bool(rows) and not self.joining and all(row.learner or not row.name for row in rows)
 

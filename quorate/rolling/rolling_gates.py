@@ -43,7 +43,7 @@ class RollingContext:
         return tuple(sorted(self.up))
 
     @property
-    def stopped(self) -> tuple[str, ...]:
+    def silent_members(self) -> tuple[str, ...]:
         """The members that the cluster lists and that do not answer. No step waits for them."""
         silent = (each for each in self.members if each.name not in self.up)
         return tuple(each.name for each in silent if find_member_row(self.rows, each.name, each.peer_urls))

@@ -88,12 +88,12 @@ def plan_maintain(request: OperationRequest, seen: ClusterState, hashes: Mapping
             changes=(f"the alarm CORRUPT is disarmed; it names no present member ({describe_hashes(hashes)})",),
             losses=("nothing",),
             afterwards=("the members hold the same data, so the alarm CORRUPT was disarmed; no space was freed",),
-            leaves_fault=bool(case.stopped) or case.nospace,
+            leaves_fault=bool(case.silent_members) or case.nospace,
         )
     steps = tuple(select_maintain_steps(case, backs_up=all(gate.id != "no-backup" for gate in overridden)))
     draining = {each.node for step in steps if step.detail for each in step.detail.drains}
     node_plans += tuple(build_api_plan(case, each) for each in case.settings.api_servers if each.name in draining)
-    whole = build_fence_plan(request, seen, "maintain", steps, node_plans, asks_api=True, stopped=case.stopped)
+    whole = build_fence_plan(request, seen, "maintain", steps, node_plans, asks_api=True, stopped=case.silent_members)
     return replace(
         whole,
         refusals=refusals,

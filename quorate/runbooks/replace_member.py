@@ -183,7 +183,7 @@ def plan_replace_member(
         changes=tuple(list_rejoin_changes(context.rejoin)) if context.rejoin else (),
         seen=tuple(describe_members(seen)),
         had_quorum=seen.has_quorum,
-        leaves_fault=bool(context.silent),
+        leaves_fault=bool(context.silent_peers),
         afterwards=tuple(list_replace_followups(context)),
         incident=request.incident,
         reason=request.reason,
@@ -233,14 +233,14 @@ def approve_replace_plan(context: ReplaceContext) -> ApprovedPlan:
             context.name, context.former, joiner, build_join_file(context.rejoin) if context.rejoin else None
         ),
         kubeconfig=kubernetes.kubeconfig if kubernetes else "",
-        api_urls=omit_apis_of(settings, context.left_out | context.silent) if kubernetes else (),
+        api_urls=omit_apis_of(settings, context.left_out | context.silent_peers) if kubernetes else (),
         absent=shut,
     )
 
 
 def narrow_verification(context: ReplaceContext, step: Step) -> Step:
     """Verify only the members that will serve, if another fault has stopped some."""
-    if step.key != "verify" or not (context.silent - context.left_out or context.left.up < context.left.voters):
+    if step.key != "verify" or not (context.silent_peers - context.left_out or context.left.up < context.left.voters):
         return step
     return replace(step, detail=StepDetail(tuple(sorted({context.name, *context.others}))))
 

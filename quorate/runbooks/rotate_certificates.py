@@ -99,7 +99,7 @@ def plan_rotation(
     node_plans += tuple(add_renewals(case, each) for each in outside)
     steps = tuple(order_rotation_steps(case, tuple(node_plan.member for node_plan in node_plans if node_plan.renews)))
     whole = build_fence_plan(
-        request, seen, "rotate-certificates", steps, node_plans, asks_api=True, stopped=case.stopped
+        request, seen, "rotate-certificates", steps, node_plans, asks_api=True, stopped=case.unstartable_members
     )
     earlier = announce_earlier_ends(case.list_ends())
     lost = "no data" if earlier else "nothing"
@@ -175,7 +175,7 @@ def order_rotation_steps(case: RotationContext, members: tuple[str, ...]) -> Ite
             member=name,
         )
         for name in members
-        if name in case.seen.etcd and name not in case.stopped and case.can_regain_quorum
+        if name in case.seen.etcd and name not in case.unstartable_members and case.can_regain_quorum
     ]
     in_turn = [step for name in members for step in (*lays, *checks) if step.member == name]
     for step in ROTATE_STEPS:
@@ -215,9 +215,10 @@ def describe_end(left_s: float) -> str:
 
 def list_rotation_followups(case: RotationContext) -> Iterator[str]:
     request, ends = case.request, case.list_ends()
-    if case.stopped:
+    if case.unstartable_members:
         unchecked = "there" if case.can_regain_quorum else "anywhere, because the other members are no quorum"
-        yield f"etcd is down on {', '.join(case.stopped)}: the new certificates were not checked {unchecked}"
+        names = ", ".join(case.unstartable_members)
+        yield f"etcd is down on {names}: the new certificates were not checked {unchecked}"
     yield from summarize_ends(ends, request.cluster)
     if (last := max((each.old for each in ends), default=0.0)) > case.seen.asked_at:
         yield (

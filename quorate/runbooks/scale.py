@@ -169,7 +169,7 @@ def plan_membership(case: MembershipContext, runbook: str) -> Plan:
     whole = build_rolling_plan(
         case, runbook, list_gates(get_membership_gates(case), case), steps, node_plans, after=order.serving
     )
-    gone = {*case.stopped, *(each.name for each in case.leaving if each.host)}
+    gone = {*case.silent_members, *(each.name for each in case.leaving if each.host)}
     api_urls = omit_apis_of(case.settings, gone)
     needless = (COMPARE_STEP.key, READY_STEP.key) if case.is_cleanup else ()  # another fault could fail them
     return replace(

@@ -1,4 +1,4 @@
-"""What all views use: colours, the style of a terminal, and wrapped text."""
+"""Colours, the style of a terminal, and wrapped text for all views."""
 
 from dataclasses import dataclass, field
 

@@ -192,7 +192,7 @@ class ClusterObservations:
 
     @property
     def lacks_member_diagnosis(self) -> bool:
-        """Whether only the polls tell about the members. A restore keeps the diagnosis of the outage that it ends."""
+        """Tell whether only polls describe the members. A restore keeps the diagnosis of the outage that it ends."""
         has_leader = any(isinstance(each, EtcdStatus) and each.leader for each in self.statuses.values())
         is_same_outage = self.is_restoring and self.survey and not (self.survey.quorum.holds or has_leader)
         return self.needs_survey and not (is_same_outage and self.surveyed_at >= self.outdated_at)
@@ -211,7 +211,7 @@ class ClusterObservations:
 
     @property
     def needs_survey(self) -> bool:
-        """Whether the polls alone cannot tell the state: the cluster has changed, or something looks wrong."""
+        """Tell whether the polls alone cannot tell the state: the cluster has changed, or something looks wrong."""
         if self.survey:
             return self.valid_survey is None
         cluster_ids = {each.cluster_id for each in self.catalogue.counting[-1:]} if self.catalogue else set()
@@ -223,7 +223,7 @@ class ClusterObservations:
 
     @property
     def may_hang(self) -> bool:
-        """Whether a survey will probably wait for a time-out."""
+        """Tell whether a survey will probably wait for a time-out."""
         is_late = any(isinstance(each, NoAnswer) and each.late for each in self.statuses.values())
         return is_late or bool(self.survey and self.survey.has_timed_out)
 

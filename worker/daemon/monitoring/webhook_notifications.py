@@ -152,7 +152,9 @@ class WebhookReceiver:
         """Yield what is new, without repetitions and symptoms; then the end of each incident that is over."""
         for notification in self.pending:
             last_sent = self.outbox.get_open_incidents(self.name, time.time()).get(notification.incident)
-            if (last_sent and notification.repeats(last_sent)) or self.choose_handling(notification) is Handling.SKIP:
+            if (last_sent and notification.is_repeat_of(last_sent)) or self.choose_handling(
+                notification
+            ) is Handling.SKIP:
                 self.outbox.mark_done(self.name, notification, time.time(), sent=False)
             else:
                 yield notification
