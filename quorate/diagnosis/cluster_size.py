@@ -4,12 +4,13 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
 from quorate.advice import advise
-from quorate.cluster.outage_causes import advise_freeing_space
+from quorate.cluster.outage_causes import DISK_BYTES_MIN, advise_freeing_space
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.etcd.latencies import MemberLatencies
 from quorate.etcd.members import EtcdStatus
 from quorate.node.data.free_space import compute_staging_bytes
+from quorate.text.quantities import format_size
 
 GIB, MIB = 2**30, 2**20
 MEMBERS_MAX = 7  # each further member slows writes down and adds no safety
@@ -85,14 +86,23 @@ def diagnose_latency(case: DiagnosisContext) -> Iterator[Finding]:
 
 
 def diagnose_disk_space(case: DiagnosisContext) -> Iterator[Finding]:
-    """Report disks that have no room for a restore beside the live data, long before etcd stops."""
+    """Report disks that have no room for a restore beside the live data, or none for etcd's next log file."""
     data_dir = case.settings.etcd.data_dir
     for name, node in sorted(case.seen.reachable.items()):
         etcd, free = case.seen.answering.get(name), node.spaces.get(data_dir)
         if etcd and free is not None and free < (needed := compute_staging_bytes(etcd.db_bytes)):
             message = f"{name}: only {free // MIB} MiB are free at {data_dir}"
             evidence = f"a restore needs {needed // MIB} MiB beside the live data and would be refused"
-            yield Finding("disk-low", "WARN", message, evidence, case.advise_on_node(name, f"df -h {data_dir}"))
+            advice = case.advise_on_node(name, f"df -h {data_dir}").with_comment("free space, or enlarge the disk")
+            if kept_bytes := sum(node.kept.values()):
+                condition = (
+                    f"if you need none of the data that operations have kept ({format_size(kept_bytes)} here), run"
+                )
+                advice = advice.with_comment(condition, advise("tidy", case.name, "--older-than", "1m"))
+            if free < DISK_BYTES_MIN:
+                yield Finding("disk-low", "FAIL", message, "etcd will stop when it needs its next log file", advice)
+            else:
+                yield Finding("disk-low", "WARN", message, evidence, advice)
 
 
 def diagnose_lagging_members(case: DiagnosisContext) -> Iterator[Finding]:

@@ -246,6 +246,14 @@ def test_risk_of_data_loss_is_a_warning_not_advice(
     assert all(words in found[key].message and found[key].level == "WARN" for key, words in wanted.items())
 
 
+def test_full_disk_of_a_running_member_is_a_failure_that_names_the_kept_data(tmp_path):
+    seen = nodes(b=node_with_flags(spaces={LIVE: 11 << 20}, kept={f"{LIVE}.before-restore-1": 140 << 20}))
+    context = DiagnosisContext("demo", cluster_with_api_servers(tmp_path), seen, BACKUP_TIME + timedelta(minutes=1))
+    (finding,) = (each for each in collect_findings(context) if each.id == "disk-low")
+    assert (finding.level, str(finding.advice.then)) == ("FAIL", "quorate tidy demo --older-than 1m")
+    assert "140 MiB" in finding.advice.comment
+
+
 def test_unknown_etcd_flag_is_reported_as_cause_of_failed_start(tmp_path: Path) -> None:
     silent = {**HEALTHY.etcd, "b": NO_ANSWER}
     unit = replace(node_with_flags("--experimental-compression=true").units["etcd.service"], state="failed", pid=0)
