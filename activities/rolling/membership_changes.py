@@ -19,6 +19,9 @@ from quorate.rolling.membership_gates import DISK_RULE
 from quorate.rolling.speed_limits import judge_sync
 
 DISK_TEST_S = 10.0
+REPEAT_COMMENT = (
+    f"then repeat your command; if a slow disk is acceptable, add --override-gate {DISK_RULE.id} --reason TEXT"
+)
 
 
 @dataclass(frozen=True)
@@ -76,7 +79,7 @@ def measure_disk(cluster: RollingCluster) -> dict[str, str]:
     if evidence := DISK_RULE.check(figure):
         raise Refusal(
             f"{DISK_RULE.id}: {evidence}; {override}",
-            next=advise("preflight", cluster.task.cluster, node_plan.member),
+            next=advise("preflight", cluster.task.cluster, node_plan.member, comment=REPEAT_COMMENT),
         )
     return {"sync_p99_s": f"{figure.p99_s:.4f}"}
 

@@ -235,6 +235,9 @@ class TestFindings:
         assert self.found(tmp_path, replace(NOW, last_run=last)) == [("schedule-run", evidence)]
         running = replace(NOW, last_run=replace(LAST, state="running", result=None), previous_run=last)
         assert self.found(tmp_path, running) == [("schedule-run", evidence)]
+        want = one(tmp_path)
+        (finding,) = find_schedule_findings(SCHEDULE_ID, want, replace(running, digest=want.digest))
+        assert str(finding.advice.then) == "quorate schedule run-now demo"
 
     def test_backup_that_was_skipped_for_another_operation_is_no_finding(self, tmp_path: Path) -> None:
         last = replace(LAST, result=DueResult("demo", "skipped", reason="restore-1 has claimed the cluster"))
@@ -495,7 +498,7 @@ class TestMaintenance:
         want, last = self.one(tmp_path), replace(LAST, result=DueResult("demo", outcome, reason="not-worth-it: …"))
         found = find_schedule_findings(MAINTENANCE_ID, want, replace(NOW, digest=want.digest, last_run=last))
         assert [each.message for each in found] == told
-        assert {str(each.advice) for each in found} <= {"quorate schedule history demo --maintenance"}
+        assert {str(each.advice.then) for each in found} <= {"quorate schedule run-now demo --maintenance"}
 
     def test_maintenance_that_is_held_beyond_its_run_is_no_second_finding(self, tmp_path: Path) -> None:
         want, last = self.one(tmp_path), replace(LAST, state="timed_out", result=None, operation="maintain-1")

@@ -202,7 +202,9 @@ def find_failed_runs(
         findings = run.result.findings if run.result else ()
         more = f"and {len(findings) - FINDINGS_SHOWN} more" * (len(findings) > FINDINGS_SHOWN)
         evidence = "; ".join(filter(None, (run.reason, *findings[:FINDINGS_SHOWN], more))) or "no reason is recorded"
-        yield Finding("schedule-run", "WARN", message, evidence, advise_schedule_command("history", schedule_id))
+        again = advise_schedule_command("run-now", schedule_id)  # only a good run of the schedule ends the finding
+        advice = advise_schedule_command("history", schedule_id).with_comment("if the cause is gone, run", again)
+        yield Finding("schedule-run", "WARN", message, evidence, advice)
 
 
 def needs_attention(schedule_id: str, run: ScheduleRun) -> bool:
