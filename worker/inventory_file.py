@@ -20,6 +20,7 @@ from worker.included_files import read_included
 
 if TYPE_CHECKING:  # it would delay the overview of a large fleet
     from quorate.inventory.models import Cluster, Inventory
+    from quorate.inventory.parser import FindMistakes
     from quorate.inventory.stores import Store
 
 CONFIG_PLACES = ("quorate.yaml", "/etc/quorate/quorate.yaml")
@@ -117,12 +118,12 @@ def find_inventory_path(config_option: Path | None) -> Path:
     return path
 
 
-def load_settings(config_option: Path | None) -> Settings:
+def load_settings(config_option: Path | None, find_more: FindMistakes | None = None) -> Settings:
     from quorate.inventory.parser import parse_files
 
     path = find_inventory_path(config_option)
     data = read_main_bytes(path)
-    parsed = parse_files(decode_file_text(data, str(path)), str(path), partial(read_included, path))
+    parsed = parse_files(decode_file_text(data, str(path)), str(path), partial(read_included, path), find_more)
     return Settings(
         path.resolve(), parsed.inventory, parsed.list_warnings, path.absolute(), parsed.include, parsed.cluster_files
     )

@@ -1,7 +1,10 @@
 """Run a drill: check the cluster, inject the scenario's faults, observe, undo them, and compute the verdict."""
 
 import asyncio
+from collections.abc import Coroutine
+from contextlib import suppress
 from dataclasses import asdict, replace
+from typing import Any
 
 from temporalio import workflow
 from temporalio.exceptions import (
@@ -25,7 +28,7 @@ with workflow.unsafe.imports_passed_through():
         build_fault_input,
         choose_fault_members,
         describe_failed_checks,
-        find_claim_owner,
+        find_fault_refusal,
         select_steady_checks,
     )
     from quorate.drill.verdict import build_drill_result
@@ -39,10 +42,14 @@ with workflow.unsafe.imports_passed_through():
         LOOK_STEP_S,
         MISTAKE_STEP_S,
         MISTAKE_TITLES,
+        OWN_CHECKS_TITLE,
+        RETURN_TITLE,
         RUNBOOK,
         SANDBOX_TITLE,
         STEADY_STEP_S,
         ApiServerFiles,
+        CheckWatchInput,
+        CheckWatchResult,
         DamagedBackup,
         DamageInput,
         DataLoss,
@@ -52,14 +59,17 @@ with workflow.unsafe.imports_passed_through():
         DrillSituation,
         DrillStepInput,
         FaultInput,
+        FaultStageTimes,
         KeyFingerprint,
         MistakeInput,
         SiteProofResult,
         WatchInput,
         WatchResult,
     )
+    from quorate.runbooks.prove import ProveResult
     from quorate.scenario.fault import HiddenFiles, format_manual_removal
     from quorate.scenario.fields import Stage
+    from quorate.scenario.reboot import RebootedMachine
     from workflows import timeouts
     from workflows.child_operations import format_error
     from workflows.drill_stages import CHILD_ATTEMPTS, DrillStages
@@ -68,6 +78,7 @@ with workflow.unsafe.imports_passed_through():
 SPOIL_S = 1800.0
 SPOIL_TITLES = {"spoil": "make a damaged copy of it", "unspoil": "remove the damaged copy"}
 LIFT_S = 3600.0  # meanwhile a node that does not answer lifts the fault by itself
+CANCEL_ENDS_STAGES_REASON = "a cancelled drill begins no further stage"
 SANDBOX_CHECK_REASON = "a drill is refused if its sandbox cannot be used"
 
 
@@ -79,6 +90,9 @@ class Drill(DrillStages):
     @workflow.init
     def __init__(self, request: DrillRequest) -> None:
         super().__init__(request)
+        self.check_watch: workflow.ActivityHandle[CheckWatchResult] | None = None
+        self.is_check_watch_over = self.is_stopped_by_check = False
+        self.abandoned_step: asyncio.Task[WatchResult] | None = None  # it may still write the keys of the probe
 
     @workflow.run
     async def run(self, _: DrillRequest) -> DrillResult:
@@ -90,15 +104,14 @@ class Drill(DrillStages):
         try:
             await self.check_preconditions()
         except (ActivityError, ApplicationError) as error:
-            await self.seal_record(
-                {"operation": self.request.operation, "outcome": "failed", "error": build_error_fields(error)}
-            )
+            outcome = {"operation": self.request.operation, "outcome": "failed", "error": build_error_fields(error)}
+            await self.seal_record({**outcome, "environment": self.request.settings.environment})
             details = error.cause.details if isinstance(error.cause, ApplicationError) else ()  # they have the advice
             raise ApplicationError(
                 format_error(error), *details, type=get_failure_kind(error), non_retryable=True
             ) from None
         await self.run_with_probe()
-        result = build_drill_result(self.request, self.observations)
+        result = build_drill_result(self.request, replace(self.observations, timeline=self.list_periods()))
         await self.seal_record(asdict(result))
         return result
 
@@ -107,11 +120,11 @@ class Drill(DrillStages):
         if self.request.prove and workflow.patched(SANDBOX_CHECK_REASON):
             task = DrillStepInput(self.request, "sandbox", self.take_turn())
             await self.run_step("sandbox", SANDBOX_TITLE, "drill.sandbox", task, type(None), LOOK_STEP_S)
-        if self.request.scenario.faults and (reason := find_claim_owner(await self.read_situation())):
-            raise ApplicationError(f"{reason}; no fault was caused", type=Refusal.kind)
-        if not select_steady_checks(self.request):
-            return
-        before = await self.check_steady_state("before", STEADY_STEP_S)
+        if self.request.scenario.faults and (reason := find_fault_refusal(self.request, await self.read_situation())):
+            raise ApplicationError(reason, type=Refusal.kind)
+        before = await self.check_steady_state("before", STEADY_STEP_S) if select_steady_checks(self.request) else ()
+        if not describe_failed_checks(before):
+            before += await self.run_own_checks(self.own_checks.list_before(), "before", 0.0)
         self.add_observations(checks=before)
         if reason := describe_failed_checks(before):
             raise ApplicationError(
@@ -121,29 +134,43 @@ class Drill(DrillStages):
     async def run_with_probe(self) -> None:
         """Run the probe from before the first fault until after the last, then remove the keys that it wrote."""
         probe = self.start_probe() if self.request.scenario.faults else None
+        watch = asyncio.create_task(self.watch_checks()) if self.own_checks.list_watched() else None
         self.work = asyncio.create_task(self.run_stages())
         try:
             await asyncio.wait_for(asyncio.shield(self.work), self.request.scenario.limits.duration)
         except TimeoutError:
             self.add_observations(stopped=f"it took longer than {self.request.scenario.limits.duration:g} s")
-            self.work.cancel()
-            await asyncio.gather(self.work, return_exceptions=True)
+            if not await self.has_recovery_begun():
+                self.work.cancel()
+            with suppress(asyncio.CancelledError):  # it has passed on to the work
+                await asyncio.gather(self.work, return_exceptions=True)
         except asyncio.CancelledError:
             self.add_observations(stopped=self.cancellation)
             self.work.cancel()
             await asyncio.gather(self.work, return_exceptions=True)
+        except ActivityError as error:  # while it waited for the cluster; the fault is lifted by then
+            self.add_observations(stopped=self.cancellation if self.cancelled_by else format_error(error))
         if self.cancelled_by:
             self.add_observations(stopped=self.cancellation)
         self.observations = replace(self.observations, ended=workflow.time())
+        self.is_check_watch_over = True
+        if self.check_watch:
+            self.check_watch.cancel()
         if probe:
             probe.cancel()
             await finish_despite_cancel(self.finish_probe(probe))
+        if watch:
+            await finish_despite_cancel(wait_for_task(watch))
         if self.observations.restored or (self.observations.proved and not self.request.scenario.uses_kit):
             await finish_despite_cancel(self.measure_data_loss())
 
     async def run_stages(self) -> None:
         """Run the stages in order, until one is stopped or the cluster does not become steady again."""
         for number, stage in enumerate(self.request.scenario.stages, 1):
+            if stage.has_fault:
+                self.observations = replace(
+                    self.observations, stages=(*self.observations.stages, FaultStageTimes(number, workflow.time()))
+                )
             if stage.fault:
                 await self.run_fault_stage(number, stage)
             elif stage.spoil:
@@ -156,6 +183,30 @@ class Drill(DrillStages):
                 await self.run_operation(number, stage)
             if self.has_failed:
                 return
+        self.add_observations(checks=await self.run_own_checks(self.own_checks.list_final(), "", self.recover_s))
+
+    @property
+    def recover_s(self) -> float:
+        return self.request.scenario.limits.recover
+
+    def declare_fault(self) -> None:
+        """Note that the fault of the present stage has taken effect."""
+        *earlier, stage = self.observations.stages
+        self.observations = replace(
+            self.observations,
+            declared=self.observations.declared or workflow.time(),
+            stages=(*earlier, replace(stage, declared=workflow.time())),
+        )
+
+    async def await_recovery(self, number: int, stage: Stage) -> None:
+        """Wait until the cluster is steady again, and then for the checks of the inventory. That ends the stage."""
+        when = f"after stage {number}"
+        self.add_observations(checks=await self.check_steady_state(when, self.recover_s))
+        if not self.cancelled_by:
+            names = self.own_checks.list_after(stage)
+            self.add_observations(checks=await self.run_own_checks(names, when, self.recover_s))
+        *earlier, times = self.observations.stages
+        self.observations = replace(self.observations, stages=(*earlier, replace(times, ended=workflow.time())))
 
     async def run_fault_stage(self, number: int, stage: Stage) -> None:
         """Inject a fault on all its nodes, observe it or run an operation, then lift it after any outcome."""
@@ -167,6 +218,8 @@ class Drill(DrillStages):
         except (ActivityError, Refusal) as error:
             self.add_observations(stopped=str(error) if isinstance(error, Refusal) else format_error(error))
             return
+        if self.is_stopped_by_check:
+            return
         resources = {
             name: CreatedResource("fault", name, fault.laid.what, workflow.time()) for name, fault in faults.items()
         }
@@ -174,17 +227,24 @@ class Drill(DrillStages):
             await asyncio.gather(
                 *(self.run_fault_step(number, stage, "lay", name, fault) for name, fault in faults.items())
             )
-            if self.observations.declared is None:
-                self.observations = replace(self.observations, declared=workflow.time())
-            await (self.run_operation if stage.run else self.watch_fault)(number, stage, victims[0])
+            self.declare_fault()
+            if not self.is_stopped_by_check:
+                await (self.recover_from_fault if stage.run else self.watch_fault)(number, stage, victims[0])
+            if stage.fault.kind == "reboot" and not self.observations.stopped:
+                await self.await_return(number, stage, faults[victims[0]])
         except ActivityError as error:
             if not is_cancelled_exception(error):  # a cancel is reported elsewhere
                 self.add_observations(stopped=format_error(error))
         finally:
             if not is_abandoned():
                 await finish_despite_cancel(self.lift_faults(number, stage, faults, resources))
-        patience_s = self.request.scenario.limits.recover
-        self.add_observations(checks=await self.check_steady_state(f"after stage {number}", patience_s))
+        await self.await_recovery(number, stage)
+
+    async def await_return(self, number: int, stage: Stage, fault: FaultInput) -> None:
+        task, title = replace(fault, step="return", turn=self.take_turn()), f"{stage.title}: {RETURN_TITLE}"
+        patience_s = self.recover_s + FAULT_STEP_S
+        check = await self.run_step(f"return-{number}", title, "drill.await_return", task, Check, patience_s)
+        self.add_observations(checks=(check,))
 
     async def run_mistake_stage(self, number: int, stage: Stage) -> None:
         """Write keys, back them up, delete them by mistake, and restore them: exactly those keys must be back."""
@@ -196,9 +256,11 @@ class Drill(DrillStages):
             if self.has_failed:
                 return  # delete nothing that is not in a backup
             before = await self.run_key_step(number, stage, "fingerprint", KeyFingerprint)
+            if self.is_stopped_by_check:
+                return
             are_keys_missing = True
             after_delete = await self.run_key_step(number, stage, "delete", KeyFingerprint)
-            self.observations = replace(self.observations, declared=self.observations.declared or workflow.time())
+            self.declare_fault()
             await self.run_operation(number, stage)
             after = await self.run_key_step(number, stage, "fingerprint", KeyFingerprint)
             are_keys_missing = after != before
@@ -210,13 +272,12 @@ class Drill(DrillStages):
             if not is_abandoned() and are_keys_missing:
                 self.add_observations(findings=(describe_manual_restore(self.request, stage.mistake),))
         self.add_observations(checks=check_keys_restored(f"stage {number}", before, after_delete, after))
-        self.add_observations(
-            checks=await self.check_steady_state(f"after stage {number}", self.request.scenario.limits.recover)
-        )
+        await self.await_recovery(number, stage)
 
     async def run_site_stage(self, number: int, stage: Stage) -> None:
         """Prove a lost site. It has one attempt: if the daemon dies, the sandbox empties itself."""
-        task = DrillStepInput(self.request, "prove-site", self.take_turn())
+        names = self.own_checks.list_in_sandbox(stage)
+        task = DrillStepInput(self.request, "prove-site", self.take_turn(), wanted=names)
         patience_s = self.request.scenario.limits.duration
         try:
             result = await self.run_step(
@@ -233,13 +294,19 @@ class Drill(DrillStages):
             if not is_cancelled_exception(error):
                 self.add_observations(stopped=format_error(error))
             return
-        self.observations = replace(self.observations, proved=result.proved)
         self.add_observations(checks=result.checks, findings=result.findings)
+        self.add_proof(number, result.proved)
+
+    @property
+    def has_failed_check(self) -> bool:
+        return any(each.passed is False for each in self.observations.checks)
 
     @property
     def has_failed(self) -> bool:
         """Whether the drill ends before its next stage."""
-        return bool(self.observations.stopped) or any(each.passed is False for each in self.observations.checks)
+        if self.observations.stopped or self.has_failed_check:
+            return True
+        return bool(self.cancelled_by) and workflow.patched(CANCEL_ENDS_STAGES_REASON)
 
     async def run_damage_stage(self, number: int, stage: Stage) -> None:
         """Store a damaged copy as the newest backup, and remove it after any outcome."""
@@ -287,13 +354,65 @@ class Drill(DrillStages):
         return await self.run_step(f"{verb}-{number}", title, f"drill.{verb}", task, result_type, MISTAKE_STEP_S)
 
     async def watch_fault(self, number: int, stage: Stage, victim: str) -> None:
-        task = WatchInput(
-            self.request, "watch", self.take_turn(), victim, stage.expect, stage.hold, f"stage {number}"
-        )
-        watch_result = await self.run_step(
-            f"watch-{number}", stage.title, "drill.watch", task, WatchResult, stage.hold + 30
-        )
-        self.add_observations(checks=watch_result.checks, stopped=watch_result.stopped)
+        """Observe the fault. If a check stops the drill, the fault is lifted without waiting for this step."""
+        expected = stage.built_in_expectations
+        task = WatchInput(self.request, "watch", self.take_turn(), victim, expected, stage.hold, f"stage {number}")
+        step = self.run_step(f"watch-{number}", stage.title, "drill.watch", task, WatchResult, stage.hold + 30)
+        result = await (self.race_with_stop(step) if self.request.scenario.stop_when.checks else step)
+        self.add_observations(checks=result.checks, stopped=result.stopped)
+
+    async def race_with_stop(self, step: Coroutine[Any, Any, WatchResult]) -> WatchResult:
+        self.abandoned_step = running = asyncio.create_task(step)
+        try:
+            await workflow.wait_condition(lambda: running.done() or self.is_stopped_by_check)
+            return running.result() if running.done() else WatchResult()
+        finally:
+            if not is_abandoned():
+                running.cancel()
+
+    async def recover_from_fault(self, number: int, stage: Stage, victim: str) -> None:
+        """Run the operation of a stage. A check that stops the drill cancels it only if it is not approved yet."""
+        if not self.request.scenario.stop_when.checks:
+            await self.run_operation(number, stage, victim)
+            return
+        running = asyncio.create_task(self.run_operation(number, stage, victim))
+        try:
+            await workflow.wait_condition(lambda: running.done() or (self.is_stopped_by_check and self.is_recovering))
+            if not (running.done() or await self.has_recovery_begun()):
+                running.cancel()
+        except asyncio.CancelledError:
+            running.cancel()
+        await asyncio.gather(running, return_exceptions=True)
+
+    async def watch_checks(self) -> None:
+        """Run the checks of the inventory beside the stages. After a reason to stop, they go on until the end."""
+        while not self.is_check_watch_over:
+            task = CheckWatchInput(
+                self.request, "check", self.take_turn(), self.observations.watched, self.is_stopped_by_check
+            )
+            self.check_watch = workflow.start_activity(
+                "drill.watch_checks",
+                task,
+                result_type=CheckWatchResult,
+                summary=OWN_CHECKS_TITLE,
+                **self.probe_options,
+            )
+            try:
+                result = await self.check_watch
+            except ActivityError as error:
+                watched = read_last_probe(error, workflow.time()) or self.observations.watched
+                failure = f"your checks did not run until the end: {format_error(error)}"
+                if self.is_check_watch_over:
+                    self.add_observations(findings=(failure,))
+                    failure = ""
+                result, self.is_check_watch_over = CheckWatchResult(watched, failure), True
+            self.observations = replace(self.observations, watched=result.watched)
+            self.is_stopped_by_check |= bool(result.stopped)
+            self.add_observations(stopped=result.stopped)
+
+    @property
+    def probe_options(self) -> dict[str, Any]:
+        return timeouts.build_step_options(self.request.scenario.limits.duration + LIFT_S)
 
     async def lift_faults(
         self, number: int, stage: Stage, faults: dict[str, FaultInput], resources: dict[str, CreatedResource]
@@ -310,8 +429,11 @@ class Drill(DrillStages):
             receipt = await self.run_fault_step(number, stage, "lift", resource.place, fault)
         except ActivityError as error:
             message = f"{resource.name} on {resource.place} could not be undone: {format_error(error)}"
-            self.add_observations(stopped=message)  # no further fault is injected before this one is lifted
-            return replace(resource, removal=format_manual_removal(fault.node, fault.laid))
+            if self.has_failed_check:  # such as a machine that has not come back, which is the verdict
+                self.add_observations(findings=(message,))
+            else:
+                self.add_observations(stopped=message)  # no further fault is injected before this one is lifted
+            return replace(resource, removal=format_manual_removal(fault.node, fault.laid.script, fault.laid.back))
         if (
             isinstance(fault.laid, HiddenFiles)
             and self.observations.restored
@@ -322,6 +444,8 @@ class Drill(DrillStages):
 
     async def run_fault_step(self, number: int, stage: Stage, key: str, name: str, fault: FaultInput) -> Receipt:
         patience_s, attempts = (LIFT_S, 0) if key == "lift" else (FAULT_STEP_S, CHILD_ATTEMPTS)
+        if isinstance(fault.laid, RebootedMachine) and (key == "lay" or self.has_failed_check):
+            patience_s, attempts = FAULT_STEP_S + self.recover_s * (key == "lay"), 0  # the node is silent for a while
         task = replace(fault, step=key, turn=self.take_turn())
         title = f"{stage.title}: {DRILL_STEP_BY_KEY[key].title.lower()}"
         return await self.run_step(
@@ -352,18 +476,20 @@ class Drill(DrillStages):
 
     def start_probe(self) -> workflow.ActivityHandle[ProbeResult]:
         task = DrillStepInput(self.request, "probe", self.take_turn())
-        options = timeouts.build_step_options(self.request.scenario.limits.duration + LIFT_S)
         return workflow.start_activity(
-            "drill.probe", task, result_type=ProbeResult, summary="Write and read", **options
+            "drill.probe", task, result_type=ProbeResult, summary="Write and read", **self.probe_options
         )
 
     async def finish_probe(self, probe: workflow.ActivityHandle[ProbeResult]) -> None:
         """Stop the probe and return its result, or its last heartbeat if it is gone; then remove its keys."""
         try:
-            self.observations = replace(self.observations, probed=await probe)
+            probed = await probe  # meanwhile, the watch of the checks adds to the observations
+            self.observations = replace(self.observations, probed=probed)
         except ActivityError as error:
             self.observations = replace(self.observations, probed=read_last_probe(error, workflow.time()))
             self.add_observations(findings=(describe_lost_probe(self.observations.probed, format_error(error)),))
+        if self.abandoned_step:
+            await asyncio.gather(self.abandoned_step, return_exceptions=True)
         task = DrillStepInput(self.request, "clean", self.take_turn())
         try:
             await self.run_step(
@@ -376,13 +502,15 @@ class Drill(DrillStages):
             )
 
     async def measure_data_loss(self) -> None:
-        """Measure the data loss: until the start of the drill for a proof. The account of a restore comes first."""
+        """Measure the data loss; for a proof, as of the choice of its data. The account of a restore comes first."""
         result = self.observations.restored or self.observations.proved
         if not result or not result.snapshot or self.bundle_snapshot:  # files from a bundle take back no writes
             return
-        snapshot = result.snapshot
-        moment = self.observations.restored.moment if self.observations.restored else None
+        moment = result.moment
+        snapshot = moment.backup if moment else result.snapshot
         incident_at = self.observations.declared or self.observations.began
+        if isinstance(result, ProveResult):
+            incident_at = result.times.get("choose", self.observations.began)
         task = DrillStepInput(
             self.request, "lost", self.take_turn(), snapshot=snapshot, declared=incident_at, moment=moment
         )
@@ -397,6 +525,10 @@ class Drill(DrillStages):
                 estimate = account.estimate(account.ended_before)
                 loss = DataLoss(estimate.least_s, estimate.most_s)
             self.observations = replace(self.observations, lost=loss)
+
+
+async def wait_for_task(task: asyncio.Task[None]) -> None:
+    await task
 
 
 def read_last_probe(error: ActivityError, now: float) -> ProbeResult | None:

@@ -6,7 +6,12 @@ from typing import Any
 
 from temporalio import workflow
 from temporalio.common import RetryPolicy
-from temporalio.exceptions import ActivityError, ChildWorkflowError, WorkflowAlreadyStartedError
+from temporalio.exceptions import (
+    ActivityError,
+    ChildWorkflowError,
+    WorkflowAlreadyStartedError,
+    is_cancelled_exception,
+)
 
 with workflow.unsafe.imports_passed_through():
     from quorate.audit import canonical_json
@@ -15,22 +20,27 @@ with workflow.unsafe.imports_passed_through():
     from quorate.drill.checks import (
         check_backup_outcome,
         check_backup_without_store,
+        check_moment_served,
         check_operation_outcome,
         list_manual_decisions,
     )
+    from quorate.drill.own_checks import PASSES, OwnChecks, name_check
     from quorate.drill.targets import replace_store_endpoint
     from quorate.engine.operation import OperationProgress, OperationResult, StepRecord
     from quorate.engine.operation_lock import Lock
     from quorate.engine.operation_records import RecordFile
     from quorate.engine.options import LayOptions, ReplacementOptions, RestoreOptions
     from quorate.engine.recovery_times import Check
+    from quorate.inventory.drill_policy import NO_DRILLS
     from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
     from quorate.runbooks.drill import (
         DRILL_STEPS,
         LOOK_STEP_S,
+        OWN_CHECKS_TITLE,
         ApproveInput,
         DamageInput,
         DrillObservations,
+        DrillPeriod,
         DrillRequest,
         DrillStepInput,
         FaultInput,
@@ -49,9 +59,10 @@ with workflow.unsafe.imports_passed_through():
         make_operation_id,
         start_child_operation,
     )
-    from workflows.uncancellable import finish_despite_cancel
+    from workflows.uncancellable import finish_despite_cancel, is_abandoned
 
 CHILD_ATTEMPTS = 3
+RECOVERY_GOES_ON_REASON = "the time limit of a drill does not cancel a recovery that has begun"
 CONFIRMATION_REASON = "the request of a restore contains the approval of the drill"
 
 
@@ -66,7 +77,12 @@ class DrillStages(CancellableWork):
         self.steps: dict[tuple[str, str], StepRecord] = {}
         self.titles: dict[str, str] = {}
         self.title = DRILL_STEPS[0].title
+        self.is_recovering = False  # an operation that changes nodes has been started, and has not ended
         self.bundle_snapshot = ""  # the backup from whose bundle hidden files are laid
+
+    @property
+    def own_checks(self) -> OwnChecks:
+        return OwnChecks(self.request.scenario, self.request.settings)
 
     def use_request(self, request: DrillRequest) -> None:
         """Replace the request by the one that the daemon has admitted."""
@@ -85,7 +101,7 @@ class DrillStages(CancellableWork):
             )
             match stage.run:
                 case "prove":
-                    await self.run_proof(situation)
+                    await self.run_proof(number, stage, situation)
                 case "backup":
                     await self.run_backup(number, stage, situation)
                 case _:
@@ -105,12 +121,50 @@ class DrillStages(CancellableWork):
             kind, request, result_type, situation.attributes, self.request.version, BOUND_CHILD, slot
         )
 
-    async def run_proof(self, situation: ScheduleSituation) -> None:
+    async def run_proof(self, number: int, stage: Stage, situation: ScheduleSituation) -> None:
         assert self.request.prove
-        request = replace(self.request.prove, operation=self.record_new_operation(PROVE_WORKFLOW))
+        request = replace(
+            self.request.prove,
+            operation=self.record_new_operation(PROVE_WORKFLOW),
+            wants_newest_moment=bool(stage.at and self.request.settings.backup.continuous),
+            checks=self.own_checks.list_in_sandbox(stage),
+        )
         proof = await (await self.start_child(PROVE_WORKFLOW, request, ProveResult, situation))
+        self.add_proof(number, proof)
+        self.add_observations(findings=tuple(each for each in proof.findings if each != proof.moment_problem))
+
+    def add_proof(self, number: int, proof: ProveResult | None) -> None:
         self.observations = replace(self.observations, proved=proof)
-        self.add_observations(findings=proof.findings)
+        checks = (*check_moment_served(proof), *proof.checks) if proof else ()
+        self.add_observations(
+            checks=tuple(replace(each, id=name_check(each.id, f"stage {number}")) for each in checks)
+        )
+
+    async def run_own_checks(self, names: tuple[str, ...], when: str, patience_s: float) -> tuple[Check, ...]:
+        """Try checks of the inventory until they pass, or until the time is over. An error fails them."""
+        if not names:
+            return ()
+        task = DrillStepInput(self.request, "check", self.take_turn(), patience_s, when, names)
+        defined = (self.request.settings.drills or NO_DRILLS).checks
+        limit_s = patience_s + LOOK_STEP_S + 2 * sum(defined[each].timeout for each in names)
+        title = f"{OWN_CHECKS_TITLE}: {when or 'at the end'}"
+        try:
+            return await self.run_step(f"check {when}", title, "drill.check", task, tuple[Check, ...], limit_s)
+        except ActivityError as error:
+            if is_cancelled_exception(error):
+                return ()
+            return tuple(Check(name_check(each, when), PASSES, format_error(error), passed=False) for each in names)
+
+    async def has_recovery_begun(self) -> bool:
+        """Ask the drill's operation whether it is approved. Without an answer, it may be."""
+        if not (self.is_recovering and workflow.patched(RECOVERY_GOES_ON_REASON)):
+            return False
+        workflow_id = timeouts.get_server_names().workflow(self.request.cluster, Lock.NODES)
+        try:
+            options = timeouts.build_step_options(LOOK_STEP_S)
+            return bool(await workflow.execute_activity("drill.has_begun", workflow_id, **options))
+        except ActivityError:
+            return True
 
     async def run_backup(self, number: int, stage: Stage, situation: ScheduleSituation) -> None:
         """Take a backup. While the first store is unavailable, it has to reach a copy, or else to fail."""
@@ -162,7 +216,12 @@ class DrillStages(CancellableWork):
             if self.approver and not is_confirmed
             else None
         )
-        result = await child
+        self.is_recovering = True
+        try:
+            result = await child
+        finally:
+            if not is_abandoned():
+                self.is_recovering = False
         if approval:
             await approval
         self.observations = replace(
@@ -241,6 +300,23 @@ class DrillStages(CancellableWork):
         duration_s = None if state == "running" else round(now - started_at, 3)
         self.titles[key] = title
         self.steps[key, place] = StepRecord(key, place, state, started_at, duration_s)
+
+    def list_periods(self) -> tuple[DrillPeriod, ...]:
+        """List the steps in the order of their starts. A step on several nodes is one period."""
+        by_key = dict[str, list[StepRecord]]()
+        for (key, _), step in self.steps.items():
+            by_key.setdefault(key, []).append(step)
+        by_key.pop("look", None)  # every stage repeats it, and it changes nothing
+        periods = (
+            DrillPeriod(
+                self.titles[key],
+                min(each.started or 0.0 for each in steps),
+                max((each.started or 0.0) + (each.duration_s or 0.0) for each in steps),
+                "done" if all(each.state == "done" for each in steps) else "failed",
+            )
+            for key, steps in by_key.items()
+        )
+        return tuple(sorted(periods, key=lambda each: each.since))
 
     def take_turn(self) -> int:
         self.turn += 1

@@ -10,9 +10,12 @@ from temporalio.exceptions import ActivityError, ApplicationError
 
 with workflow.unsafe.imports_passed_through():
     from quorate.continuous.changes import Moment
+    from quorate.drill.own_checks import PASSES
     from quorate.engine.operation import OperationProgress, StepRecord
+    from quorate.engine.recovery_times import Check
     from quorate.errors import Busy, Corrupt, Failed
     from quorate.runbooks.prove import (
+        CHECK_STEP,
         CLEAR_ACTIVITY,
         PROVE_STEPS,
         RUNBOOK,
@@ -37,7 +40,7 @@ with workflow.unsafe.imports_passed_through():
     from workflows.uncancellable import finish_despite_cancel
 
 NO_LIMIT = 0  # no limit except for the step's own time
-STEPS_BY_KEY = {step.key: step for step in PROVE_STEPS}
+STEPS_BY_KEY = {step.key: step for step in (*PROVE_STEPS, CHECK_STEP)}
 
 
 @workflow.defn(name=RUNBOOK.name)
@@ -98,9 +101,31 @@ class Prove(LinearOperation, CancellableWork):
             await self.try_api_server()
         if self.task.chosen.note:
             self.task = replace(self.task, moment_problem=self.task.chosen.note)
-        if not difference and (moment := self.task.chosen.moment):
+        if difference:
+            return difference
+        if (moment := self.task.chosen.moment) and self.is_served_already(moment):
+            self.task = replace(self.task, served_moment=moment)
+        elif moment:
             await self.try_moment(moment)
-        return difference
+        if self.task.request.checks and not (self.task.unserved or self.task.moment_problem):
+            await self.run_own_checks()
+        return ""
+
+    def is_served_already(self, moment: Moment) -> bool:
+        """Tell whether the change log has no write after the backup that was just restored."""
+        served = (self.task.chosen.snapshot, self.task.facts.get("revision"))
+        return self.task.request.wants_newest_moment and served == (moment.backup, str(moment.revision))
+
+    async def run_own_checks(self) -> None:
+        """An error fails the checks, and says nothing about the backup."""
+        try:
+            checks = await self.run_cancellable_step(CHECK_STEP.key, tuple[Check, ...])
+        except ActivityError as error:
+            self.raise_if_cancelled()
+            checks = tuple(
+                Check(each, PASSES, format_error(error), passed=False) for each in self.task.request.checks
+            )
+        self.task = replace(self.task, checks=checks)
 
     async def try_moment(self, moment: Moment) -> None:
         """Restore a moment too. Its errors are findings, so that a damaged log never quarantines a sound backup."""
@@ -114,11 +139,15 @@ class Prove(LinearOperation, CancellableWork):
             problem = format_error(error)
             self.raise_if_cancelled()
         counts = {f"moment_{kind}": self.task.facts[kind] for kind in COUNTED_KINDS if kind in self.task.facts}
+        # A drill times the restore of the moment, which begins when the backup is removed from the sandbox.
+        times = {**self.task.times, "choose": proved.times["choose"], "moment": self.task.times.get("remove", 0.0)}
         self.task = replace(proved, turn=self.task.turn)
         if problem:
             self.task = replace(self.task, moment_problem=describe_moment_problem(moment, problem))
         else:
-            self.task = replace(self.task, facts={**proved.facts, **counts, "moment": str(moment.revision)})
+            facts = {**proved.facts, **counts, "moment": str(moment.revision)}
+            times = times if proved.request.wants_newest_moment else proved.times
+            self.task = replace(self.task, facts=facts, times=times, served_moment=moment)
 
     async def restore_moment(self, moment: Moment) -> str:
         """Start etcd on the moment, and an API server if one has served the backup. Return what is wrong."""
@@ -228,7 +257,7 @@ class Prove(LinearOperation, CancellableWork):
             cancelled_by=self.cancelled_by,
             title=step.title,
             steps=(*records, StepRecord(step.key, "cluster", "running")),
-            titles={each.key: each.title for each in PROVE_STEPS},
+            titles={each.key: each.title for each in (*PROVE_STEPS, *(CHECK_STEP,) * bool(self.task.request.checks))},
         )
 
 

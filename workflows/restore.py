@@ -136,6 +136,7 @@ class Restore(FirstMemberOperation):
             result = replace(result, findings=(*result.findings, *describe_silenced_members(plan, self.steps)))
         objectives = self.request.settings.objectives
         result = replace(result, objectives=(objectives.rto, objectives.rpo) if objectives else (None, None))
+        result = replace(result, environment=self.request.settings.environment)
         if plan.chosen.moment:
             receipts = (*self.list_receipts(DISCARD_FOLD_STEP.key), *self.list_receipts(f"undo-{FOLD_STEP.key}"))
             leftovers = (each.left for each in Leftover.read_each(receipts) if each.left)
@@ -163,6 +164,8 @@ class Restore(FirstMemberOperation):
             findings=(*result.findings, *hints, *self.remarks, *describe_left_out(plan, by_step), *plan.afterwards),
             hints=(*result.hints, *hints),
             left_out=plan.left_out,
+            served_until=plan.served_until,
+            unserved_since=plan.loss.ended_before if plan.loss else 0.0,
             next=advice,
             loss=None if plan.snapshot.is_time_guessed else close_loss_account(plan, by_step),
             client_outage_s=measure_client_outage(by_step) if plan.had_quorum else None,

@@ -1,6 +1,9 @@
-"""Send requests to secret URLs (urllib3): no error and no log line contains one."""
+"""Send the requests of webhooks and checks (urllib3). A URL may be a secret, so no error and no log line has one."""
 
-from collections.abc import Callable
+import ssl
+import threading
+from collections.abc import Callable, Mapping
+from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass, field
 from urllib.parse import unquote, urlsplit
@@ -10,7 +13,7 @@ import urllib3
 from activities.adapters.http_answers import read_body
 from activities.adapters.proxy_errors import describe_proxy
 from activities.adapters.tls import build_tls_context
-from quorate.errors import Denied, QuorateError, Unreachable
+from quorate.errors import BadInput, Denied, QuorateError, Unreachable
 
 TIMEOUT = urllib3.Timeout(connect=5.0, read=10.0)
 ANSWER_BYTES_MAX = 64 << 10  # the body is read only to use the connection again
@@ -23,14 +26,19 @@ def use_no_proxy(_url: str) -> str:
     return ""
 
 
-def open_pool(proxy: str) -> urllib3.PoolManager:
-    context = build_tls_context()
+def open_pool(proxy: str, own_context: ssl.SSLContext | None = None) -> urllib3.PoolManager:
+    context = own_context or build_tls_context()
     if not proxy:
         return urllib3.PoolManager(retries=False, timeout=TIMEOUT, ssl_context=context)
     auth = urlsplit(proxy).username and unquote(urlsplit(proxy).netloc.rpartition("@")[0])
     headers = urllib3.make_headers(proxy_basic_auth=auth) if auth else None
     return urllib3.ProxyManager(
-        proxy, retries=False, timeout=TIMEOUT, proxy_headers=headers, ssl_context=context, proxy_ssl_context=context
+        proxy,
+        retries=False,
+        timeout=TIMEOUT,
+        proxy_headers=headers,
+        ssl_context=context,
+        proxy_ssl_context=build_tls_context() if own_context else context,
     )
 
 
@@ -65,3 +73,42 @@ class HttpWebhooks:
 
 def get_status_error(status: int) -> type[QuorateError]:
     return Denied if status < 500 and status not in RETRY_STATUSES else Unreachable
+
+
+def request_status(
+    url: str, headers: Mapping[str, str], context: ssl.SSLContext, proxy: str, timeout_s: float
+) -> int:
+    """Send the request of a check on a new connection. It follows no redirect, and reads no body.
+
+    A thread sends it, because urllib3 limits each read, and neither their sum nor the search for the host.
+    """
+    status = Future[int]()
+
+    def send_request() -> None:
+        try:
+            with open_pool(proxy, context) as pool:
+                answer = pool.request(
+                    "GET", url, headers=headers, redirect=False, preload_content=False, timeout=timeout_s
+                )
+                answer.close()
+            status.set_result(answer.status)
+        except (urllib3.exceptions.HTTPError, OSError, ValueError) as error:
+            status.set_exception(error)
+
+    threading.Thread(target=send_request, name="check request", daemon=True).start()
+    try:
+        return status.result(timeout_s)
+    except (urllib3.exceptions.HTTPError, OSError) as error:
+        raise Unreachable(f"{describe_request_error(error, timeout_s)}{describe_proxy(url, proxy)}") from None
+    except ValueError:  # its message quotes the header
+        raise BadInput("a header has a line break, or a character that HTTP does not permit") from None
+
+
+def describe_request_error(error: Exception, timeout_s: float) -> str:
+    """Name the cause without the library's message, which contains the URL."""
+    cause = next((each for each in (error.__cause__, *error.args, error) if isinstance(each, OSError)), None)
+    if isinstance(cause, ssl.SSLCertVerificationError):
+        return f"the certificate is not trusted: {cause.verify_message}"
+    if isinstance(cause, TimeoutError):
+        return f"no answer within {timeout_s:g} s"
+    return (cause and cause.strerror) or "the connection ended without an answer"

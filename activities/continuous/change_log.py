@@ -277,7 +277,8 @@ class ChangeLog:
                     ),
                     *(f"A segment does not count: {each}." for each in list(unusable.values())[:3]),
                 )
-                return ResolvedMoment(found.moment, found.manifest, (*found.notes, *notes), index)
+                has_damage = found.has_damage or bool(notes)
+                return ResolvedMoment(found.moment, found.manifest, (*found.notes, *notes), index, has_damage)
 
     def build_reader(self, moment: Moment, backup_revision: int, index: LogIndex | None = None) -> TransactionReader:
         """Build the reader of the changes between a backup and a moment. It checks the hash of the moment.

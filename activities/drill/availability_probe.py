@@ -16,7 +16,7 @@ from activities.engine.step_ticket import build_ticket
 from quorate.converge import ActRun
 from quorate.drill.probe_log import SLOW_TRY_S, ProbeLog, resume_probe_log
 from quorate.engine.recovery_times import ProbeResult, ProbeSurface, ProbeVerb
-from quorate.errors import QuorateError
+from quorate.errors import QuorateError, Unreachable
 from quorate.ports import ApiServerClient, EtcdClient, EtcdClients
 from quorate.runbooks.drill import DrillRequest, DrillStepInput
 
@@ -92,6 +92,7 @@ class ProbeActivities:
             return ActRun("probe", 0, said, began, self.services.clock.time() - began)
 
         pen.record_command(("probe", task.request.probe_key), act)
+        raise_if_daemon_stops()
         return log.probed(self.services.clock.time())
 
     def _log(self) -> ProbeLog:
@@ -176,6 +177,12 @@ class ProbeActivities:
         with one:
             log.tried(key, since, self.services.clock.time(), why)
         return why
+
+
+def raise_if_daemon_stops() -> None:
+    """End a measurement without a result, so that the next daemon continues it from its last heartbeat."""
+    if activity.is_worker_shutdown():
+        raise Unreachable("the daemon has stopped")
 
 
 def is_attempt_over() -> bool:

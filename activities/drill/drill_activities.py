@@ -1,9 +1,10 @@
 """The steps of a drill: survey, wait until the cluster is steady, inject a fault, observe, lift it, judge."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
+from pathlib import Path
 
 from temporalio import activity
 
@@ -15,12 +16,13 @@ from activities.drill.sandbox_member import SandboxMembers
 from activities.drill.sandbox_programs import require_sandbox_programs
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
-from quorate.continuous.follower_state import FollowerState
 from quorate.converge import Decide, Heartbeat, Receipt, converge
 from quorate.diagnosis.change_log import estimate_least_loss
 from quorate.drill import fault_effects, steady_state
+from quorate.drill.checks import check_reboot
 from quorate.drill.fault_effects import FaultObservation
 from quorate.drill.steady_state import ClusterReadings
+from quorate.drill.targets import describe_quorum_need, require_reboot_possible
 from quorate.engine.recovery_times import Check
 from quorate.errors import NoAnswer, QuorateError, Unreachable
 from quorate.etcd.data_loss import account_loss
@@ -29,7 +31,7 @@ from quorate.etcd.membership import order_leader_last
 from quorate.node.data.data_directory import NodeClaim
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.firewall.client_firewall import NFT_PATH
-from quorate.node.supervision.supervised_processes import build_process_probe
+from quorate.node.supervision.supervised_processes import build_process_probe, get_process
 from quorate.ports import EtcdClient, EtcdClients, RevisionSamples
 from quorate.remote.command import Command, Ticket
 from quorate.remote.guard import parse_claim_holder
@@ -43,11 +45,13 @@ from quorate.runbooks.drill import (
     DrillStepInput,
     FaultInput,
     MemberState,
+    RebootSurvey,
     WatchInput,
     WatchResult,
 )
 from quorate.scenario.fault import DRILL_OPERATION, HiddenFiles, NetworkCut
 from quorate.scenario.fields import Mistake
+from quorate.scenario.reboot import CONTAINER_MARKS, RebootedMachine, build_boot_query, list_boot_problems
 
 POLL_S = 0.5
 RELEASE_S = 30.0
@@ -66,7 +70,6 @@ class DrillActivities:
     prompt_etcds: EtcdClients
     prompt_apis: ForwardedApis
     ticks: RevisionSamples
-    follower_states: Mapping[str, FollowerState] = field(default_factory=dict)  # by cluster
 
     @activity.defn(name="drill.look", no_thread_cancel_exception=True)
     def look(self, task: DrillStepInput) -> DrillSituation:
@@ -91,7 +94,23 @@ class DrillActivities:
 
     @activity.defn(name="drill.lay", no_thread_cancel_exception=True)
     def lay(self, task: FaultInput) -> Receipt:
+        if isinstance(task.laid, RebootedMachine):
+            self._confirm_reboot(task, task.laid)
         return self._converge_node(task, task.laid.lay, LAY_S)
+
+    @activity.defn(name="drill.await_return", no_thread_cancel_exception=True)
+    def await_return(self, task: FaultInput) -> Check:
+        """Wait until a rebooted machine has another boot id and runs etcd. Nothing is started here."""
+        assert isinstance(task.laid, RebootedMachine)
+        deadline = self.services.clock.monotonic() + task.request.scenario.limits.recover
+        while True:
+            seen = try_asking(self.services.hosts.survey, task.node, task.laid.look())
+            absence = seen.reason if isinstance(seen, NoAnswer) else task.laid.find_absence(seen)
+            if not absence or self.services.clock.monotonic() >= deadline:
+                boot = "" if isinstance(seen, NoAnswer) else seen.boot
+                return check_reboot(f"stage {task.stage}", task.node.name, (task.laid.boot, boot), absence)
+            self.services.tick(absence)
+            self.services.clock.sleep(POLL_S)
 
     @activity.defn(name="drill.watch", no_thread_cancel_exception=True)
     def watch(self, task: WatchInput) -> WatchResult:
@@ -116,12 +135,34 @@ class DrillActivities:
 
     @activity.defn(name="drill.lost", no_thread_cancel_exception=True)
     def lost(self, task: DrillStepInput) -> DataLoss:
-        """Estimate how much time's writes a restore of the backup would have lost when the first fault began.
-
-        A drill that restores nothing on the cluster counts the change log too, as far as the store has it now.
-        """
+        """Bound the time of the writes that the restored backup or moment lacks."""
         ticket = build_ticket(task)
         return self._lost(task, ticket)
+
+    def _confirm_reboot(self, task: FaultInput, fault: RebootedMachine) -> None:
+        """Ask the reasons against a reboot again, because a repeated step may begin much later than its first try."""
+        if not fault.is_requested(self.services.hosts.survey(task.node, fault.look())):
+            require_reboot_possible(task.node.name, self._look(task.request))
+
+    def _survey_reboots(
+        self, request: DrillRequest, nodes: dict[str, NodeState], members: dict[str, EtcdStatus | NoAnswer]
+    ) -> dict[str, RebootSurvey]:
+        etcd, by_name = request.settings.etcd, {each.name: each for each in request.nodes}
+        query = build_boot_query(get_process(etcd.process).starting_unit, etcd.directories)
+        answers = ask_all(nodes, lambda name: b"".join(self.services.hosts.read(by_name[name], query)))
+        statuses = {name: each for name, each in members.items() if isinstance(each, EtcdStatus)}
+        reads, own_boot = self._reads(request), read_own_boot()
+        return {
+            name: RebootSurvey(
+                nodes[name].boot,
+                (
+                    *describe_quorum_need(name, statuses, reads),
+                    *list_boot_problems(nodes[name], own_boot, answer.decode(errors="replace")),
+                ),
+            )
+            for name, answer in answers.items()
+            if not isinstance(answer, NoAnswer)
+        }
 
     def _converge_node(self, task: FaultInput, decide: Decide[NodeState, Command], budget_s: float) -> Receipt:
         directories = (
@@ -135,7 +176,7 @@ class DrillActivities:
         settings = request.settings
         claims = tuple(NodeClaim(settings.lock_dir, whose, "").file for whose in (request.cluster, DRILL_OPERATION))
         look = build_process_probe(settings.etcd.process)
-        look |= Probe(paths=(NFT_PATH,), texts=claims, directories=settings.etcd.directories)
+        look |= Probe(paths=(NFT_PATH, *CONTAINER_MARKS), texts=claims, directories=settings.etcd.directories)
         nodes = {each.name: each for each in request.nodes}
         seen = ask_all(nodes, lambda name: self.services.hosts.survey(nodes[name], look))
         there = {name: each for name, each in seen.items() if isinstance(each, NodeState)}
@@ -158,6 +199,7 @@ class DrillActivities:
             missing_mounts=describe_missing_mounts(there, there),
             holders={name: who for name, each in there.items() if (who := read_claim_owner(each, claims))},
             silent={name: each.reason for name, each in seen.items() if isinstance(each, NoAnswer)},
+            reboots=self._survey_reboots(request, there, heard) if "reboot" in request.scenario.fault_kinds else {},
         )
 
     def _steady(self, task: DrillStepInput, ticket: Ticket, tick: Heartbeat) -> tuple[Check, ...]:
@@ -288,12 +330,16 @@ class DrillActivities:
             account = account_loss(ticks, found.cluster_id, task.moment.revision, since, task.declared)
             return DataLoss(0.0, account.estimate(task.declared).most_s)
         loss = estimate_least_loss(found, ticks, None, task.declared)
-        if request.restore is None and request.settings.backup.continuous:  # a restore has lost what it has lost
-            with_log = estimate_least_loss(
-                found, ticks, self.follower_states.get(request.cluster), self.services.clock.time()
-            )
-            loss = min(loss, with_log, key=lambda each: each.most_s)
         return DataLoss(loss.least_s, loss.most_s)
+
+
+def read_own_boot() -> str:
+    """Return the boot of this machine as a probe prints it. The start of its first process may be hidden."""
+    parts = ["", ""]
+    with suppress(OSError):
+        parts[0] = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+        parts[1] = Path("/proc/1/stat").read_text().split()[21]
+    return ":".join(parts)
 
 
 def read_claim_owner(seen: NodeState, claims: Iterable[str]) -> str:

@@ -1,9 +1,10 @@
-"""Draw the moment of the change log that a scheduled proof restores after the backup."""
+"""Choose the moment of the change log that a proof restores after the backup."""
 
 from activities.continuous.change_log import open_change_log
 from activities.engine.services import Services
 from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
+from quorate.errors import Corrupt
 from quorate.remote.command import Ticket
 from quorate.runbooks.prove import ProveRequest
 from quorate.sandbox.random_moment import draw_revision
@@ -18,3 +19,12 @@ def draw_moment(services: Services, request: ProveRequest, ticket: Ticket) -> Mo
         return None
     found, revision = drawn
     return log.resolve_moment(MomentChoice(revision=revision), found.backups, index=index).moment
+
+
+def find_newest_moment(services: Services, request: ProveRequest, ticket: Ticket) -> Moment:
+    """Find the moment of `--at latest`. Corrupt if that is not the end of the log, or if a part of it is unusable."""
+    log = open_change_log(services, request.store, request.cluster, request.identities, ticket)
+    found = log.resolve_moment(MomentChoice())
+    if found.has_damage:
+        raise Corrupt(" ".join(found.notes))
+    return found.moment

@@ -9,7 +9,7 @@ from temporalio import activity
 
 from activities.continuous.moment_snapshot import open_snapshot
 from activities.drill.sandbox_member import MemberGuard, SandboxMembers
-from activities.drill.sandbox_moment import draw_moment
+from activities.drill.sandbox_moment import draw_moment, find_newest_moment
 from activities.drill.sandbox_programs import SandboxPrograms, refuse_damaged_programs, require_member_program
 from activities.engine.audited import AuditedStores
 from activities.engine.services import Services
@@ -152,12 +152,14 @@ class SandboxActivities:
         if chosen.placement and request.token_file and not self.etcd_version:
             placed = request.with_placement(chosen.placement)
             require_member_program(self.services, placed, name=ETCD, path=request.etcd)
-        if request.moment or not request.within_s:
+        if request.moment or not (request.within_s or request.wants_newest_moment):
             return chosen
+        choose_moment = find_newest_moment if request.wants_newest_moment else draw_moment
         try:
-            return replace(chosen, moment=draw_moment(self.services, request, ticket))
+            return replace(chosen, moment=choose_moment(self.services, request, ticket))
         except (BadInput, Corrupt) as error:
-            return replace(chosen, note=f"the moment that was drawn from the change log cannot be read: {error}")
+            which = "the newest moment of" if request.wants_newest_moment else "the moment that was drawn from"
+            return replace(chosen, note=f"{which} the change log cannot be read: {error}")
 
     def _prepare(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> None:
         """Start the watch that cleans up. On a member's node, check the gates before, and set the limits after."""

@@ -17,9 +17,9 @@ from quorate.advice import advise
 from quorate.backup.image_programs import API_SERVER
 from quorate.converge import Clock
 from quorate.errors import Busy, Corrupt, Failed, QuorateError
-from quorate.remote.command import Ticket
+from quorate.remote.command import Command, Ticket
 from quorate.runbooks.prove import ProveRequest, ProveStepInput, describe_sandbox_leftover, describe_unserved
-from quorate.sandbox.api_server import ApiAnswer, parse_api_answer
+from quorate.sandbox.api_server import ANSWER_BYTES_MAX, ApiAnswer, parse_api_answer
 from quorate.sandbox.cleanup_watch import ALIVE_SIGN_S, SILENT_MINUTES, CleanupWatch
 from quorate.sandbox.member_choice import describe_placement
 
@@ -66,17 +66,32 @@ class ServedBackup:
     services: Services
     task: ProveStepInput
     guard: MemberGuard | None = None
+    ticket: Ticket | None = None  # of a workflow's step; a command has none
+
+    def read_range(self, body: str) -> dict[str, object]:
+        """Send one request to the gateway of the sandbox's etcd. Failed has the error of etcd."""
+        command = replace(self.task.request.trial.build_range_request(body), limit_bytes=ANSWER_BYTES_MAX)
+        try:
+            answer = json.loads(self._run(command))
+        except ValueError as error:
+            raise Failed("the answer of the etcd in the sandbox was incomplete") from error
+        if not isinstance(answer, dict) or "header" not in answer:
+            raise Failed(f"the etcd in the sandbox refuses the request: {str(answer)[:200]}")
+        return answer
 
     def get(self, path: str, accept: str = "application/json") -> ApiAnswer:
         """Send one request. Refusal if the sandbox was ended to protect the cluster."""
-        request, command = self.task.request, build_api_server(self.task).get(path, accept)
-
-        def read() -> list[bytes]:
-            return self.services.hosts.process_output(request.node, command, build_session_ticket(self.task), list)
-
-        answer = parse_api_answer(b"".join(retry_unreachable(self.services.clock, read)))
+        answer = parse_api_answer(self._run(build_api_server(self.task).get(path, accept)))
         self.raise_if_ended()
         return answer
+
+    def _run(self, command: Command) -> bytes:
+        ticket = self.ticket or build_session_ticket(self.task)
+
+        def read() -> list[bytes]:
+            return self.services.hosts.process_output(self.task.request.node, command, ticket, list)
+
+        return b"".join(retry_unreachable(self.services.clock, read))
 
     def raise_if_ended(self) -> None:
         if self.guard:
@@ -91,7 +106,7 @@ class ServedBackup:
         """Run `act` with a record in the audit trail, so that it says who has taken what."""
         return AuditWriter(
             self.services.journals(self.task.request.operation),
-            build_session_ticket(self.task),
+            self.ticket or build_session_ticket(self.task),
             place,
             self.services.clock,
         ).record_call(words, act)

@@ -7,10 +7,12 @@ a proof would use the daemon's inventory and write a mark. So this activity runs
 import tempfile
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 from temporalio import activity
 
+from activities.drill.own_checks import OwnCheckActivities
 from activities.drill.sandbox_api_server import ApiServerActivities
 from activities.drill.sandbox_restore import SandboxActivities
 from activities.drill.sandbox_session import build_session_ticket, ignore_progress
@@ -25,6 +27,7 @@ from quorate.converge import Heartbeat
 from quorate.drill import site_listeners, site_proof
 from quorate.drill.site_listeners import SiteListeners
 from quorate.drill.site_proof import KitCluster
+from quorate.engine.recovery_times import Check
 from quorate.errors import Denied, QuorateError, Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.parser import parse_inventory
@@ -51,15 +54,20 @@ class SiteProofActivities:
     services: Services
     opener: BundleOpener
     read_kit: ReadKit
+    own_checks: OwnCheckActivities | None = None
 
     @activity.defn(name="drill.prove_site", no_thread_cancel_exception=True)
     def prove_site(self, task: DrillStepInput) -> SiteProofResult:
         """Do all in one activity, because the keys in the bundle must not pass through Temporal."""
         ticket = build_ticket(task)
-        return self.run_proof(task.request, ticket, self.services.tick)
+        return self.run_proof(task.request, ticket, self.services.tick, task.wanted)
 
-    def run_proof(self, request: DrillRequest, ticket: Ticket, tick: Heartbeat) -> SiteProofResult:
+    def run_proof(
+        self, request: DrillRequest, ticket: Ticket, tick: Heartbeat, checks: tuple[str, ...] = ()
+    ) -> SiteProofResult:
         proof, problem = SiteProof(replace(self.services, tick=tick), self.opener, request, ticket), ""
+        if checks and self.own_checks:
+            proof.run_checks = partial(self.own_checks.check_backup, names=checks, ticket=ticket)
         with tempfile.TemporaryDirectory(prefix="quorate-kit-") as folder:
             try:
                 proof.prove_kit(proof.open_kit(self.read_kit, Path(folder)))
@@ -67,8 +75,8 @@ class SiteProofActivities:
                 problem = f"{error}; next: {error.advice}" if error.advice else str(error)
             except QuorateError as error:
                 problem = str(error)
-        checks = tuple(site_proof.list_site_checks(proof.observed, problem))
-        return SiteProofResult(checks, proof.proved, tuple(proof.findings))
+        site_checks = tuple(site_proof.list_site_checks(proof.observed, problem))
+        return SiteProofResult(site_checks, proof.proved, tuple(proof.findings))
 
 
 @dataclass
@@ -82,6 +90,7 @@ class SiteProof:
     observed: dict[str, str] = field(default_factory=dict)
     findings: list[str] = field(default_factory=list)
     proved: ProveResult | None = None
+    run_checks: Callable[..., tuple[Check, ...]] = lambda _backup, **_: ()  # those of the inventory
 
     def open_kit(self, read_kit: ReadKit, folder: Path) -> KitCluster:
         """Read the cluster from the kit. The authority of its store is written into `folder`."""
@@ -172,10 +181,13 @@ class SiteProof:
             token=(token and token.data) or b"",
             observed=self.observed,
         )
+        checks: tuple[Check, ...] = ()
         try:
-            with session.served(request):
-                pass
+            with session.served(request) as backup:
+                checks = self.run_checks(backup, has_api_server=bool(request.api_server))
         finally:
             if "data" in self.observed:
-                self.proved = ProveResult(request.operation, "proved", request.snapshot, facts=session.facts)
+                self.proved = ProveResult(
+                    request.operation, "proved", request.snapshot, facts=session.facts, checks=checks
+                )
         self.findings += filter(None, (session.left,))

@@ -24,7 +24,7 @@ from quorate.engine.approval import (
     require_approval_namespace,
 )
 from quorate.engine.decisions import build_reason_option
-from quorate.engine.operation import AwaitedApproval, GivenApproval
+from quorate.engine.operation import AwaitedApproval, GivenApproval, OperationProgress
 from quorate.errors import NotApproved
 from quorate.runbooks.drill import ApproveInput
 from quorate.ssh_signatures import SshSignature, parse_signature
@@ -114,6 +114,13 @@ class PreapprovalActivities:
                 if awaiting and task.actor not in awaiting.approved_by:
                     return await self._send_approval(task, awaiting)
             await asyncio.sleep(POLL_S)
+
+    @activity.defn(name="drill.has_begun")
+    async def has_operation_begun(self, workflow_id: str) -> bool:
+        """Tell whether the operation of a drill is approved, and has not ended."""
+        handle = activity.client().get_workflow_handle(workflow_id)
+        progress = await handle.query("progress", result_type=OperationProgress, rpc_timeout=ANSWER_TIMEOUT)
+        return progress.phase not in {"planning", "approval", "done"}
 
     async def _send_approval(self, task: ApproveInput, awaiting: AwaitedApproval) -> str:
         approval = GivenApproval(awaiting.digest, task.actor, until=awaiting.until)

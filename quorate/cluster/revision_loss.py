@@ -10,10 +10,25 @@ from quorate.backup.catalogue import UNKNOWN_CLUSTER_ID, Manifest
 from quorate.cluster.answers import get_answer
 from quorate.cluster.history import find_cluster_setback
 from quorate.cluster.state import ClusterState, Lineage
-from quorate.cluster.write_stop import find_write_stop
+from quorate.cluster.write_stop import find_last_service, find_write_stop
 from quorate.continuous.changes import Moment
 from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.etcd.data_loss import LossAccount, account_loss
+
+STEP_DOWN_S = 2.0  # twice the default election timeout
+
+
+def find_last_seen_service(seen: ClusterState) -> float:
+    """Return when the cluster is last known to have served, also by the daemon's polls; 0 if nothing shows it.
+
+    A leader without a majority answers until it steps down. A cluster whose data has gone back is not the same one.
+    """
+    times, follower, related = [find_last_service(seen)], seen.writes.follower, seen.related()
+    if not find_cluster_setback(seen):
+        samples = get_answer(seen.writes.samples, ())
+        times += (each.asked - STEP_DOWN_S for each in samples if each.led and each.cluster_id in related)
+        times += (follower.complete_at,) if follower else ()
+    return max((each for each in times if each <= seen.asked_at), default=0.0)
 
 
 def account_source_loss(seen: ClusterState, cluster_id: str, revision: int, since: float) -> LossAccount:

@@ -23,6 +23,7 @@ class ResolvedMoment:
     manifest: Manifest
     notes: tuple[str, ...] = ()
     index: LogIndex | None = field(default=None, compare=False, repr=False)  # so that the log is listed only once
+    has_damage: bool = False  # a part of the log is unusable, or later writes are behind a gap; a note says which
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,8 +65,8 @@ class MomentFinder:
         notes = (f"Later writes cannot be restored, because {gap.describe()}.",) if gap else ()
         if len(ranges) > 1 and last.backups[-1].revision < last.first:
             note = f"This moment follows a restore. `--revision {ranges[-2].last}` is the last one before it."
-            return self._build_moment(last, last.last, (*notes, note))
-        return self._build_moment(last, last.last, notes)
+            return replace(self._build_moment(last, last.last, (*notes, note)), has_damage=bool(gap))
+        return replace(self._build_moment(last, last.last, notes), has_damage=bool(gap))
 
     def _choose_revision(self, revision: int, ranges: list[RestorableRange]) -> ResolvedMoment:
         if found := [each for each in ranges if each.first <= revision <= each.last]:

@@ -5,9 +5,11 @@ from dataclasses import replace
 
 from quorate.advice import NO_ADVICE, advise
 from quorate.backup.request import BackupRequest, build_backup_request
+from quorate.drill.own_checks import OwnChecks
 from quorate.engine.operation import OperationRequest, build_operation_request
 from quorate.engine.options import RestoreOptions
 from quorate.errors import BadInput, Refusal
+from quorate.inventory.drill_policy import NO_DRILLS
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.same_cluster import group_same_clusters
 from quorate.inventory.stores import Store
@@ -38,6 +40,8 @@ def build_drill_request(
     settings.require_nodes(cluster, "a drill")
     check_other_entries(inventory, cluster, scenario)
     check_drill_allowed(scenario, cluster, settings, inventory.stores[settings.backup.store], production)
+    if problems := "; ".join(OwnChecks(scenario, settings).list_problems(cluster)):
+        raise BadInput(f"{scenario.scenario}: {problems}; nothing was started", next=advise("page", "drill-checks"))
     return DrillRequest(
         operation=operation,
         cluster=cluster,
@@ -117,6 +121,13 @@ def check_drill_allowed(scenario: Scenario, cluster: str, settings: Cluster, sto
             next=advise(
                 "config validate",
                 comment=f"after you set clusters.{cluster}.drills to allowed, if it may have drills",
+            ),
+        )
+    if "reboot" in scenario.fault_kinds and "reboot" not in (settings.drills or NO_DRILLS).extra_faults:
+        raise Refusal(
+            f"{scenario.scenario} reboots a machine, which `drills: allowed` does not cover; nothing was started",
+            next=advise(
+                "config validate", comment=f"after you set clusters.{cluster}.drills.extra_faults to [reboot]"
             ),
         )
     if scenario.needs.staging and settings.environment != "staging":

@@ -1,6 +1,6 @@
 """Turn the results of a drill's operations into checks with expected and observed values."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from quorate.advice import advise
 from quorate.converge import ActRun
@@ -45,6 +45,13 @@ def check_files_unchanged(stage: str, laid: HiddenFiles, ran: tuple[ActRun, ...]
     )
 
 
+def check_reboot(stage: str, member: str, boots: tuple[str, str], absence: str) -> Check:
+    """`boots` are the ids before and after the reboot, and `absence` says why the member is not back."""
+    expected = f"{member} boots, and starts etcd by itself"
+    observed = absence or f"etcd runs, and the boot id has changed from {boots[0]} to {boots[1]}"
+    return Check(f"{stage}: rebooted", expected, observed, not absence)
+
+
 def check_keys_restored(
     stage: str, before: KeyFingerprint, deleted: KeyFingerprint, after: KeyFingerprint
 ) -> tuple[Check, ...]:
@@ -74,6 +81,15 @@ def describe_manual_restore(request: DrillRequest, mistake: Mistake) -> str:
     override = ("--override-gate", "quorum-healthy", "--reason", request.operation)
     restore = advise("restore", request.cluster, "--snapshot", "latest", *override)
     return f"keys below {mistake.prefix} may be missing: {restore}"
+
+
+def check_moment_served(proof: ProveResult) -> Iterator[Check]:
+    """Check the newest moment of the change log, if the proof was asked for it."""
+    expected = "the change log is sound, and the sandbox serves its newest moment"
+    if proof.moment_problem:
+        yield Check("moment-served", expected, proof.moment_problem, passed=False)
+    elif proof.moment:
+        yield Check("moment-served", expected, f"revision {proof.moment.revision}", passed=True)
 
 
 def check_api_served(unserved: str | None, facts: Mapping[str, str]) -> tuple[Check, ...]:

@@ -6,7 +6,6 @@ from dataclasses import dataclass, field
 from quorate.engine.recovery_times import Check
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, compute_quorum
-from quorate.scenario.fields import FaultExpectation
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +33,7 @@ class FaultObservation:
 
 
 def run_fault_checks(
-    wanted: Iterable[FaultExpectation], victim: str, looks: Sequence[FaultObservation], when: str
+    wanted: Iterable[str], victim: str, looks: Sequence[FaultObservation], when: str
 ) -> tuple[Check, ...]:
     return tuple(FAULT_CHECKS[each](f"{when}: {each}", victim, looks) for each in wanted)
 
@@ -76,7 +75,7 @@ def _check_minority_refuses(id_: str, victim: str, looks: Sequence[FaultObservat
     return Check(id_, expected, f"{len(tried) - len(taken)} of {len(tried)} refused: {tried[-1]}", not taken)
 
 
-FAULT_CHECKS: Mapping[FaultExpectation, Callable[[str, str, Sequence[FaultObservation]], Check]] = {
+FAULT_CHECKS: Mapping[str, Callable[[str, str, Sequence[FaultObservation]], Check]] = {
     "another-leader": _check_another_leader,
     "majority-serves": _check_majority_serves,
     "minority-refuses": _check_minority_refuses,

@@ -1,13 +1,13 @@
 """The state of a running probe: its tries, open gaps and lost writes."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from pydantic import TypeAdapter
 
-from quorate.engine.recovery_times import OutageGap, ProbeResult, ProbeSurface, ProbeTries, ProbeVerb
+from quorate.engine.recovery_times import CHECK_VERB, OutageGap, ProbeResult, ProbeTries, ProbeVerb
 
-ProbeKey = tuple[ProbeSurface, ProbeVerb]
+ProbeKey = tuple[str, ProbeVerb]
 SLOW_TRY_S = 0.5  # a successful try that took this long counts as a gap: the client was not served meanwhile
 PROBE_RESULT_ADAPTER: TypeAdapter[ProbeResult] = TypeAdapter(ProbeResult)
 
@@ -22,9 +22,10 @@ class ProbeLog:
     failed: dict[ProbeKey, int] = field(default_factory=dict)
     slowest: dict[ProbeKey, float] = field(default_factory=dict)
     gaps: list[OutageGap] = field(default_factory=list)
-    open: dict[ProbeKey, tuple[float, str]] = field(default_factory=dict)
+    open: dict[ProbeKey, OutageGap] = field(default_factory=dict)
     unwatched: list[tuple[float, float]] = field(default_factory=list)
     lost: list[str] = field(default_factory=list)
+    unrun: dict[str, str] = field(default_factory=dict)  # by check, why it could not run
     acknowledged: int = 0  # number of the last acknowledged write
     revision: int = 0  # revision of that write
     slow_s: float = SLOW_TRY_S  # longer on a distant link
@@ -35,13 +36,12 @@ class ProbeLog:
         self.last = until
         if why:
             self.failed[key] = self.failed.get(key, 0) + 1
-            self.open.setdefault(key, (since, why))
+            self.open.setdefault(key, OutageGap(*key, since, None, why, until if key[1] == CHECK_VERB else 0.0))
             return
         waited_s = round(until - since, 3)
         self.slowest[key] = max(self.slowest.get(key, 0.0), waited_s)
         if key in self.open:
-            began, first = self.open.pop(key)
-            self.gaps.append(OutageGap(*key, began, until, first))
+            self.gaps.append(replace(self.open.pop(key), until=until))
         elif waited_s >= self.slow_s:
             self.gaps.append(OutageGap(*key, since, until, f"it succeeded after {waited_s:.1f} s"))
 
@@ -60,7 +60,6 @@ class ProbeLog:
         self.wrote(number, revision)
 
     def probed(self, now: float) -> ProbeResult:
-        still = [OutageGap(*key, since, None, why) for key, (since, why) in self.open.items()]
         return ProbeResult(
             began=self.began,
             ended=now,
@@ -68,9 +67,10 @@ class ProbeLog:
                 ProbeTries(*key, made, self.failed.get(key, 0), self.slowest.get(key, 0.0))
                 for key, made in sorted(self.made.items())
             ),
-            gaps=tuple(sorted((*self.gaps, *still), key=lambda gap: (gap.since, gap.surface, gap.verb))),
+            gaps=tuple(sorted((*self.gaps, *self.open.values()), key=lambda gap: (gap.since, gap.surface, gap.verb))),
             unwatched=tuple(self.unwatched),
             lost=tuple(self.lost),
+            unrun=tuple(self.unrun.items()),
         )
 
     def note(self, now: float) -> dict[str, Any]:
@@ -84,7 +84,12 @@ class ProbeLog:
 
 def resume_probe_log(note: dict[str, Any], now: float) -> ProbeLog:
     """Resume the log of an earlier probe. The time since its last note counts as unwatched."""
-    seen = PROBE_RESULT_ADAPTER.validate_python(note["probed"])
+    log = continue_probe_log(PROBE_RESULT_ADAPTER.validate_python(note["probed"]), now)
+    log.wrote(int(note["acknowledged"]), int(note.get("revision", 0)))
+    return log
+
+
+def continue_probe_log(seen: ProbeResult, now: float) -> ProbeLog:
     return ProbeLog(
         began=seen.began,
         last=now,
@@ -92,11 +97,10 @@ def resume_probe_log(note: dict[str, Any], now: float) -> ProbeLog:
         failed={(each.surface, each.verb): each.failed for each in seen.tries if each.failed},
         slowest={(each.surface, each.verb): each.slowest_s for each in seen.tries},
         gaps=[gap for gap in seen.gaps if gap.until is not None],
-        open={(gap.surface, gap.verb): (gap.since, gap.why) for gap in seen.gaps if gap.until is None},
+        open={(gap.surface, gap.verb): gap for gap in seen.gaps if gap.until is None},
         unwatched=[*seen.unwatched, (seen.ended, now)],
         lost=list(seen.lost),
-        acknowledged=int(note["acknowledged"]),
-        revision=int(note.get("revision", 0)),
+        unrun=dict(seen.unrun),
     )
 
 

@@ -7,7 +7,6 @@ from quorate.engine.recovery_times import Check
 from quorate.errors import NoAnswer
 from quorate.etcd.hash_comparison import get_scan_limit_bytes
 from quorate.etcd.members import EtcdStatus, HashKV, compute_quorum
-from quorate.scenario.fields import SteadyCheck
 from quorate.text.actor_names import is_automatic
 
 
@@ -26,7 +25,7 @@ class ClusterReadings:
         return {name: each for name, each in self.members.items() if isinstance(each, EtcdStatus)}
 
 
-def run_steady_checks(wanted: Iterable[SteadyCheck], readings: ClusterReadings, when: str) -> tuple[Check, ...]:
+def run_steady_checks(wanted: Iterable[str], readings: ClusterReadings, when: str) -> tuple[Check, ...]:
     """Run the checks; `when` is the prefix of their ids, such as "before" or the stage."""
     return tuple(STEADY_CHECKS[each](f"{when}: {each}", readings) for each in wanted)
 
@@ -87,7 +86,7 @@ def _check_every_apiserver(id_: str, readings: ClusterReadings) -> Check:
     return Check(id_, f"all {len(readings.apis)} are ready", "; ".join(silent) or count, not silent)
 
 
-STEADY_CHECKS: Mapping[SteadyCheck, Callable[[str, ClusterReadings], Check]] = {
+STEADY_CHECKS: Mapping[str, Callable[[str, ClusterReadings], Check]] = {
     "quorum": _check_quorum,
     "every-member": _check_every_member,
     "no-alarms": _check_no_alarms,

@@ -1,6 +1,6 @@
 """Choose the members that a fault affects, build what is done on their nodes, and check whether it may begin."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from urllib.parse import urlsplit
 
@@ -8,23 +8,25 @@ from quorate.advice import advise
 from quorate.backup.bundle import PKI_DIRECTORIES, list_flag_paths
 from quorate.engine.recovery_times import Check, select_failed_checks
 from quorate.errors import Refusal
-from quorate.etcd.members import compute_quorum
+from quorate.etcd.members import EtcdStatus, compute_quorum
+from quorate.etcd.membership import get_member_list
+from quorate.inventory.drill_policy import BUILT_IN_CHECKS
 from quorate.inventory.machines import Member
 from quorate.inventory.stores import Store
 from quorate.node.data.data_directory import NodeClaim
 from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.remote.command import build_node
-from quorate.runbooks.drill import DrillRequest, DrillSituation, FaultInput
+from quorate.runbooks.drill import AppliedFault, DrillRequest, DrillSituation, FaultInput
 from quorate.scenario.fault import (
     DRILL_OPERATION,
     TIMER_MARGIN_S,
-    AppliedFault,
     HiddenFiles,
     NetworkCut,
     StoppedProcess,
     WipedMember,
 )
-from quorate.scenario.fields import Fault, Stage, SteadyCheck
+from quorate.scenario.fields import Fault, Stage
+from quorate.scenario.reboot import RebootedMachine
 
 API_PROGRAM, ETCD_PROGRAM, PKI_PREFIX = "kube-apiserver", "etcd", f"{PKI_DIRECTORIES[0]}/"
 UNREACHABLE_ENDPOINT = "127.0.0.1:9"  # the discard port: no connection is accepted there
@@ -39,7 +41,8 @@ def choose_fault_members(fault: Fault, situation: DrillSituation) -> tuple[str, 
         case "leader":
             found = (leader,) if leader else ()
         case "follower":
-            found = others[:1]
+            spared = [name for name, each in situation.reboots.items() if each.problems and fault.kind == "reboot"]
+            found = tuple(sorted(others, key=spared.__contains__)[:1])
         case "majority":
             found = (*((leader,) if leader else ()), *others)[: compute_quorum(len(names))]
         case name:
@@ -76,11 +79,30 @@ def build_fault_input(
                     f"{name} has no {NFT_PATH}, which is needed to disconnect it from its peers; no fault was caused"
                 )
             what = NetworkCut(list_peer_ports(settings.members), timer, gone.after_s)
+        case "reboot":
+            what = RebootedMachine(gone, require_reboot_possible(name, situation))
         case "lose-api":
             what = build_api_fault(
                 gone, name, choose_fault_members(stage.fault, situation)[0], situation, request.operation
             )
     return FaultInput(request, "lay", 0, replace(node, cluster=DRILL_OPERATION), what, number)
+
+
+def require_reboot_possible(name: str, situation: DrillSituation) -> str:
+    """Return the id of the machine's present boot. Refusal if a reboot could do harm."""
+    survey = situation.reboots.get(name)
+    if survey is None or survey.problems:
+        reasons = "; ".join(survey.problems) if survey else "its node does not answer"
+        raise Refusal(f"{name} is not rebooted: {reasons}; no fault was caused", next=advise("page", "steps/drill"))
+    return survey.boot
+
+
+def describe_quorum_need(name: str, statuses: Mapping[str, EtcdStatus], reads: Mapping[str, str]) -> Iterator[str]:
+    """Say if the voters of etcd's own list that serve now are no quorum without this member."""
+    voters = {row.id for row in get_member_list(statuses) if not row.learner}
+    rest = {each.member_id for other, each in statuses.items() if other != name and not reads[other]} & voters
+    if len(rest) < compute_quorum(len(voters)):
+        yield f"the quorum needs it, because only {len(rest)} of {len(voters)} voters would serve"
 
 
 def build_api_fault(
@@ -125,11 +147,24 @@ def describe_failed_checks(before: Iterable[Check]) -> str:
     return "; ".join(f"{each.id}: {each.observed}, expected {each.expected}" for each in select_failed_checks(before))
 
 
-def select_steady_checks(request: DrillRequest) -> tuple[SteadyCheck, ...]:
-    """Select the scenario's checks that this cluster supports."""
+def select_steady_checks(request: DrillRequest) -> tuple[str, ...]:
+    """Select the scenario's built-in checks that this cluster supports."""
     settings = request.settings
     bare = not (settings.control_plane or (settings.distribution and settings.kubernetes))
-    return tuple(each for each in request.scenario.steady if not (bare and each == "every-apiserver"))
+    supported = BUILT_IN_CHECKS - {"every-apiserver"} if bare else BUILT_IN_CHECKS
+    return tuple(each for each in request.scenario.steady if each in supported)
+
+
+def find_fault_refusal(request: DrillRequest, situation: DrillSituation) -> str:
+    """Say why no fault may begin; "" if they may. A reboot is judged again before it happens."""
+    if owner := find_claim_owner(situation):
+        return f"{owner}; no fault was caused"
+    try:
+        for fault in (each.fault for each in request.scenario.stages if each.fault and each.fault.kind == "reboot"):
+            require_reboot_possible(choose_fault_members(fault, situation)[0], situation)
+    except Refusal as error:
+        return str(error)
+    return ""
 
 
 def find_claim_owner(situation: DrillSituation) -> str:

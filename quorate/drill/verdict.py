@@ -1,16 +1,21 @@
 """Derive checks, recovery times and the verdict of a drill from its observations."""
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 
 from quorate.drill.checks import check_api_served
+from quorate.drill.outage import build_fault_clock, measure_drill_outage, select_stage_gaps
+from quorate.drill.own_checks import OwnChecks, judge_watched_checks, list_unreached_checks
 from quorate.engine.recovery_times import (
     Check,
     DrillVerdict,
     ProbeResult,
     ProbeSurface,
+    ProbeVerb,
     RecoveryTimes,
     select_failed_checks,
 )
+from quorate.inventory.drill_policy import BUILT_IN_CHECKS
 from quorate.runbooks import get_runbook
 from quorate.runbooks.drill import DrillObservations, DrillRequest, DrillResult
 from quorate.runbooks.prove import ProveResult, describe_unserved
@@ -21,12 +26,7 @@ from quorate.text.released_strings import REQUESTED, encode_decision
 def build_drill_result(request: DrillRequest, seen: DrillObservations) -> DrillResult:
     """Build the result from the observations alone."""
     clock = build_recovery_times(seen, request.scenario.lost)
-    proofs = tuple(run_proof_check(each, request, seen, clock) for each in request.scenario.proof)
-    checks = (
-        *seen.checks,
-        *proofs,
-        *(check_api_served(seen.proved.unserved, seen.proved.facts) if seen.proved else ()),
-    )
+    checks, outage = judge_drill(request, seen, clock), measure_drill_outage(seen.probed, clock)
     left = [each for each in seen.resources if each.removal]
     unknown = tuple(f"{each.id} is unknown: {each.observed}" for each in checks if each.passed is None)
     findings = (
@@ -60,7 +60,29 @@ def build_drill_result(request: DrillRequest, seen: DrillObservations) -> DrillR
         ),
         facts=dict(seen.proved.facts) if seen.proved else {},
         hints=seen.restored.hints if seen.restored else (),
+        outage_s=None if outage.is_estimate else outage.most_s,
+        watched=seen.watched,
+        timeline=seen.timeline,
+        moment=next((each.moment for each in (seen.restored, seen.proved) if each), None),
+        has_caused_fault=seen.declared is not None,
+        environment=request.settings.environment,
+        scenario_text=request.scenario.text,
+        scenario_sha256=request.scenario.sha256,
     )
+
+
+def judge_drill(request: DrillRequest, seen: DrillObservations, clock: RecoveryTimes) -> tuple[Check, ...]:
+    own, proofs = OwnChecks(request.scenario, request.settings), request.scenario.proof
+    # A stop interrupts the checks for a moment, which is no failure of theirs.
+    watched = replace(seen.watched, unwatched=()) if seen.watched and seen.stopped else seen.watched
+    checks = (
+        *seen.checks,
+        *judge_watched_checks(own, watched, list_stage_times(seen)),
+        *(run_proof_check(each, request, seen, clock) for each in proofs if each.check in BUILT_IN_CHECKS),
+        *(check_api_served(seen.proved.unserved, seen.proved.facts) if seen.proved else ()),
+    )
+    has_ended_early = bool(seen.stopped or select_failed_checks(checks))
+    return (*checks, *list_unreached_checks(own, checks, has_ended_early=has_ended_early))
 
 
 def decide_drill_verdict(seen: DrillObservations, checks: Iterable[Check], findings: tuple[str, ...]) -> DrillVerdict:
@@ -71,37 +93,40 @@ def decide_drill_verdict(seen: DrillObservations, checks: Iterable[Check], findi
     return DrillVerdict.FINDINGS if findings else DrillVerdict.PASSED
 
 
-def build_recovery_times(seen: DrillObservations, lost: ProbeSurface = "etcd") -> RecoveryTimes:
-    """Take the times from the probe, or from the sandbox's etcd; None for what neither has observed.
+def list_stage_times(seen: DrillObservations) -> dict[int, tuple[float, float]]:
+    return {each.number: (each.began, each.ended or seen.ended) for each in seen.stages}
 
-    `first_write` is the first write through the surface that was lost.
+
+def build_recovery_times(seen: DrillObservations, lost: ProbeSurface = "etcd") -> RecoveryTimes:
+    """Take the times from the probe, or from the sandbox; None for what neither has observed.
+
+    One clock cannot span two faults, so it is that of the stage with the longest outage.
     """
     if seen.declared is None:
-        times: Mapping[str, float] = seen.proved.times if seen.proved else {}
-        return RecoveryTimes(
-            declared=seen.began,
-            started=times.get("claim"),
-            quorum=times.get("start"),
-            readyz=times.get("serve") if seen.proved and "readyz_s" in seen.proved.facts else None,
-            handed_back=times.get("remove"),
-        )
-    since, probed = seen.declared, seen.probed
-    if probed is None:
-        return RecoveryTimes(declared=since, handed_back=seen.ended)
-    gaps = [gap for gap in probed.gaps if (gap.until or probed.ended) >= since]
+        return build_sandbox_times(seen.began, seen.proved)
+    if (probed := seen.probed) is None:
+        return RecoveryTimes(declared=seen.declared, handed_back=seen.ended)
+    spans = list_stage_times(seen)
+    faults = [(each.declared, select_stage_gaps(probed, spans[each.number])) for each in seen.stages if each.declared]
+    declared, gaps = max(
+        faults,
+        key=lambda each: measure_drill_outage(each[1], RecoveryTimes()).longest_s,
+        default=(seen.declared, probed),
+    )
+    approved = seen.approved if seen.approved and seen.approved >= declared else None
+    clock = build_fault_clock(gaps, declared, lost)
+    return replace(clock, approved=approved, started=approved or declared, handed_back=seen.ended)
+
+
+def build_sandbox_times(began: float, proved: ProveResult | None) -> RecoveryTimes:
+    """Time the restore of the newest data. If that is a moment, it begins after the proof of the backup."""
+    times: Mapping[str, float] = proved.times if proved else {}
     return RecoveryTimes(
-        declared=since,
-        detected=min((gap.since for gap in gaps), default=None),
-        approved=seen.approved,
-        started=seen.approved or since,
-        quorum=probed.find_recovery_time(since, "etcd", "read"),
-        readyz=probed.find_recovery_time(since, "apiserver", "read"),
-        first_write=probed.find_recovery_time(since, lost, "write"),
-        api_write=probed.find_recovery_time(since, "apiserver", "write"),
-        workload=None
-        if any(gap.until is None for gap in gaps)
-        else max((g.until or 0.0 for g in gaps), default=since),
-        handed_back=seen.ended,
+        declared=times.get("moment", began),
+        started=times.get("moment", times.get("claim")),
+        quorum=times.get("start"),
+        readyz=times.get("serve") if proved and "readyz_s" in proved.facts else None,
+        handed_back=times.get("remove"),
     )
 
 
@@ -120,10 +145,15 @@ def run_proof_check(proven: Proven, request: DrillRequest, seen: DrillObservatio
             where = "compared with the bundle" if wanted == "laid" else "verified on every member"
             return Check(wanted, f"{wanted}, and {where}", said, done)
         case "rto":
-            recovered = is_recovered(seen)
-            return check_bound("rto", clock.rto_s if recovered else None, objectives.rto if objectives else None)
-        case "rpo":
+            return check_recovery_time(seen, clock, objectives.rto if objectives else None)
+        case _:
             return check_bound("rpo", seen.lost.most_s, objectives.rpo if objectives else None)
+
+
+def check_recovery_time(seen: DrillObservations, clock: RecoveryTimes, objective_s: float | None) -> Check:
+    outage = measure_drill_outage(seen.probed, clock)
+    check = check_bound("rto", outage.most_s if is_recovered(seen) else None, objective_s)
+    return replace(check, id="sandbox-time") if outage.is_estimate else check  # an estimate meets no objective
 
 
 def is_recovered(seen: DrillObservations) -> bool:
@@ -136,11 +166,11 @@ def is_recovered(seen: DrillObservations) -> bool:
 
 def check_gap(proven: Proven, probed: ProbeResult | None) -> Check:
     """Check the longest gap of writes or reads through etcd."""
-    verb = "write" if proven.check == "write-gap" else "read"
+    verb: ProbeVerb = "write" if proven.check == "write-gap" else "read"
     expected = f"at most {proven.at_most:g} s without a {verb}"
     if probed is None or not any(each.made for each in probed.tries if each.verb == verb):
         return Check(proven.check, expected, f"no {verb} was tried", None)
-    longest_s = probed.compute_longest_outage_s("etcd", verb)  # type: ignore[arg-type]  # one of its two
+    longest_s = probed.compute_longest_outage_s("etcd", verb)
     return Check(proven.check, expected, f"{longest_s:.2f} s", longest_s <= (proven.at_most or 0.0))
 
 
@@ -156,9 +186,10 @@ def check_backup_proof(proof: ProveResult | None) -> Check:
     expected = "the restored data equals the manifest"
     if proof is None or not proof.snapshot:
         return Check("backup-proved", expected, "no backup was restored", False)
-    own = tuple(each for each in proof.findings if not proof.unserved or each != describe_unserved(proof.unserved))
+    others = {proof.moment_problem, describe_unserved(proof.unserved or "")}  # they have checks of their own
+    own = tuple(each for each in proof.findings if each not in others)
     said = "; ".join(own) or f"{proof.snapshot}: content digest and HashKV are equal"
-    passed = proof.outcome == "proved" or bool(proof.unserved and proof.outcome == "degraded" and not own)
+    passed = proof.outcome == "proved" or (proof.outcome == "degraded" and bool(proof.findings) and not own)
     return Check("backup-proved", expected, said, passed)
 
 

@@ -312,6 +312,9 @@ class OperationResult:
     objectives: tuple[float | None, float | None] | None = None  # RTO and RPO in seconds, as of the restore
     hints: tuple[str, ...] = ()  # those of `findings` that follow every such operation, and show no fault
     left_out: tuple[str, ...] = ()  # the members whose join was skipped; their nodes stay fenced
+    served_until: float = 0.0  # before a restore, the cluster is last known to have served then; 0 if unknown
+    unserved_since: float = 0.0  # it took no write after this time; 0 if unknown
+    environment: str = ""  # as of a restore
 
     def list_faults(self) -> tuple[str, ...]:
         """List what is worse than before, and the findings that are no hints."""

@@ -110,6 +110,7 @@ class Plan:
     answering: tuple[str, ...] = ()  # the members that have answered the survey of a restore
     leaves_fault: bool = False  # another fault stays, so the result leads to the diagnosis
     boots: dict[str, str] = field(default_factory=dict)  # by node, the id of its boot at the survey
+    served_until: float = 0.0  # of a restore: the cluster is last known to have served then; 0 if unknown
     # The next three are only for a restore of one member first.
     log_positions: dict[str, LogPosition] = field(default_factory=dict)  # at the survey
     last_answer: LastAnswer | None = None  # of the member whose data is restored

@@ -10,7 +10,8 @@ from enum import StrEnum
 from typing import Literal
 
 ProbeSurface = Literal["etcd", "apiserver"]
-ProbeVerb = Literal["read", "write"]
+ProbeVerb = Literal["read", "write", "check"]
+CHECK_VERB: ProbeVerb = "check"  # of a check of the inventory, whose name stands in place of the surface
 
 
 class DrillVerdict(StrEnum):
@@ -23,7 +24,7 @@ class DrillVerdict(StrEnum):
 
 
 TIME_DEFINITIONS = {
-    "declared": "a person or a schedule requested the operation; for a drill, its first fault took effect",
+    "declared": "a person or a schedule requested the operation; for a drill, its worst fault took effect",
     "detected": "the survey behind the plan found the problem",
     "approved": "enough people had approved; if no approval was needed, when the plan was made",
     "started": "the first step after the approval began",
@@ -89,20 +90,25 @@ class OutageGap:
     `until` is None if it lasted until the probe ended.
     """
 
-    surface: ProbeSurface
+    surface: str
     verb: ProbeVerb
     since: float
     until: float | None = None
     why: str = ""
+    noticed: float = 0.0  # when the first failed try of a check ended
 
 
 @dataclass(frozen=True, slots=True)
 class ProbeTries:
-    surface: ProbeSurface
+    surface: str
     verb: ProbeVerb
     made: int
     failed: int
     slowest_s: float = 0.0  # of the successful tries; a client that waits is not being served
+
+    @property
+    def label(self) -> str:
+        return f"check {self.surface}" if self.verb == CHECK_VERB else f"{self.surface} {self.verb}s"
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +121,7 @@ class ProbeResult:
     gaps: tuple[OutageGap, ...] = ()
     unwatched: tuple[tuple[float, float], ...] = ()
     lost: tuple[str, ...] = ()  # keys whose write was acknowledged and that were missing afterwards
+    unrun: tuple[tuple[str, str], ...] = ()  # the checks that could not run at some time, each with the reason
 
     def find_recovery_time(self, since: float, surface: ProbeSurface, verb: ProbeVerb) -> float | None:
         """Return when requests succeeded again after the last gap since then.
@@ -123,21 +130,21 @@ class ProbeResult:
         """
         if not any(each.made for each in self.tries if (each.surface, each.verb) == (surface, verb)):
             return None
-        gaps = [gap for gap in self._list_gaps(surface, verb) if (gap.until or since) >= since]
+        gaps = [gap for gap in self.list_gaps(surface, verb) if (gap.until or since) >= since]
         if any(gap.until is None for gap in gaps):
             return None
         return max((gap.until or since for gap in gaps), default=since)
 
-    def compute_longest_outage_s(self, surface: ProbeSurface, verb: ProbeVerb) -> float:
+    def compute_longest_outage_s(self, surface: str, verb: ProbeVerb) -> float:
         """Return the longest time without an answer.
 
-        An open gap lasts until the probe's end; a slow success counts too.
+        An open gap lasts until the probe's end; a slow success counts too, except for a check.
         """
-        gaps_s = ((gap.until or self.ended) - gap.since for gap in self._list_gaps(surface, verb))
+        gaps_s = ((gap.until or self.ended) - gap.since for gap in self.list_gaps(surface, verb))
         waits_s = (each.slowest_s for each in self.tries if (each.surface, each.verb) == (surface, verb))
-        return max((*gaps_s, *waits_s), default=0.0)
+        return max((*gaps_s, *(() if verb == CHECK_VERB else waits_s)), default=0.0)
 
-    def _list_gaps(self, surface: ProbeSurface, verb: ProbeVerb) -> tuple[OutageGap, ...]:
+    def list_gaps(self, surface: str, verb: ProbeVerb) -> tuple[OutageGap, ...]:
         return tuple(gap for gap in self.gaps if (gap.surface, gap.verb) == (surface, verb))
 
 

@@ -14,6 +14,7 @@ from quorate.text.durations import NUMBER, UNITS_S, read_duration_s
 
 # No character of it means anything in a shell word, a path, a label or etcd's --initial-cluster.
 MEMBER_NAME = r"\w[\w.:@-]*"
+RESOURCE_NAME = r"^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$"
 NAME_BYTES_MAX = 253
 USUAL_URL = re.compile(r"https?://([a-z0-9.-]+):([1-9][0-9]{0,3}|[1-5][0-9]{4})")
 
@@ -137,7 +138,7 @@ def is_unset(value: object) -> bool:
     return value is None or value == ()
 
 
-ResourceName = Annotated[str, Field(pattern=r"^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$")]
+ResourceName = Annotated[str, Field(pattern=RESOURCE_NAME)]
 MemberName = Annotated[str, AfterValidator(check_member_name)]
 Labels = dict[Annotated[str, AfterValidator(check_label_name)], Annotated[str, AfterValidator(check_label_value)]]
 UnitName = Annotated[str, Field(pattern=r"^[A-Za-z0-9@_.-]{1,200}\.service$")]

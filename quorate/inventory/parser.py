@@ -26,6 +26,8 @@ from quorate.inventory.same_cluster import apply_stricter_rules, group_same_clus
 from quorate.inventory.warnings import list_warnings
 from quorate.text.yaml_reader import FieldPath
 
+type FindMistakes = Callable[[Inventory], Iterator[Mistake]]
+
 
 @dataclass(frozen=True, slots=True)
 class ParsedInventory:
@@ -44,8 +46,10 @@ def parse_inventory(text: str, name: str, read_included: ReadIncluded = refuse_i
     return parse_files(text, name, read_included).inventory
 
 
-def parse_files(text: str, name: str, read_included: ReadIncluded = refuse_include) -> ParsedInventory:
-    """Parse the main file of an inventory and the files that it includes."""
+def parse_files(
+    text: str, name: str, read_included: ReadIncluded = refuse_include, find_more: FindMistakes | None = None
+) -> ParsedInventory:
+    """Parse the main file of an inventory and the files that it includes. `find_more` judges a valid one further."""
     files = assemble_inventory(text, name, read_included)
     try:
         inventory = Inventory.model_validate(files.data)
@@ -57,13 +61,16 @@ def parse_files(text: str, name: str, read_included: ReadIncluded = refuse_inclu
     if lines := files.format_mistakes(mistakes):
         raise BadInput("\n".join(lines))
     same_clusters = group_same_clusters(inventory.clusters)
+    in_force = apply_stricter_rules(inventory, same_clusters)
+    if find_more and (lines := files.format_mistakes(find_more(in_force))):
+        raise BadInput("\n".join(lines))
 
     def format_warnings() -> Iterator[str]:
         """Few commands show warnings, so look for them on demand. A generator frees the documents when it ends."""
         yield from files.format_mistakes(list_warnings(inventory, files, same_clusters))
 
     return ParsedInventory(
-        inventory=apply_stricter_rules(inventory, same_clusters),
+        inventory=in_force,
         list_warnings=cache(partial(tuple, format_warnings())),
         include=files.include,
         cluster_files={cluster: file for cluster, file in files.cluster_files.items() if file != name},

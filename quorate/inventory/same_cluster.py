@@ -6,6 +6,7 @@ Otherwise a copied entry that says `staging` would let a drill stop production, 
 from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import ip_address
 
+from quorate.inventory.drill_policy import Drills
 from quorate.inventory.fields import split_url
 from quorate.inventory.machines import is_loopback_host
 from quorate.inventory.models import Cluster, Inventory
@@ -70,6 +71,7 @@ def merge_rules(entries: Sequence[Cluster]) -> Cluster:
     """Return the first entry with the strictest rules of all."""
     production = any(each.environment == "production" for each in entries)
     drills_allowed = all(each.drills and each.drills.allowed for each in entries)
+    extra_faults = min((each.drills.extra_faults for each in entries if each.drills), key=len, default=())
     return entries[0].model_copy(
         update={
             "environment": "production" if production else "staging",
@@ -77,7 +79,7 @@ def merge_rules(entries: Sequence[Cluster]) -> Cluster:
             "approval": merge_approvals([each.approval for each in entries]),
             "remedies": merge_remedies([each.remedy_policy for each in entries]),
             "keep": max(each.keep for each in entries),
-            "drills": entries[0].drills if drills_allowed else None,
+            "drills": Drills(allowed=True, extra_faults=extra_faults) if drills_allowed else None,
         }
     )
 
@@ -88,6 +90,8 @@ def tighten_entry(entry: Cluster, strictest: Cluster) -> Cluster:
         rules["remedies"] = strictest.remedies
     if entry.drills and not strictest.drills:
         rules["drills"] = entry.drills.model_copy(update={"allowed": False})
+    elif entry.drills and strictest.drills:
+        rules["drills"] = entry.drills.model_copy(update={"extra_faults": strictest.drills.extra_faults})
     if strictest.distribution or strictest.approval.people > 1:
         rules["maintenance"] = None  # it could never run without a person
     return entry.model_copy(update={name: value for name, value in rules.items() if value != getattr(entry, name)})

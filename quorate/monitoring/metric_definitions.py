@@ -237,8 +237,8 @@ METRICS_BY_TOPIC = {
         ),
         Metric(
             "quorate_drill_rto_seconds",
-            "In the last drill, this much time passed from the fault until the cluster served again. The metric is "
-            "absent if that was not measured.",
+            "In the last drill, clients were not served for this time. For a drill without a fault, it is the "
+            "time of the restore in the sandbox. The metric is absent if neither was measured.",
             ("cluster", "scenario"),
         ),
     ),

@@ -26,10 +26,11 @@ def build_probe_script(probe: Probe) -> str:
 
 _RECEIVED = r"""set -- *.snap && [ -f "$1" ] && set -- *.snap.db && [ ! -e "$1" ] && printf 'received\t1\n'"""
 # A node that is a container keeps the id of its host's boot, so the start time of its first process is added.
-_BEGIN = r"""export LC_ALL=C
+READ_BOOT_ID = """read -r _ _ _ _ _ _ _ _ _ _ _ _ _ _ _ _ _ _ _ _ _ y _ </proc/1/stat
+read -r x </proc/sys/kernel/random/boot_id"""
+_BEGIN = rf"""export LC_ALL=C
 read -r x </etc/machine-id; printf 'machine\t%s\n' "$x"
-read -r _ _ _ _ _ _ _ _ _ _ _ _ _ _ _ _ _ _ _ _ _ y _ </proc/1/stat
-read -r x </proc/sys/kernel/random/boot_id; printf 'boot\t%s\n' "$x:$y" """
+{READ_BOOT_ID}; printf 'boot\t%s\n' "$x:$y" """
 
 
 def _build_file_lines(probe: Probe) -> Iterator[str]:

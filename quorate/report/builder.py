@@ -19,7 +19,7 @@ from quorate.engine.recovery_times import (
 )
 from quorate.engine.runbook import CLUSTER_SCOPE
 from quorate.report.audit_acts import RecordedAct, count_attempts, group_acts_by_step, read_audit_records
-from quorate.report.compliance import map_controls
+from quorate.report.compliance import find_shown_facts, map_controls
 from quorate.report.document import (
     ActEntry,
     AuditChain,
@@ -32,7 +32,14 @@ from quorate.report.document import (
     ReportFinding,
     TimelineBar,
 )
-from quorate.report.input import ReportInput, format_utc, get_operation_title, get_recovery_times, name_one_operation
+from quorate.report.input import (
+    ReportInput,
+    format_utc,
+    get_operation_title,
+    get_recovery_times,
+    has_joint_clock,
+    name_one_operation,
+)
 from quorate.report.objectives import (
     build_report_verdict,
     build_rpo_figure,
@@ -42,6 +49,8 @@ from quorate.report.objectives import (
     list_missed_objectives,
 )
 from quorate.report.record_checks import build_report_checks
+from quorate.report.recovery_time import find_outage_start
+from quorate.report.time_format import format_elapsed
 from quorate.runbooks import find_runbook
 from quorate.runbooks.undelete import PAUSE_STEP, RESTART_STEP, WRITE_STEP
 from quorate.sandbox.wording import describe_proof_facts
@@ -58,13 +67,14 @@ from quorate.text.released_strings import (
     reword_step_title,
 )
 
-PEOPLE_BAR, MACHINE_BAR = "people", "machine"
+PEOPLE_BAR, MACHINE_BAR, FAULT_BAR = "people", "machine", "fault"
+NOT_ON_RECORD = "unknown: it is not on record"
 OUTPUT_LENGTH_MAX = 400
 
 
 def build_report(evidence: ReportInput, made_at: float, made_by: str, version: str) -> Report:
     clock, trail = get_recovery_times(evidence), build_audit_trail(evidence)
-    figures = (build_rto_figure(evidence, clock), build_rpo_figure(evidence))
+    figures = (build_rto_figure(evidence), build_rpo_figure(evidence))
     seen = build_report_checks(evidence, trail)
     resources = tuple(list_resources(evidence))
     overall = build_report_verdict(
@@ -96,6 +106,9 @@ def build_report(evidence: ReportInput, made_at: float, made_by: str, version: s
         bars=tuple(list_timeline_bars(evidence, clock)),
         duration_s=get_duration_s(evidence),
         probe=evidence.drill.probed if evidence.drill else None,
+        watched=evidence.drill.watched if evidence.drill else None,
+        periods=tuple(sorted(list_drill_periods(evidence), key=lambda bar: bar.since)),
+        scenario_text=evidence.drill.scenario_text if evidence.drill else "",
         unprobed="" if evidence.drill and evidence.drill.probed else f"no probe ran beside this {evidence.noun}",
         provenance=tuple(list_provenance(evidence)),
         unproven=evidence.provenance.why_not,
@@ -111,14 +124,22 @@ def build_report(evidence: ReportInput, made_at: float, made_by: str, version: s
         trail=trail,
         where=evidence.where,
     )
-    return replace(report, controls=map_controls(report))
+    return replace(report, controls=map_controls(report, find_shown_facts(evidence)))
+
+
+def list_identity(evidence: ReportInput) -> Iterator[ReportFact]:
+    yield ReportFact("Operation", evidence.operation)
+    yield ReportFact("Cluster", evidence.cluster)
+    if evidence.kind in {"drill", "restore"}:
+        yield ReportFact("Environment", str(evidence.outcome.get("environment") or NOT_ON_RECORD))
+    yield ReportFact("Requested", format_utc(evidence.asked))
+    yield ReportFact("Ended", format_utc(evidence.ended) if evidence.word else "not yet, according to the record")
+    if (duration_s := get_duration_s(evidence)) is not None:
+        yield ReportFact(f"Duration of the {evidence.noun}", format_elapsed(duration_s))
 
 
 def list_scope(evidence: ReportInput) -> Iterator[ReportFact]:
-    yield ReportFact("Operation", evidence.operation)
-    yield ReportFact("Cluster", evidence.cluster + (f" ({evidence.environment})" if evidence.environment else ""))
-    yield ReportFact("Requested", format_utc(evidence.asked))
-    yield ReportFact("Ended", format_utc(evidence.ended) if evidence.word else "not yet, according to the record")
+    yield from list_identity(evidence)
     if evidence.stepped and (evidence.stepped.cluster_id or evidence.stepped.previous_cluster_id):
         before = evidence.stepped.previous_cluster_id or "?"
         if evidence.stepped.previous_id_from_snapshot:
@@ -148,6 +169,7 @@ def list_scope(evidence: ReportInput) -> Iterator[ReportFact]:
 def list_scenario(evidence: ReportInput) -> Iterator[ReportFact]:
     if evidence.drill:
         yield ReportFact("Scenario", evidence.drill.scenario)
+        yield ReportFact("sha256 of its text", evidence.drill.scenario_sha256 or NOT_ON_RECORD)
         yield ReportFact("Hypothesis", evidence.drill.hypothesis or "none was given")
         yield from (ReportFact(label, text) for label, text in describe_proof_facts(evidence.drill.facts))
         return
@@ -168,6 +190,8 @@ def list_clock_readings(evidence: ReportInput, clock: RecoveryTimes) -> Iterator
 
 
 def explain_missing_time(evidence: ReportInput, name: str) -> str:
+    if evidence.drill and has_joint_clock(evidence.drill):
+        return "unknown: the record has one clock for several faults"
     if evidence.drill:
         return "not reached, or it does not apply to this scenario"
     if evidence.kind != "restore" and (name not in {"approved", "handed_back"} or not evidence.stepped):
@@ -236,7 +260,7 @@ def list_time_notes(evidence: ReportInput, clock: RecoveryTimes) -> Iterator[str
         and evidence.stepped.outage_s is None
         and evidence.word == "restored"
     ):
-        yield "the outage of etcd is unknown: the quorum was lost before anything was stopped"
+        yield "the quorum was lost before the restore stopped anything"
     if evidence.stepped and evidence.stepped.api_outage_s is not None:
         bound = "at least " if evidence.stepped.outage_s is None else ""
         yield f"the API was unavailable for {bound}{evidence.stepped.api_outage_s:g} s"
@@ -252,7 +276,9 @@ def list_timeline_bars(evidence: ReportInput, clock: RecoveryTimes) -> Iterator[
     since = clock.detected or clock.declared
     if evidence.drill:
         yield from list_phase_bars(clock)
-    elif since is not None and clock.approved is not None and clock.approved > since:
+    elif served_until := find_outage_start(evidence)[0]:
+        yield TimelineBar("Outage until somebody acted", PEOPLE_BAR, served_until, evidence.asked)
+    if not evidence.drill and since is not None and clock.approved is not None and clock.approved > since:
         yield TimelineBar("Request, plan, approval", PEOPLE_BAR, since, clock.approved)
     if evidence.stepped:
         yield from list_step_bars(evidence)
@@ -265,6 +291,18 @@ def list_timeline_bars(evidence: ReportInput, clock: RecoveryTimes) -> Iterator[
                 yield TimelineBar(label, MACHINE_BAR, spell.since, spell.until, state, spell.places)
     for each in evidence.carried:
         yield from list_step_bars(each)
+
+
+def list_drill_periods(evidence: ReportInput) -> Iterator[TimelineBar]:
+    """List the faults and the steps of a drill with a probe. A fault that was not lifted lasts until the end."""
+    if evidence.drill and (probed := evidence.drill.probed):
+        for each in (each for each in evidence.drill.resources if each.kind == "fault"):
+            attempt = "not achieved: " if evidence.drill.has_caused_fault is False else ""
+            yield TimelineBar(
+                f"{each.place}: {attempt}{each.name}", FAULT_BAR, each.made, each.destroyed or probed.ended
+            )
+        steps = (each for each in evidence.drill.timeline if each.until > probed.began and each.since < probed.ended)
+        yield from (TimelineBar(each.title, MACHINE_BAR, each.since, each.until, each.state) for each in steps)
 
 
 PHASE_NAMES = {
@@ -308,6 +346,8 @@ def list_provenance(evidence: ReportInput) -> Iterator[ReportFact]:
         moment = evidence.plan.chosen.moment.moment
         yield ReportFact("Moment", f"{describe_moment_in_utc(moment)}; made from the backup below and the change log")
         yield ReportFact("Chain hash", moment.chain_hash or "none: the moment is the backup itself")
+    elif evidence.drill and evidence.drill.moment:
+        yield ReportFact("Moment", describe_moment_in_utc(evidence.drill.moment))
     if found:
         yield from list_manifest_facts(found)
         yield ReportFact("Manifest", evidence.provenance.signature or "its signature was not checked")

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from statistics import median
 
-from quorate.engine.recovery_times import ProbeResult, ProbeTries
+from quorate.engine.recovery_times import OutageGap, ProbeResult, ProbeTries
 from quorate.report.document import ClockReading, TimelineBar
 from quorate.report.time_format import format_elapsed, format_time_of_day
 from quorate.report.time_scale import AxisBand, AxisTick, TimeScale
@@ -13,7 +13,6 @@ CHART_WIDTH, CHART_LEFT, AXIS_WIDTH, BAR_HEIGHT = 960.0, 326.0, 542.0, 26.0
 LABEL_HEIGHT, LETTER_WIDTH = 14.0, 7.0  # a row of labels above the lanes, and the width of a small letter
 BOX_WIDTH_MIN = 1.5
 LABEL_MAX = 42
-PROBE_LANES = (("etcd", "read"), ("etcd", "write"), ("apiserver", "read"), ("apiserver", "write"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,9 +78,13 @@ def merge_machine_bars(bars: Sequence[TimelineBar]) -> list[TimelineBar]:
     return sorted((*(bar for bar in bars if bar.who == "people"), together), key=lambda bar: bar.since)
 
 
+def shorten_label(label: str, length: int = LABEL_MAX) -> str:
+    return label if len(label) <= length else label[: length - 1] + "…"
+
+
 def label_bar(bar: TimelineBar) -> tuple[str, str]:
     """Return the name of a bar, and the number of its places if there is room for it."""
-    label = bar.label if len(bar.label) <= LABEL_MAX else bar.label[: LABEL_MAX - 1] + "…"
+    label = shorten_label(bar.label)
     noun = "places" if any("://" in place for place in bar.places) else "nodes"
     return label, f" · {len(bar.places)} {noun}" if len(bar.places) > 1 and len(label) < LABEL_MAX - 9 else ""
 
@@ -90,22 +93,48 @@ def place_bar_caption(bar: TimelineBar, axis: ElapsedAxis) -> BoxCaption:
     text = format_elapsed(bar.until - bar.since) + (f" {bar.state}" if bar.state != "done" else "")
     x = axis.scale_time(bar.since)
     end = x + max(axis.scale_time(bar.until) - x, BOX_WIDTH_MIN)
-    return place_caption(f"{text} (people)" if bar.who == "people" else text, x, end)
+    return place_caption(text if bar.who == "machine" else f"{text} ({bar.who})", x, end)
 
 
-def list_lanes(probe: ProbeResult) -> list[ProbeTries]:
-    tried: dict[tuple[str, str], ProbeTries] = {(each.surface, each.verb): each for each in probe.tries}
-    return [tried[lane] for lane in PROBE_LANES if lane in tried]
+@dataclass(frozen=True, slots=True)
+class ProbeLane:
+    """One kind of request of the probe, or one check of the inventory."""
+
+    probe: ProbeResult
+    tries: ProbeTries
+
+    @property
+    def gaps(self) -> tuple[OutageGap, ...]:
+        return self.probe.list_gaps(self.tries.surface, self.tries.verb)
+
+    @property
+    def longest_s(self) -> float:
+        return self.probe.compute_longest_outage_s(self.tries.surface, self.tries.verb)
 
 
-def place_outages(probe: ProbeResult, lane: ProbeTries, axis: ElapsedAxis) -> list[tuple[AxisBand, BoxCaption]]:
-    outages = []
-    for gap in probe.gaps:
-        if (gap.surface, gap.verb) == (lane.surface, lane.verb):
-            until, suffix = (probe.ended, " and continuing") if gap.until is None else (gap.until, "")
-            text = f"unavailable {format_elapsed(until - gap.since)}{suffix}"
-            x, end = axis.scale_time(gap.since), axis.scale_time(until)
-            outages.append((place_box(x, end), place_caption(text, x, end, prefers_inside=True)))
+def list_lanes(probe: ProbeResult, watched: ProbeResult | None) -> list[ProbeLane]:
+    own = sorted(probe.tries, key=lambda each: (each.surface != "etcd", each.verb))
+    return [ProbeLane(probe, each) for each in own] + [
+        ProbeLane(watched, each) for each in (watched.tries if watched else ()) if watched
+    ]
+
+
+def fit_probe_axis(probe: ProbeResult, watched: ProbeResult | None, periods: Sequence[TimelineBar]) -> ElapsedAxis:
+    spans = [(each.began, each.ended) for each in (probe, watched) if each] + [
+        (each.since, each.until) for each in periods
+    ]
+    return ElapsedAxis(min(since for since, _ in spans), max(until for _, until in spans))
+
+
+def place_outages(lane: ProbeLane, axis: ElapsedAxis) -> list[tuple[AxisBand, BoxCaption | None]]:
+    """Place the gaps of a lane. Only the longest has a caption, because several would cover each other."""
+    spans = [(gap.since, gap.until or lane.probe.ended, " and continuing" * (gap.until is None)) for gap in lane.gaps]
+    longest, outages = max(spans, key=lambda each: each[1] - each[0], default=None), []
+    for span in spans:
+        since, until, suffix = span
+        x, end = axis.scale_time(since), axis.scale_time(until)
+        caption = place_caption(f"unavailable {format_elapsed(until - since)}{suffix}", x, end, prefers_inside=True)
+        outages.append((place_box(x, end), caption if span is longest else None))
     return outages
 
 

@@ -3,16 +3,16 @@
 The requirements are paraphrased; only the frameworks' own text is binding.
 """
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
+from quorate.drill.coverage import PASSING_VERDICTS
 from quorate.engine.runbook import Judgement
 from quorate.report.document import ComplianceControl, Report
-from quorate.report.input import name_one_operation
+from quorate.report.input import ReportInput, is_success, name_one_operation
 
 RESTORE_KINDS = ("restore", "drill")
 RECOVERY_KINDS = (*RESTORE_KINDS, "replace-member")
 TEST_KINDS = (*RESTORE_KINDS, "prove")
-SANDBOX_SCENARIOS = ("restore-sandbox", "site-loss")
 PASSING_JUDGEMENTS = (Judgement.PASSED, Judgement.FINDINGS)
 SECTION_HEADINGS = {
     "scope": "Identity and scope",
@@ -30,9 +30,39 @@ SECTION_HEADINGS = {
 }
 
 
-def map_controls(report: Report) -> tuple[ComplianceControl, ...]:
+@dataclass(frozen=True, slots=True)
+class ShownFacts:
+    """What a run has done, by its record. The name of a scenario shows nothing."""
+
+    has_incident: bool  # a real one, or a fault that took effect
+    has_recovered: bool  # from that incident
+    has_restored_apart: bool  # a backup was served in the sandbox
+
+    @property
+    def has_tested(self) -> bool:
+        return self.has_incident or self.has_restored_apart
+
+
+def find_shown_facts(evidence: ReportInput) -> ShownFacts:
+    if drill := evidence.drill:
+        has_fault = any(each.kind == "fault" for each in drill.resources)
+        has_incident = has_fault or bool(
+            drill.probed and any(each.startswith("restore-") for each in drill.operations)
+        )
+        has_incident = has_incident if drill.has_caused_fault is None else drill.has_caused_fault
+        return ShownFacts(has_incident, has_incident and drill.outcome in PASSING_VERDICTS, "revision" in drill.facts)
+    has_begun = evidence.kind in RECOVERY_KINDS and bool(evidence.stepped and evidence.stepped.steps)
+    is_served = (
+        evidence.kind == "prove"
+        and evidence.word in {"proved", "degraded"}
+        and bool(evidence.outcome.get("snapshot"))
+    )
+    return ShownFacts(has_begun, has_begun and is_success(evidence.kind, evidence.word), is_served)
+
+
+def map_controls(report: Report, shown: ShownFacts) -> tuple[ComplianceControl, ...]:
     return tuple(
-        rule(report)
+        rule(report, shown)
         for rule in (
             _soc2_a12,
             _soc2_a13,
@@ -53,54 +83,60 @@ def judge_control(control: ComplianceControl, evidence: str, why_not: str, *part
     return replace(control, evidence=evidence, parts=tuple(SECTION_HEADINGS[each] for each in parts))
 
 
-def _soc2_a12(report: Report) -> ComplianceControl:
+def _soc2_a12(report: Report, _shown: ShownFacts) -> ComplianceControl:
     asks = ComplianceControl("SOC 2 A1.2", "backup and recovery systems are designed, operated and monitored")
     why_not = "" if report.provenance else "this report is not about a backup"
     evidence = "one sample: the backup, its encryption and seal, and the results of earlier ones"
     return judge_control(asks, evidence, why_not, "provenance", "compared")
 
 
-def _soc2_a13(report: Report) -> ComplianceControl:
+def _soc2_a13(report: Report, shown: ShownFacts) -> ComplianceControl:
     asks = ComplianceControl("SOC 2 A1.3", "recovery procedures are tested, and the findings are followed up")
-    why_not = "" if report.kind in TEST_KINDS else f"{name_one_operation(report.kind)} tests no recovery"
-    evidence = "a completed recovery with its checks and findings, and who follows them up"
+    why_not = "" if report.kind in TEST_KINDS and shown.has_tested else "this run has tested no recovery"
+    test = "a recovery that did not pass" if shown.has_incident else "a restore in the sandbox"
+    test = "a completed recovery" if shown.has_recovered else test
+    evidence = f"{test} with its checks and findings, and who follows them up"
     return judge_control(asks, evidence, why_not, "scenario", "checks", "findings")
 
 
-def _soc2_cc75(report: Report) -> ComplianceControl:
+def _soc2_cc75(_report: Report, shown: ShownFacts) -> ComplianceControl:
     asks = ComplianceControl(
         "SOC 2 CC7.5", "the organization recovers from incidents, and tests and improves the recovery"
     )
-    why_not = "" if report.kind in RECOVERY_KINDS else f"{name_one_operation(report.kind)} recovers nothing"
+    why_not = "" if shown.has_recovered else "this run shows no recovery of a cluster from an incident"
     evidence = "what was done, by whom and when, and what remains to be done"
     return judge_control(asks, evidence, why_not, "people", "log", "findings")
 
 
-def _iso27001_a530(report: Report) -> ComplianceControl:
+def _iso27001_a530(report: Report, shown: ShownFacts) -> ComplianceControl:
     asks = ComplianceControl("ISO 27001 A.5.30", "continuity is planned and tested against objectives")
     why_not = ""
     if report.kind not in RESTORE_KINDS:
         why_not = f"{name_one_operation(report.kind)} has no recovery time"
     elif report.rto.objective_s is None:
-        why_not = "no objective is set: add `objectives` to the inventory"
-    elif not report.rto.known:
-        why_not = "the recovery time was not measured"
+        why_not = "no objective is on record: add `objectives` to the inventory"
+    elif not (report.rto.known and shown.has_recovered):
+        why_not = "the time of a completed recovery was not measured"
     return judge_control(
         asks, "the achieved times and the objectives, with their definitions", why_not, "clock", "compared"
     )
 
 
-def _iso27001_a813(report: Report) -> ComplianceControl:
+def _iso27001_a813(report: Report, shown: ShownFacts) -> ComplianceControl:
     asks = ComplianceControl("ISO 27001 A.8.13", "backups are kept and tested regularly")
-    why_not = "" if _has_snapshot_checks(report) else "no check in this report is about a backup"
+    why_not = (
+        ""
+        if _has_snapshot_checks(report) and (report.kind != "drill" or shown.has_tested)
+        else "no check in this report is about a backup"
+    )
     return judge_control(asks, "the backup and the checks of it", why_not, "provenance", "checks", "compared")
 
 
-def _dora_article_11(report: Report) -> ComplianceControl:
+def _dora_article_11(report: Report, shown: ShownFacts) -> ComplianceControl:
     asks = ComplianceControl("DORA art. 11", "response and recovery are tested, and their records are available")
     why_not = ""
-    if report.kind not in RECOVERY_KINDS:
-        why_not = f"{name_one_operation(report.kind)} is neither response nor recovery"
+    if not shown.has_incident:
+        why_not = "this run has responded to no incident or fault"
     elif not report.trail.sealed or report.trail.broken:
         why_not = "the audit trail is damaged or not sealed"
     return judge_control(
@@ -108,12 +144,12 @@ def _dora_article_11(report: Report) -> ComplianceControl:
     )
 
 
-def _dora_article_12(report: Report) -> ComplianceControl:
+def _dora_article_12(report: Report, shown: ShownFacts) -> ComplianceControl:
     asks = ComplianceControl(
         "DORA art. 12", "restores are tested on separate systems, with several checks afterwards"
     )
     why_not = ""
-    if not is_restored_apart(report):
+    if not shown.has_restored_apart:
         why_not = "nothing was restored on separate systems"
     elif len([each for each in report.checks if each.passed]) < 2:
         why_not = "fewer than two checks of the restored data have passed"
@@ -122,13 +158,15 @@ def _dora_article_12(report: Report) -> ComplianceControl:
     )
 
 
-def _pci_dss_12_10_2(report: Report) -> ComplianceControl:
+def _pci_dss_12_10_2(report: Report, shown: ShownFacts) -> ComplianceControl:
     asks = ComplianceControl(
         "PCI DSS 12.10.2", "the incident response plan, including backups, is tested every twelve months"
     )
     why_not = ""
     if report.kind not in RESTORE_KINDS:
         why_not = f"{name_one_operation(report.kind)} is not part of a response plan"
+    elif not shown.has_tested:
+        why_not = "this run has tested no recovery"
     elif report.verdict.judgement not in PASSING_JUDGEMENTS:
         why_not = "it did not pass; the retest will be the evidence"
     return judge_control(
@@ -139,11 +177,6 @@ def _pci_dss_12_10_2(report: Report) -> ComplianceControl:
         "checks",
         "signoff",
     )
-
-
-def is_restored_apart(report: Report) -> bool:
-    """Whether the restore ran in the sandbox: always for a proof, for a drill if its scenario says so."""
-    return report.kind == "prove" or any(fact.value in SANDBOX_SCENARIOS for fact in report.scenario)
 
 
 def _has_snapshot_checks(report: Report) -> bool:

@@ -32,6 +32,7 @@ class ObjectiveFigure:
     objective_s: float | None
     met: bool | None
     how: str
+    is_estimate: bool = False  # it may miss its objective, but cannot meet it
 
     @property
     def known(self) -> bool:
@@ -65,7 +66,7 @@ class TimelineBar:
     """A period in which people or machines worked."""
 
     label: str
-    who: str  # people | machine
+    who: str  # people | machine | fault
     since: float
     until: float
     state: str = "done"
@@ -114,6 +115,8 @@ class ComparedOperation:
     rpo_least_s: float | None = None
     rpo_most_s: float | None = None
     duration_s: float | None = None
+    scenario: str = ""  # of a drill
+    is_rto_estimate: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,6 +175,9 @@ class Report:
     bars: tuple[TimelineBar, ...] = ()
     duration_s: float | None = None
     probe: ProbeResult | None = None
+    watched: ProbeResult | None = None  # the tries of the inventory's checks
+    periods: tuple[TimelineBar, ...] = ()  # the faults and the steps of a drill, beside the probe
+    scenario_text: str = ""
     unprobed: str = ""  # why there was no probe
     provenance: tuple[ReportFact, ...] = ()
     unproven: str = ""  # why the snapshot has no more proof than its manifest

@@ -7,6 +7,7 @@ bytes as the version that sealed the report, so do not change them without a rea
 import base64
 import hashlib
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 from jinja2.ext import Extension
@@ -76,4 +77,5 @@ def build_own_row(report: Report) -> ComparedOperation:
     began = next((mark.at for mark in report.clock if mark.name == "declared" and mark.at), 0.0)
     figures = (report.rto.most_s, report.rpo.least_s, report.rpo.most_s, report.duration_s)
     verdict = report.verdict
-    return ComparedOperation(report.operation, report.kind, began, verdict.outcome, verdict.judgement, *figures)
+    row = ComparedOperation(report.operation, report.kind, began, verdict.outcome, verdict.judgement, *figures)
+    return replace(row, is_rto_estimate=report.rto.is_estimate)

@@ -62,7 +62,7 @@ ul{margin:4px 0 12px;padding-left:20px}li{margin:2px 0}
 .point{fill:var(--ground);stroke:var(--deep);stroke-width:2.5}
 .legend{display:flex;flex-wrap:wrap;gap:4px 22px;margin:0 0 4px;color:var(--soft);font-size:12.5px}
 .legend svg{width:26px;height:13px;margin-right:6px;vertical-align:-2px}
-details{margin:8px 0}
+details{margin:8px 0}pre{white-space:pre-wrap;overflow-wrap:anywhere}
 summary{cursor:pointer;padding:8px 12px;background:var(--wash);border:1px solid var(--line);font-weight:600}
 .log td{font-size:12px;line-height:1.4;padding-top:4px;padding-bottom:4px}
 .sign-off{display:grid;grid-template-columns:repeat(3,1fr);gap:34px;margin-top:34px}

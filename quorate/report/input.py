@@ -59,7 +59,6 @@ class ReportInput:
     chains: Mapping[str, list[str]]
     plan: Plan | None = None
     where: str = ""
-    environment: str = ""
     rto_s: float | None = None
     rpo_s: float | None = None
     owner: str = ""  # owner of the findings
@@ -181,8 +180,9 @@ def is_success(kind: str, outcome: str) -> bool:
 
 def get_recovery_times(evidence: ReportInput) -> RecoveryTimes:
     """Return the recovery times in the record; a drill has measured its own."""
-    if evidence.drill:
-        return evidence.drill.clock
+    if drill := evidence.drill:
+        ends = RecoveryTimes(declared=drill.clock.declared, handed_back=drill.clock.handed_back)
+        return ends if has_joint_clock(drill) else drill.clock
     approved = [act.until for act in evidence.acts if act.step == "approval" and act.done]
     started = find_start_time(evidence)
     # The trail also has the first of two approvals, after which the operation may have been refused.
@@ -195,6 +195,12 @@ def get_recovery_times(evidence: ReportInput) -> RecoveryTimes:
         api_write=find_first_api_write(evidence.acts) if evidence.kind == "restore" else None,
         handed_back=find_release_time(evidence),
     )
+
+
+def has_joint_clock(drill: DrillResult) -> bool:
+    """Tell whether a record is from a version whose clock ran from the first fault to the end of the last one."""
+    faults = [each for each in drill.resources if each.kind == "fault"]
+    return not drill.timeline and any(0 < one.destroyed <= other.made for one in faults for other in faults)
 
 
 def find_start_time(evidence: ReportInput) -> float | None:

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator
 
+from quorate.report.chart_layout import list_lanes
 from quorate.report.compliance import SECTION_HEADINGS
 from quorate.report.document import ObjectiveFigure, Report
 from quorate.report.time_format import describe_time_shares, format_elapsed, format_interval, format_time
@@ -10,6 +11,7 @@ from quorate.text.control_characters import show_invisible
 
 MARKDOWN_CHARACTERS = re.compile(r"([\\`*_{}\[\]<>#|~])")
 EMPTY_TEXT = "_none_"
+WHY_LENGTH_MAX = 120
 ROWS_MAX = 60  # a comment on GitHub may have 65,536 characters
 
 
@@ -93,7 +95,7 @@ def render_markdown_lines(report: Report) -> Iterator[str]:
         f"\nSealed by `{format_markdown_code(report.sealed_by)}`; `quorate report verify FILE --key KEY` "
         "detects any change."
     )
-    yield "The step log is only in the formats `html` and `json`."
+    yield "The step log and the text of a scenario are only in the formats `html` and `json`."
 
 
 CHECK_RESULT_WORDS = {True: "PASSED", False: "FAILED", None: "UNKNOWN"}
@@ -101,8 +103,9 @@ CHECK_RESULT_WORDS = {True: "PASSED", False: "FAILED", None: "UNKNOWN"}
 
 def build_figure_row(each: ObjectiveFigure) -> tuple[str, ...]:
     met = {True: "MET", False: "MISSED", None: "NOT JUDGED"}[each.met] if each.objective_s is not None else ""
-    objective = format_elapsed(each.objective_s) if each.objective_s is not None else "none is set"
-    achieved = format_interval(each.least_s, each.most_s) if each.known else "not measured"
+    objective = format_elapsed(each.objective_s) if each.objective_s is not None else "none is on record"
+    achieved = format_interval(each.least_s, each.most_s) if each.known else "unknown"
+    achieved = f"an estimate of {achieved}" if each.is_estimate and each.known else achieved
     return each.name, achieved, objective, met, each.how
 
 
@@ -111,16 +114,28 @@ def render_markdown_probe(report: Report) -> Iterator[str]:
     if report.probe is None:
         yield f"{escape_markdown(report.unprobed)}\n"
         return
+    lanes = list_lanes(report.probe, report.watched)
     rows = [
-        (
-            f"{each.surface} {each.verb}s",
-            str(each.made),
-            str(each.failed),
-            format_elapsed(report.probe.compute_longest_outage_s(each.surface, each.verb)),
-        )
-        for each in report.probe.tries
+        (each.tries.label, str(each.tries.made), str(each.tries.failed), format_elapsed(each.longest_s))
+        for each in lanes
     ]
     yield from render_markdown_table(("Through", "Tries", "Failed", "Longest gap"), rows)
+    periods = [
+        *(
+            (bar.since, bar.until, f"Fault on {bar.label}" if bar.who == "fault" else bar.label)
+            for bar in report.periods
+        ),
+        *(
+            (gap.since, gap.until, f"Gap of {lane.tries.label}: {gap.why[:WHY_LENGTH_MAX]}")
+            for lane in lanes
+            for gap in lane.gaps
+        ),
+    ]
+    timeline = [
+        (format_time(since)[11:], "no end" if until is None else format_elapsed(until - since), what)
+        for since, until, what in sorted(periods, key=lambda each: each[0])
+    ]
+    yield from render_markdown_table(("Began", "Took", "What"), timeline) if timeline else ()
 
 
 def render_markdown_section(key: str, rows: list[tuple[str, str]], note: str = "") -> Iterator[str]:

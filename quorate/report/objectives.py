@@ -1,14 +1,16 @@
 """Compare the result of an operation with its objectives: verdict, RTO and RPO."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from quorate.engine.recovery_times import DrillVerdict, RecoveryTimes
+from quorate.engine.recovery_times import DrillVerdict
 from quorate.engine.runbook import FAILED_ENDING, Judgement
 from quorate.operation_ids import parse_operation_time
 from quorate.report.document import RETEST_DAYS, ComparedOperation, ObjectiveFigure, ReportVerdict
-from quorate.report.input import ReportInput, get_recovery_times, name_one_operation
+from quorate.report.input import ReportInput
+from quorate.report.recovery_time import find_client_outage
 from quorate.runbooks import find_runbook
 from quorate.runbooks.drill import DataLoss, DrillResult
 
@@ -28,7 +30,7 @@ COMMAND_SENTENCES = {  # outcomes of commands that do their work themselves; all
     "defragmented": "The members have released the unused space of their databases.",
 }
 
-NOT_COUNTED = "not counted: the drill did not prove what it was meant to prove"
+NOT_COUNTED = "it meets no objective, because the drill did not prove what it was meant to prove"
 JUDGEMENT_SIGNS = {
     Judgement.PASSED: ("✓", "good"),
     Judgement.FINDINGS: ("!", "warn"),
@@ -62,20 +64,20 @@ def build_report_verdict(evidence: ReportInput, findings: Sequence[object]) -> R
     return ReportVerdict(judgement, evidence.word or "no outcome", explain_outcome(evidence.kind, evidence.word))
 
 
-def build_rto_figure(evidence: ReportInput, clock: RecoveryTimes) -> ObjectiveFigure:
+def build_rto_figure(evidence: ReportInput) -> ObjectiveFigure:
+    outage = find_client_outage(evidence)
     objective = evidence.drill.rto_objective_s if evidence.drill else evidence.rto_s
-    achieved = clock.rto_s if evidence.drill or evidence.word == "restored" else None
-    met = achieved <= objective if achieved is not None and objective is not None else None
+    figure = ObjectiveFigure("RTO", outage.least_s, outage.most_s, objective, None, outage.how, outage.is_estimate)
+    return judge_figure(evidence, figure)
+
+
+def judge_figure(evidence: ReportInput, figure: ObjectiveFigure) -> ObjectiveFigure:
+    """Compare a figure with its objective. An estimate, and the figure of a drill that has not passed, meet none."""
+    met = is_objective_met(DataLoss(figure.least_s, figure.most_s), figure.objective_s)
     if evidence.drill and not is_drill_proof(evidence.drill) and met is not False:
-        return ObjectiveFigure("RTO", None, None, objective, None, NOT_COUNTED)
-    return ObjectiveFigure(
-        "RTO",
-        achieved,
-        achieved,
-        objective,
-        met,
-        describe_rto(evidence, clock, achieved) + describe_objective(evidence, met),
-    )
+        return replace(figure, how=f"{figure.how}; {NOT_COUNTED}")
+    met = None if met and figure.is_estimate else met
+    return replace(figure, met=met, how=figure.how + describe_objective(evidence, met))
 
 
 def is_drill_proof(drill: DrillResult) -> bool:
@@ -91,38 +93,32 @@ def describe_objective(evidence: ReportInput, met: bool | None) -> str:  # noqa:
     return "; the objective is that of today's inventory, because none is on record" if is_judged_today else ""
 
 
-def describe_rto(evidence: ReportInput, clock: RecoveryTimes, achieved: float | None) -> str:
-    if achieved is not None and clock.writes_accepted_at is None:
-        end = "the API server was ready" if clock.readyz else "etcd answered a read"
-        return f"from the declaration until {end}; no write was tried"
-    if achieved is not None:
-        return "from the declaration until etcd, and an API server if there is one, acknowledged the first write"
-    if evidence.kind not in {"restore", "drill"}:
-        return f"not measured: {name_one_operation(evidence.kind)} does not recover a cluster"
-    if evidence.kind == "restore" and evidence.word != "restored":
-        return f"not measured: the restore ended {evidence.word or 'without an outcome'}"
-    return "not measured: no first write is on record"
-
-
 def build_rpo_figure(evidence: ReportInput) -> ObjectiveFigure:
     if evidence.kind == "backup":
         return build_backup_gap_figure(evidence)
-    objective = evidence.drill.rpo_objective_s if evidence.drill else evidence.rpo_s
-    lost, how = (
-        (evidence.drill.lost, describe_drill_loss(evidence.drill.lost))
-        if evidence.drill
-        else (evidence.lost, evidence.lost_how)
-    )
-    met = is_objective_met(lost, objective)
-    if evidence.drill and not is_drill_proof(evidence.drill) and met is not False:
-        return ObjectiveFigure("RPO", None, None, objective, None, NOT_COUNTED)
-    return ObjectiveFigure("RPO", lost.least_s, lost.most_s, objective, met, how + describe_objective(evidence, met))
+    if (drill := evidence.drill) is None:
+        lost = evidence.lost
+        figure = ObjectiveFigure("RPO", lost.least_s, lost.most_s, evidence.rpo_s, None, evidence.lost_how)
+    else:
+        bounds, how = (drill.lost.least_s, drill.lost.most_s), describe_drill_loss(drill)
+        figure = ObjectiveFigure("RPO", *bounds, drill.rpo_objective_s, None, how, is_loss_estimated(drill))
+    return judge_figure(evidence, figure)
 
 
-def describe_drill_loss(lost: DataLoss) -> str:
-    if lost.most_s is None:
-        return "unknown: the drill did not measure it"
-    return "the time span of the lost writes, as measured by the drill"
+def is_loss_estimated(drill: DrillResult) -> bool:
+    """Tell whether a record is from a version whose drills counted a change log that they had not restored."""
+    return drill.lost.most_s is not None and drill.probed is None and not drill.environment
+
+
+def describe_drill_loss(drill: DrillResult) -> str:
+    if drill.lost.most_s is None:
+        return "not measured: the drill restored no data, or the time of that data is unknown"
+    if is_loss_estimated(drill):
+        return "the drill restored only a backup, and the record does not say whether this figure is its age"
+    data = f"revision {drill.moment.revision} of the change log" if drill.moment else f"the backup {drill.snapshot}"
+    if drill.probed is None:
+        return f"how far {data}, which the sandbox has served, lagged behind the cluster when it was chosen"
+    return "the time span of the writes that the drill's restore has lost"
 
 
 def build_backup_gap_figure(evidence: ReportInput) -> ObjectiveFigure:
@@ -146,9 +142,9 @@ def build_backup_gap_figure(evidence: ReportInput) -> ObjectiveFigure:
 
 def is_objective_met(lost: DataLoss, objective: float | None) -> bool | None:
     """Whether the objective is met; None if it lies inside the interval."""
-    if objective is None or lost.most_s is None:
+    if objective is None:
         return None
-    if lost.most_s <= objective:
+    if lost.most_s is not None and lost.most_s <= objective:
         return True
     return False if lost.least_s is not None and lost.least_s > objective else None
 
@@ -176,14 +172,15 @@ def build_compared_operation(
     findings = evidence.own
     word, lost = (
         evidence.word,
-        evidence.drill.lost if evidence.drill and is_drill_proof(evidence.drill) else DataLoss(),
+        evidence.drill.lost
+        if evidence.drill and is_drill_proof(evidence.drill) and not is_loss_estimated(evidence.drill)
+        else DataLoss(),
     )
     try:
         began = parse_operation_time(operation)
     except ValueError:
         began = 0.0
-    counts = is_drill_proof(evidence.drill) if evidence.drill else word == "restored"
-    reached = get_recovery_times(evidence) if counts and (chains or evidence.drill) else RecoveryTimes()
+    outage = find_client_outage(evidence) if not evidence.drill or is_drill_proof(evidence.drill) else None
     duration = outcome.get("duration_s")
     return ComparedOperation(
         operation=operation,
@@ -191,7 +188,9 @@ def build_compared_operation(
         began=began,
         outcome=word or "no outcome",
         judgement=judge_outcome(evidence.kind, word, findings),
-        rto_s=reached.rto_s,
+        rto_s=outage.most_s if outage else None,
+        is_rto_estimate=bool(outage and outage.is_estimate),
+        scenario=evidence.drill.scenario if evidence.drill else "",
         rpo_least_s=lost.least_s,
         rpo_most_s=lost.most_s,
         duration_s=float(duration) if isinstance(duration, int | float) else None,

@@ -2,7 +2,7 @@
 
 A file has text before the seal, the seal on one line, and text after it. The seal is canonical JSON with `<`, `>` and
 `&` written as escapes, so that it is valid in every format and cannot end a tag or comment early. A ticket has room
-for some tens of kilobytes, so the seal of a Markdown file contains a summary instead of the document.
+for some tens of kilobytes, so the seal of Markdown and of JUnit XML contains a summary instead of the document.
 """
 
 import hashlib
@@ -18,17 +18,19 @@ from quorate.audit import canonical_json
 from quorate.errors import Corrupt, NotApproved
 from quorate.ports import KeySigner, SignatureVerifier
 from quorate.report.document import REPORT_ADAPTER, Report, ReportVerdict, encode_report
+from quorate.report.junit import render_junit
 from quorate.report.markdown import render_markdown
 from quorate.ssh_signatures import format_fingerprint, format_signature, parse_signature
 
 REPORT_NAMESPACE = "quorate-report"
 SEAL_FORMAT = "quorate/seal/v1"  # contains the document
 SHORT_SEAL_FORMAT = "quorate/seal/v2"  # contains a summary instead
-SHORT_FORMS = frozenset({"md"})
+SHORT_FORMS = frozenset({"md", "junit"})
 SEAL_PART_BY_FORMAT = {SEAL_FORMAT: "document", SHORT_SEAL_FORMAT: "summary"}
 SEAL_MARKS_BY_FORM = {
     "html": ('<template id="quorate-seal">', "</template>"),
     "md": ("<!-- quorate-seal ", " -->"),
+    "junit": ("<?quorate-seal ", "?>"),  # a comment of XML may not contain two hyphens
     "json": ("", ""),
 }
 EXCERPT_LENGTH = 60
@@ -87,7 +89,7 @@ def split_rendered_report(report: Report, form: str, back_path: str = "") -> tup
 
         head, body, tail = render_html_page(report, back_path).rpartition("</body>")
         return f"{head}{begin}", f"{end}{body}{tail}"
-    text = render_markdown(report) if form == "md" else ""  # JSON has no text beside the document
+    text = {"md": render_markdown, "junit": render_junit}.get(form, lambda _: "")(report)  # JSON has only the seal
     return f"{text}{begin}", f"{end}\n"
 
 

@@ -14,7 +14,7 @@ PREVIOUS_MAX = 5
 
 @dataclass(frozen=True, slots=True)
 class OperationTrend:
-    """All operations of one kind, the newest first; medians use those that passed and were measured."""
+    """All operations of one kind and scenario, the newest first; medians use those that passed and were measured."""
 
     kind: str
     rows: tuple[ComparedOperation, ...]
@@ -25,13 +25,22 @@ class OperationTrend:
     last_duration_s: float | None
     longest_gap_s: float | None  # between the beginnings of two successive ones that passed
 
+    @property
+    def scenario(self) -> str:
+        return self.rows[0].scenario
+
+    @property
+    def is_rto_estimate(self) -> bool:
+        return any(row.is_rto_estimate for row in self.rows)
+
 
 def build_trends(rows: Iterable[ComparedOperation]) -> tuple[OperationTrend, ...]:
-    by_kind: dict[str, list[ComparedOperation]] = {}
+    groups: dict[tuple[str, str], list[ComparedOperation]] = {}
     for row in sorted(rows, key=lambda each: each.began, reverse=True):
-        by_kind.setdefault(row.kind, []).append(row)
-    order = (*TREND_KINDS, *sorted(by_kind.keys() - set(TREND_KINDS)))
-    return tuple(build_trend(kind, by_kind[kind]) for kind in order if kind in by_kind)
+        groups.setdefault((row.kind, row.scenario), []).append(row)
+    places = {kind: place for place, kind in enumerate(TREND_KINDS)}
+    order = sorted(groups, key=lambda key: (places.get(key[0], len(places)), key))
+    return tuple(build_trend(key[0], groups[key]) for key in order)
 
 
 def build_trend(kind: str, rows: Sequence[ComparedOperation]) -> OperationTrend:

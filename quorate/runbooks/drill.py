@@ -15,8 +15,9 @@ from quorate.inventory.stores import Store
 from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.remote.command import Node, build_node
 from quorate.runbooks.prove import ProveRequest, ProveResult
-from quorate.scenario.fault import AppliedFault
-from quorate.scenario.fields import FaultExpectation, Mistake, Scenario, SteadyCheck
+from quorate.scenario.fault import HiddenFiles, NetworkCut, StoppedProcess, WipedMember
+from quorate.scenario.fields import Mistake, Scenario
+from quorate.scenario.reboot import RebootedMachine
 
 DRILL_WORKFLOW = "drill"
 LOOK_STEP_S, STEADY_STEP_S, FAULT_STEP_S = 60.0, 30.0, 120.0
@@ -32,7 +33,11 @@ DRILL_STEPS = (
     Step("lost", "Calculate what a restore would have lost", "drill.lost", "cluster", patience_s=LOOK_STEP_S),
 )
 SANDBOX_TITLE = "Check that the sandbox can be used"
+OWN_CHECKS_TITLE = "Run your own checks"
+RETURN_TITLE = "wait until the member is back by itself"
 DRILL_STEP_BY_KEY = {step.key: step for step in DRILL_STEPS}
+
+type AppliedFault = StoppedProcess | WipedMember | HiddenFiles | NetworkCut | RebootedMachine
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +93,14 @@ class MemberState:
 
 
 @dataclass(frozen=True, slots=True)
+class RebootSurvey:
+    """The boot of a member's machine, and the reasons against a reboot."""
+
+    boot: str
+    problems: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class ApiServerFiles:
     """The process that runs each node's API server, and those of its files that the bundle of a backup contains."""
 
@@ -108,6 +121,7 @@ class DrillSituation:
     silent: dict[str, str] = field(default_factory=dict)  # nodes without a working login, and why
     exposed: ApiServerFiles | None = None  # read only if a stage stops the API servers
     missing_mounts: str = ""  # the evidence of the gate `not-mounted`
+    reboots: dict[str, RebootSurvey] = field(default_factory=dict)  # read only if a stage reboots a machine
 
     @property
     def leader(self) -> str:
@@ -123,7 +137,7 @@ class DrillStepInput:
     turn: int
     patience_s: float = 0.0
     when: str = ""  # prefix of each check's id, which tells the stages apart
-    wanted: tuple[SteadyCheck, ...] = ()
+    wanted: tuple[str, ...] = ()  # the names of checks
     snapshot: str = ""
     declared: float = 0.0
     moment: Moment | None = None  # that was restored; `snapshot` is then its backup
@@ -155,7 +169,7 @@ class WatchInput:
     step: str
     turn: int
     victim: str
-    expect: tuple[FaultExpectation, ...] = ()
+    expect: tuple[str, ...] = ()
     hold_s: float = 0.0
     when: str = ""
 
@@ -166,6 +180,43 @@ class WatchResult:
 
     checks: tuple[Check, ...] = ()
     stopped: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class CheckWatchInput:
+    """Run checks of the inventory until the step is cancelled, or until one of them is a reason to stop."""
+
+    request: DrillRequest
+    step: str
+    turn: int
+    earlier: ProbeResult | None = None  # of a watch that this one continues
+    has_stopped: bool = False  # the drill has its reason to stop already
+
+
+@dataclass(frozen=True, slots=True)
+class CheckWatchResult:
+    watched: ProbeResult | None
+    stopped: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class FaultStageTimes:
+    """When a stage with a fault began, when that took effect, and when the stage ended. 0 is not reached."""
+
+    number: int
+    began: float
+    declared: float = 0.0
+    ended: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class DrillPeriod:
+    """A step of a drill, for its timeline."""
+
+    title: str
+    since: float
+    until: float
+    state: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,6 +245,9 @@ class DrillObservations:
     findings: tuple[str, ...] = ()
     stopped: str = ""
     lost: DataLoss = DataLoss()
+    watched: ProbeResult | None = None  # the tries of the inventory's checks
+    stages: tuple[FaultStageTimes, ...] = ()
+    timeline: tuple[DrillPeriod, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,6 +273,15 @@ class DrillResult:
     people: tuple[str, ...] = ()  # the requester, the approvers, and the person excluded from approving
     facts: dict[str, str] = field(default_factory=dict)
     hints: tuple[str, ...] = ()  # what every restore leaves to a person; they do not change the verdict
+    # The records of released versions lack the following fields.
+    outage_s: float | None = None  # at most so long, clients were not served; None without a probe
+    watched: ProbeResult | None = None
+    timeline: tuple[DrillPeriod, ...] = ()
+    moment: Moment | None = None  # of the change log, if the drill has restored one
+    has_caused_fault: bool | None = None  # `resources` also has a fault that was only attempted
+    environment: str = ""
+    scenario_text: str = ""
+    scenario_sha256: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from quorate.backup.image_programs import API_SERVER
 from quorate.backup.pod_sources import PodSource, list_pod_sources
 from quorate.continuous.changes import Moment
 from quorate.engine.approved_plan import Step
+from quorate.engine.recovery_times import Check
 from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook
 from quorate.errors import BadInput, Refusal
 from quorate.etcd.members import build_etcd_target
@@ -63,6 +64,9 @@ PROVE_STEPS = (
     ),
     Step("mark", "Record the result", "sandbox.mark", "cluster", patience_s=300),
 )
+CHECK_STEP = Step(
+    "check", "Run your own checks on the data", "sandbox.check", "cluster", patience_s=3600
+)  # in a drill
 CLEAR_ACTIVITY = "sandbox.clear"  # between two tries: like `remove`, but keeps the claim
 
 
@@ -89,6 +93,8 @@ class ProveRequest:
     moment: Moment | None = None  # a session serves it in place of the backup; a proof restores it afterwards
     programs: str = ""  # a release on this machine with the programs that neither sandbox nor images have
     token_file: str = ""  # on a member's node, if the cluster keeps the key of its Secrets in etcd
+    wants_newest_moment: bool = False  # a drill restores it after the backup
+    checks: tuple[str, ...] = ()  # the inventory's checks that a drill runs on the newest data
 
     @property
     def trial(self) -> SandboxTrial:
@@ -170,6 +176,8 @@ class ProveStepInput:
     duration_s: float = 0.0
     times: dict[str, float] = field(default_factory=dict)  # by step, when it was done
     moment_problem: str = ""  # why the moment could not be restored; it says nothing about the backup
+    served_moment: Moment | None = None
+    checks: tuple[Check, ...] = ()
 
     def with_backup(self, chosen: ProofBackup) -> ProveStepInput:
         """Return the input for the steps after `choose`."""
@@ -191,6 +199,9 @@ class ProveResult:
     facts: dict[str, str] = field(default_factory=dict)
     times: dict[str, float] = field(default_factory=dict)  # by step, when it was done
     unserved: str | None = None  # why no API server serves the data, "" if one does; None: none was requested
+    moment: Moment | None = None  # of the change log, if etcd has served one too
+    moment_problem: str = ""  # one of `findings`
+    checks: tuple[Check, ...] = ()  # of the inventory, by their names
 
 
 def build_prove_request(
@@ -371,6 +382,9 @@ def build_prove_result(task: ProveStepInput, good: str) -> ProveResult:
         facts=task.facts,
         times=task.times,
         unserved=task.unserved,
+        moment=task.served_moment,
+        moment_problem=task.moment_problem,
+        checks=task.checks,
     )
 
 

@@ -27,6 +27,7 @@ from quorate.cluster.revision_loss import (
     describe_later_restore,
     describe_lost_revisions,
     describe_setback_loss,
+    find_last_seen_service,
 )
 from quorate.cluster.state import Absences, ClusterState
 from quorate.comparison.announcements import Announcement
@@ -367,6 +368,7 @@ def plan_restore(
             *environment_gates.list_certificate_renewals(aim.settings, aim.seen),
         ),
         loss=account_restore_loss(aim.origin, aim.seen),
+        served_until=find_last_seen_service(aim.seen),
         follows_setback=bool(find_cluster_setback(aim.seen)),
         surveyed_at=now or seen.asked_at,
         incident=request.incident,

@@ -238,7 +238,12 @@ class SandboxTrial:
     def build_range_query(self, prefix: bytes) -> Command:
         """Build the request for all keys with a prefix, for `parse_range_answer`."""
         bounds = {"key": prefix, "range_end": prefix + b"\xff"}
-        body = json.dumps({name: base64.b64encode(each).decode() for name, each in bounds.items()})
+        return self.build_range_request(
+            json.dumps({name: base64.b64encode(each).decode() for name, each in bounds.items()})
+        )
+
+    def build_range_request(self, body: str) -> Command:
+        """Build a request to read keys, from its JSON for etcd's gateway."""
         return Command(("sh", "-c", _IN_NETWORK, "range", self.unit, _RANGE, body))
 
     def remove(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:

@@ -1,7 +1,7 @@
 """Faults that a drill causes on a node, and how they are lifted, by the drill or by the node itself.
 
 Each fault first sets a timer on the node that lifts it when its time is over. So a dead worker or a lost connection
-leaves nothing broken. The timer survives a reboot, as renamed files do, and then counts its time anew.
+leaves nothing broken. The timer survives a reboot, as renamed files do, and still ends the fault at its time.
 """
 
 import shlex
@@ -26,6 +26,12 @@ DRILL_TABLE = "inet quorate_drill"
 REPLACED_FILE_NOTE = "was another one: "  # printed if the file in place differs from the one that was put aside
 TIMER_MARGIN_S = 30.0  # how much longer the timer waits than the drill
 UNIT_DIRECTORY = "/etc/systemd/system"
+STAMP_DIRECTORY = "/var/lib/systemd/timers"
+
+# A boot counts `OnActiveSec` anew, so the timer also gets the end by the node's clock. With `Persistent` and its
+# stamp, it catches up on an end that has passed while the machine was off. It does not wait for a time server.
+_TIMER = "[Unit]\nDefaultDependencies=no\n[Timer]\nOnActiveSec={after_s:g}\nAccuracySec=1\nPersistent=true\n"
+_ADD_END = 'date -u -d "@$(($(date +%s) + $2))" "+OnCalendar=%Y-%m-%d %H:%M:%S UTC" >>"$1" && sync -d "$1"'
 
 # $1 is the live directory, $2 its hidden name, and $3 the list of earlier swaps. `grep` exits with 2 on an error.
 _HIDE = r'''printf '%s\n' "$1".before-* >"$3" && sync -d "$3" && mv -T "$1" "$2" && sync -d "${1%/*}/"'''
@@ -57,9 +63,10 @@ class RemovalTimer:
 
     @property
     def files(self) -> tuple[str, ...]:
-        """The script, its service, the timer, and the link that starts the timer at boot."""
+        """The script, its service, the timer, the link that starts the timer at boot, and systemd's stamp."""
         units = (f"{self.name}.service", self.unit, f"timers.target.wants/{self.unit}")
-        return f"{FENCE_DIRECTORY}/{self.name}.sh", *(f"{UNIT_DIRECTORY}/{each}" for each in units)
+        stamp = f"{STAMP_DIRECTORY}/stamp-{self.unit}"
+        return f"{FENCE_DIRECTORY}/{self.name}.sh", *(f"{UNIT_DIRECTORY}/{each}" for each in units), stamp
 
     @property
     def removal(self) -> str:
@@ -71,14 +78,16 @@ class RemovalTimer:
     def set(self, seen: NodeState) -> tuple[Command, ...]:
         if self.there(seen):
             return ()
-        script, service, timer, link = self.files
+        script, service, timer, link, stamp = self.files
         texts = {
             script: f"{self.script}\n{self.removal}\n",
             service: f"[Service]\nType=oneshot\nExecStart=/bin/sh {script}\n",
-            timer: f"[Timer]\nOnActiveSec={self.after_s:g}\nAccuracySec=1\n",
+            timer: _TIMER.format(after_s=self.after_s),
+            stamp: "\n",
         }
         return (
             *(build_install_command(path, text) for path, text in texts.items()),
+            Command(("sh", "-c", _ADD_END, "end", timer, f"{self.after_s:.0f}")),
             Command(("mkdir", "-p", get_parent(link))),
             Command(("ln", "-sf", timer, link)),
             Command(("systemctl", "start", self.unit)),
@@ -358,10 +367,7 @@ class NetworkCut:
         return f"table {DRILL_TABLE} {{\n{chains}}}\n"
 
 
-type AppliedFault = StoppedProcess | WipedMember | HiddenFiles | NetworkCut
-
-
-def format_manual_removal(node: Node, laid: AppliedFault) -> str:
-    """Format the command with which a person lifts the fault."""
+def format_manual_removal(node: Node, script: str, timer: RemovalTimer) -> str:
+    """Format the command with which a person lifts a fault."""
     claim = NodeClaim(node.lock_dir, DRILL_OPERATION, "").file
-    return f"{format_root_ssh(node)} {quote_script(f'{laid.script}; {laid.back.removal}; {format_removal(claim)}')}"
+    return f"{format_root_ssh(node)} {quote_script(f'{script}; {timer.removal}; {format_removal(claim)}')}"

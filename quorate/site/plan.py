@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
+from quorate.cluster.revision_loss import find_last_seen_service
 from quorate.cluster.state import ClusterState
 from quorate.distributions.server_state import ServerState
 from quorate.engine.approved_plan import BundleRef, NodePlan, Step
@@ -230,6 +231,7 @@ def build_base_plan(
         had_quorum=False,
         mark=compute_revision_mark(seen) if restore.needs_canary_writes(context) else 0,
         loss=restore.account_restore_loss(context.origin, old_site),
+        served_until=find_last_seen_service(old_site),
         surveyed_at=seen.asked_at,
         incident=request.incident,
         reason=request.reason,

@@ -34,5 +34,5 @@ def test_drill_reports_the_loss_of_the_moment_and_not_that_of_its_backup(tmp_pat
 
 def test_scenario_cannot_undo_a_mistake_with_the_moment_after_it() -> None:
     text = (ROOT / "runbooks/drills/data-loss.yaml").read_text()
-    with pytest.raises(BadInput, match="at: latest only with run: restore, and without a mistake"):
+    with pytest.raises(BadInput, match="at: latest only with run: restore or prove, and without mistake"):
         parse_scenario(text.replace("    run: restore\n", "    run: restore\n    at: latest\n"), "mine.yaml")

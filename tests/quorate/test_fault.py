@@ -60,9 +60,10 @@ def words(left: RemainingActs[Command]) -> list[str]:
 class TestLaying:
     def test_fault_first_starts_a_removal_timer_that_survives_a_reboot(self) -> None:
         for fault in (STOP, CUT):
-            script, _, timer, _, link, start = fault.lay(seen(), 0)  # type: ignore[misc]
+            script, _, timer, _, end, _, link, start = fault.lay(seen(), 0)  # type: ignore[misc]
             assert script.stdin.splitlines() == [fault.script, fault.back.removal]
             assert "OnActiveSec=75\n" in timer.stdin
+            assert end.argv[-2:] == (timer.argv[-1], "75")
             assert link.argv[-1] == "/etc/systemd/system/timers.target.wants/quorate-drill-1-1.timer"
             assert str(start) == "systemctl start quorate-drill-1-1.timer"
 
@@ -272,7 +273,7 @@ class TestLifting:
         assert STOP.script == f"{IS_CLAIMED} || {{ systemctl start etcd.service; }}"
 
     def test_manual_fault_removal_command_is_complete(self) -> None:
-        text = format_manual_removal(NODE, CUT)
+        text = format_manual_removal(NODE, CUT.script, CUT.back)
         assert text.startswith(f"{format_root_ssh(NODE)} sh -c ")
         assert "nft delete table inet quorate_drill; systemctl stop quorate-drill-1-1.timer" in text
         assert "rm -f /var/lib/quorate/drill/claim" in text

@@ -102,7 +102,7 @@ class TestPage:
     def test_html_report_begins_with_verdict_rto_and_rpo(self, name: str) -> None:
         report = REPORTS[name]()
         text = Seen(render_html_page(report)).text.split("Identity and scope")[0]
-        for word in (report.verdict.judgement.value, "Recovery time (RTO)", "Data loss (RPO)", "objective"):
+        for word in (report.verdict.judgement.value, "Outage for clients (RTO)", "Data loss (RPO)", "objective"):
             assert word in text
 
     @pytest.mark.parametrize("name", sorted(REPORTS))
@@ -114,7 +114,7 @@ class TestPage:
     def test_html_report_escapes_external_text(self) -> None:
         report = hostile()
         plain, bad = Seen(render_html_page(report_of_drill(drill_result()))), Seen(render_html_page(report))
-        assert set(bad.tags) <= set(plain.tags)
+        assert set(bad.tags) <= {*plain.tags, "pre"}  # of the scenario's text
         assert {key for key, _ in bad.attributes} <= {key for key, _ in plain.attributes}
         assert "<script" not in render_html_page(report) and "<img" not in render_html_page(report)
         assert "alert(1)" in bad.text
@@ -170,10 +170,11 @@ class TestFigures:
         within = replace(drill_result(), lost=DataLoss(1.0, 5.0))
         assert (report_of_drill(within).rto.met, report_of_drill(within).rpo.met) == (True, True)
         report = report_of_drill(replace(within, outcome=DrillVerdict.FAILED))
-        assert [(each.known, each.met) for each in (report.rto, report.rpo)] == [(False, None)] * 2
+        assert (report.rto.met, report.rpo.met) == (None, None)
+        assert "MET" not in Seen(render_html_page(report)).text
 
-    def test_report_without_first_write_has_no_recovery_time(self) -> None:
-        report = report_of_drill(drill_result(DrillVerdict.FAILED))
+    def test_report_without_probe_and_first_write_has_no_recovery_time(self) -> None:
+        report = report_of_drill(replace(drill_result(DrillVerdict.FAILED), probed=None))
         assert report.rto.known is False
         assert "not measured" in render_html_page(report)
 
@@ -254,7 +255,7 @@ class TestParts:
         assert covered["SOC 2 A1.3"] and covered["ISO 27001 A.5.30"] and not covered["DORA art. 12"]
         sandboxed = {
             each.id: bool(each.evidence)
-            for each in report_of_drill(replace(drill_result(), scenario="restore-sandbox")).controls
+            for each in report_of_drill(replace(drill_result(), facts={"revision": "7"})).controls
         }
         assert sandboxed["DORA art. 12"]
         failed = {

@@ -4,7 +4,8 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
 from typing import Any
 
 from temporalio import activity, workflow
@@ -24,6 +25,8 @@ from quorate.inventory.parser import parse_inventory
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.runbooks.drill import (
     ApiServerFiles,
+    CheckWatchInput,
+    CheckWatchResult,
     DataLoss,
     DrillRequest,
     DrillResult,
@@ -98,7 +101,8 @@ PROBE_RESULT = ProbeResult(
 
 
 def drill_request(held: Scenario = LEADER_FAILOVER) -> DrillRequest:
-    return build_drill_request(parse_inventory(INVENTORY_WITH_SANDBOX, "q.yaml"), "demo", held, "drill-1", "ada")
+    text = INVENTORY_WITH_SANDBOX.replace("allowed", "{allowed: true, checks: {shop: {command: [shop]}}}")
+    return build_drill_request(parse_inventory(text, "q.yaml"), "demo", held, "drill-1", "ada")
 
 
 @workflow.defn(name="backup", sandboxed=False)
@@ -131,6 +135,16 @@ class FakeLay:
         )
 
 
+@workflow.defn(name="replace-member", sandboxed=False)
+class SlowReplacement:
+    """One that ends when its step `recover` does."""
+
+    @workflow.run
+    async def run(self, asked: OperationRequest) -> OperationResult:
+        await workflow.execute_activity("drill.recover", {}, start_to_close_timeout=timedelta(minutes=1))
+        return OperationResult(asked.operation, "replaced", "", 1)
+
+
 @dataclass
 class DrillActivities:
     """Activities that answer as they are told, and what they were asked."""
@@ -141,6 +155,8 @@ class DrillActivities:
     decisions: list[Decision] = field(default_factory=list)
     probe_dies: bool = False
     over: asyncio.Event = field(default_factory=asyncio.Event)
+    stops_at: str = ""  # a check of the inventory fails when this step has begun
+    is_recovery_approved: bool = True
 
     def activities(self) -> list[Callable[..., Any]]:
         usual = {
@@ -156,9 +172,19 @@ class DrillActivities:
             "fingerprint": KeyFingerprint(100, "digest"),
             "lost": DataLoss(0.0, 10.0),
             "exposed": API_SERVER_FILES,
+            "check": (),
+            "recover": None,
         }
         steps = [self.step(name, answer) for name, answer in usual.items()]
-        return [*steps, self.probe(), self.situation(), self.seal(), self.record_decision]
+        return [
+            *steps,
+            self.probe(),
+            self.watch_checks,
+            self.has_begun,
+            self.situation(),
+            self.seal(),
+            self.record_decision,
+        ]
 
     def step(self, name: str, usual: Any) -> Callable[..., Any]:
         @activity.defn(name=f"drill.{name}")
@@ -170,6 +196,9 @@ class DrillActivities:
                 while True:
                     activity.heartbeat()
                     await asyncio.sleep(0.05)
+            if isinstance(answer, asyncio.Event):
+                await answer.wait()
+                return usual
             if isinstance(answer, Exception):
                 raise answer
             return answer
@@ -189,6 +218,21 @@ class DrillActivities:
             return PROBE_RESULT
 
         return act
+
+    @activity.defn(name="drill.watch_checks")
+    async def watch_checks(self, task: CheckWatchInput) -> CheckWatchResult:
+        watched = ProbeResult(1.0, 2.0, (ProbeTries("shop", "check", 9, 0),))
+        with suppress(asyncio.CancelledError):
+            while task.has_stopped or self.stops_at not in self.asked:
+                activity.heartbeat()
+                await asyncio.sleep(0.05)
+            return CheckWatchResult(watched, "the check shop has failed")
+        return CheckWatchResult(replace(watched, ended=3.0))
+
+    @activity.defn(name="drill.has_begun")
+    async def has_begun(self, _: str) -> bool:
+        self.asked.append("has_begun")
+        return self.is_recovery_approved
 
     def dying_probe(self) -> Callable[..., Any]:
         """It beats once and is never heard of again, as if its process were gone."""
@@ -233,7 +277,7 @@ class DrillActivities:
         flows = build_worker(
             client,
             task_queue=STEPS_QUEUE,
-            workflows=[Drill, Prove, FailingBackup, FakeLay],
+            workflows=[Drill, Prove, FailingBackup, FakeLay, SlowReplacement],
             activities=self.activities(),
             interceptors=[ErrorInterceptor()],
         )
@@ -249,6 +293,6 @@ class DrillActivities:
             )
 
 
-async def wait_for_step(drill_steps: DrillActivities, step: str) -> None:
-    while step not in drill_steps.asked:  # noqa: ASYNC110 - it is an activity of our own
+async def wait_for_step(drill_steps: DrillActivities, step: str, times: int = 1) -> None:
+    while drill_steps.asked.count(step) < times:  # noqa: ASYNC110 - it is an activity of our own
         await asyncio.sleep(0.05)

@@ -19,7 +19,7 @@ from quorate.inventory.models import Inventory
 from quorate.monitoring.metric_definitions import METRICS
 from quorate.monitoring.metrics import list_outcomes
 from quorate.restore import gates, replace_gates
-from quorate.scenario.fields import Scenario
+from quorate.scenario.fields import ScenarioFile
 from quorate.text.released_strings import RETIRED_GATE_IDS
 from tests.support.documented_answers import documented_exit_codes, documented_rows
 from tests.support.repository import ROOT
@@ -68,7 +68,7 @@ def parameter(found: Any) -> dict[str, Any]:
 
 
 def schemas() -> dict[str, Any]:
-    return {"inventory": bare(Inventory.model_json_schema()), "scenario": bare(Scenario.model_json_schema())}
+    return {"inventory": bare(Inventory.model_json_schema()), "scenario": bare(ScenarioFile.model_json_schema())}
 
 
 def bare(schema: Any) -> Any:

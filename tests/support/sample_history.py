@@ -81,7 +81,9 @@ def store_day(store: Path, text: str = "") -> StoredDay:
 def record_drill(operations: Path, /, at, took_s, *, cluster="demo", verdict=DrillVerdict.PASSED, **fields) -> str:
     name, result = format_operation_id("drill", int(at * 1000), 1), drill_result(verdict, cluster)
     outcome = get_type_adapter(DrillResult).dump_python(result, mode="json")
-    outcome["clock"]["first_write"] = outcome["clock"]["declared"] + took_s
+    since = outcome["clock"]["declared"]
+    outcome["probed"] |= {"gaps": [{"surface": "etcd", "verb": "write", "since": since, "until": since + took_s}]}
+    outcome["probed"]["unwatched"] = []
     (operations / name / "audit").mkdir(parents=True)
     (operations / name / "cluster").write_text(cluster)
     (operations / name / "outcome.json").write_text(json.dumps({**outcome, "operation": name, **fields}))

@@ -65,7 +65,6 @@ def report_from_record(name: str) -> Report:
         if (home / "plan.json").exists()
         else None,
         where=f"/var/lib/quorate/state/operations/{name}",
-        environment="staging",
         rto_s=900.0,
         rpo_s=1800.0,
         provenance=SnapshotProvenance(manifest, beside["signature"], beside["signed"]),
@@ -151,8 +150,9 @@ def report_of_drill(result: DrillResult, **more: object) -> Report:
 
 def earlier_outcome(outcome: dict[str, Any], took_s: float) -> dict[str, Any]:
     """The same drill, when it took so long."""
-    clock = {**outcome["clock"], "first_write": outcome["clock"]["declared"] + took_s - 56}
-    return {**outcome, "clock": clock, "duration_s": took_s}
+    since = outcome["clock"]["declared"]
+    gaps = [{"surface": "etcd", "verb": "write", "since": since, "until": since + took_s - 56}]
+    return {**outcome, "probed": outcome["probed"] and {**outcome["probed"], "gaps": gaps}, "duration_s": took_s}
 
 
 def audit_trail(result: DrillResult) -> dict[str, list[str]]:

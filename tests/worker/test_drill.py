@@ -370,7 +370,7 @@ class TestProofDrill:
             (replace(PROVED, outcome="unsound"), DataLoss(0.0, 60.0), "backup-proved"),
             (None, DataLoss(0.0, 60.0), "backup-proved"),
             (PROVED, DataLoss(0.0, 3600.0), "rpo"),
-            (replace(PROVED, times={"start": 2000.0}), DataLoss(0.0, 60.0), "rto"),
+            (replace(PROVED, times={"start": 2000.0}), DataLoss(0.0, 60.0), "sandbox-time"),
         ],
     )
     def test_sandbox_drill_fails_for_missed_objective_or_missing_proof(

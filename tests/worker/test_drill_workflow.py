@@ -1,5 +1,6 @@
 """A drill mends what it has broken in every ending, and says in its verdict only what was seen."""
 
+import asyncio
 import re
 from dataclasses import replace
 from typing import Any
@@ -16,10 +17,11 @@ from quorate.runbooks.drill import (
     DataLoss,
     DrillVerdict,
 )
-from quorate.scenario.fields import Fault
+from quorate.scenario.fields import Fault, Limits, Stops
 from tests.support.drill_workflow import (
     CONTROL_PLANE_LOSS,
     HINT,
+    LEADER_FAILOVER,
     PROBE_RESULT,
     PROBE_VERBS,
     SANDBOX_RESTORE,
@@ -87,10 +89,51 @@ class TestWorkflow:
                 await handle.execute_update(Drill.cancel, "ada")
             ended = await handle.result()
         assert "lift" in drill_steps.asked
-        assert drill_steps.asked[-1] == "clean"
+        assert (drill_steps.asked.count("lay"), drill_steps.asked[-1]) == (1, "clean")
         who = "Temporal" if by_temporal else "ada"
         assert (ended.outcome, ended.findings[0]) == (DrillVerdict.STOPPED, f"stopped early: cancelled by {who}")
         assert [each.actor for each in drill_steps.decisions] == ([] if by_temporal else ["ada"])
+
+    async def test_drill_that_is_cancelled_while_it_waits_for_the_cluster_has_a_record(self, temporal) -> None:
+        drill_steps = DrillActivities({"steady": [STEADY_CHECKS, "for ever"]})
+        async with drill_steps.run_workflow(temporal.client) as handle:
+            await wait_for_step(drill_steps, "steady", times=2)
+            await handle.execute_update(Drill.cancel, "ada")
+            ended = await handle.result()
+        assert (ended.outcome, drill_steps.asked[-1], len(drill_steps.sealed)) == (DrillVerdict.STOPPED, "clean", 1)
+
+    async def test_failed_check_lifts_the_fault_and_ends_the_drill(self, temporal: WorkflowEnvironment) -> None:
+        drill_steps = DrillActivities({"watch": ["for ever"]}, stops_at="watch")
+        scenario = LEADER_FAILOVER.model_copy(update={"stop_when": Stops(checks=("shop",))})
+        async with drill_steps.run_workflow(temporal.client, drill_request(scenario)) as handle:
+            ended = await handle.result()
+        assert drill_steps.asked[2:] == ["check", "look", "lay", "watch", "lift", "steady", "clean"]
+        assert ended.watched.ended == 3.0
+        assert (ended.outcome, ended.findings) == (
+            DrillVerdict.STOPPED,
+            ("stopped early: the check shop has failed",),
+        )
+
+    @pytest.mark.parametrize(
+        ("change", "has_begun"),
+        [
+            ({"stop_when": Stops(checks=("shop",))}, True),
+            ({"stop_when": Stops(checks=("shop",))}, False),
+            pytest.param({"limits": Limits(duration=5)}, True, marks=pytest.mark.long),
+            pytest.param({"limits": Limits(duration=5)}, False, marks=pytest.mark.long),
+        ],
+        ids=["check", "check before the approval", "time limit", "time limit before the approval"],
+    )
+    async def test_stop_cancels_no_recovery_that_has_begun(self, temporal, change, has_begun) -> None:
+        recovered = asyncio.Event()
+        drill_steps = DrillActivities({"recover": [recovered]}, stops_at="recover", is_recovery_approved=has_begun)
+        request = drill_request(find_scenario("member-loss").model_copy(update=change))
+        async with drill_steps.run_workflow(temporal.client, request) as handle:
+            await wait_for_step(drill_steps, "has_begun" if has_begun else "lift")
+            recovered.set()
+            ended = await handle.result()
+        assert ended.outcome is DrillVerdict.STOPPED
+        assert next(each.passed for each in ended.checks if each.id == "replaced") == has_begun
 
     async def test_drill_stops_with_command_when_fault_cannot_be_removed(self, temporal: WorkflowEnvironment) -> None:
         drill_steps = DrillActivities({"lift": [CommandFailed("read-only disk")] * 3})

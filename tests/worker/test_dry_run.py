@@ -2,6 +2,7 @@
 
 import json
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from quorate.engine.operation import AdoptedOperation
 from tests.support.demo_plans import plan
 from tests.support.documented_commands import root
+from tests.support.drill_workflow import drill_request
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.interface import commands
 from worker.cli.adopt import show_adoption
@@ -85,7 +87,7 @@ def test_drill_dry_run_shows_faults_without_a_daemon(cli: InProcessCli) -> None:
 
 def test_every_stage_of_shipped_scenarios_is_shown_in_its_plan() -> None:
     for scenario in map(read_scenario, list_shipped_scenarios().values()):
-        text = render_drill_plan("demo", scenario, TextColours())
+        text = render_drill_plan(replace(drill_request(), scenario=scenario), TextColours())
         assert [stage.title for stage in scenario.stages if stage.title not in text] == []
 
 

@@ -146,6 +146,6 @@ def test_drill_says_what_it_has_measured_and_what_the_objectives_are() -> None:
     result = drill_result()
     facts = dict(list_result_facts(replace(result, lost=replace(result.lost, least_s=0.0, most_s=1.2))))
     assert (facts["RTO"], facts["RPO"]) == (
-        "the recovery took 3 min 47 s; the objective is 15 min",
+        "clients were not served for at most 4 min 2 s; the objective is 15 min",
         "at most 1.2 s of writes were lost; the objective is 15 min",
     )

@@ -1,6 +1,7 @@
 """Records by period and cluster, their recovery times, and the archive of their reports."""
 
 import io
+import json
 from datetime import UTC, date, datetime
 from zipfile import ZipFile
 
@@ -8,6 +9,7 @@ import pytest
 
 from quorate.engine.recovery_times import DrillVerdict
 from quorate.errors import BadInput, Refusal
+from quorate.operation_ids import parse_operation_time
 from quorate.report.recovery_months import RecoverySummary, summarize_months
 from tests.support.in_process_cli import InProcessCli
 from tests.support.sample_history import DAY_S, RESTORE, copy_real_records, record_drill
@@ -53,7 +55,11 @@ def test_damaged_trail_is_counted_even_if_its_kind_is_not_listed(settings):
 
 def test_recovery_time_of_a_restore_is_that_of_its_report(settings):
     copy_real_records(settings.operations)
-    assert [each.rto_s for each in select(settings).recoveries] == [report_from_record(RESTORE).rto.most_s]
+    assert (report_from_record(RESTORE).rto.most_s, select(settings).recoveries) == (None, [])
+    file = settings.operations / RESTORE / "outcome.json"
+    file.write_text(json.dumps({**json.loads(file.read_text()), "served_until": parse_operation_time(RESTORE) - 60}))
+    (recovery,) = select(settings).recoveries
+    assert recovery.rto_s == pytest.approx(report_from_record(RESTORE).rto.least_s + 60, abs=0.01)
 
 
 def test_month_counts_failures_beside_the_times_and_a_drill_with_its_restore_once(settings):

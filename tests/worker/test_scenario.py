@@ -48,9 +48,16 @@ def test_scenario_measures_the_surface_that_it_breaks() -> None:
         (
             "kind: stop",
             "kind: melt",
-            "q.yaml:9: stages.0.fault.kind: must be 'stop', 'kill', 'cut', 'wipe' or 'lose-api', found 'melt'",
+            "q.yaml:9: stages.0.fault.kind: must be 'stop', 'kill', 'cut', 'wipe', 'lose-api' or 'reboot', found",
         ),
-        ("steady: [quorum]", "steady: [calm]", "q.yaml:6: steady.0: must be 'quorum'"),
+        ("steady: [quorum]", "steady: [write-gap]", "q.yaml:6: steady.0: must be quorum, every-member"),
+        ("[majority-serves]", "[{check: majority-serves, at_most: 1s}]", "expected at_most only with a check of the"),
+        (
+            "kind: stop, at: follower",
+            "kind: reboot, at: majority",
+            "q.yaml:8: stages.0: expected reboot at one member",
+        ),
+        ("needs: {members: 3}", "text: other", "q.yaml:5: text: unknown field"),
         ("    hold: 5s", "    hold: soon", "q.yaml:10: stages.0.hold: expected a duration"),
         ("    hold: 5s", "    hold: 2h", "q.yaml:10: stages.0.hold: "),
         ("title: One is stopped\nhypo", "hypo", "q.yaml:1: title: is missing"),
@@ -70,7 +77,7 @@ def test_scenario_mistake_is_reported_with_line_and_allowed_values(old: str, new
 
 
 def test_scenario_mistakes_are_all_reported() -> None:
-    text = GOOD.replace("kind: stop", "kind: melt").replace("[quorum]", "[calm]")
+    text = GOOD.replace("kind: stop", "kind: melt").replace("[quorum]", "[Calm]")
     with pytest.raises(BadInput) as raised:
         parse_scenario(text, "q.yaml")
     assert len(str(raised.value).splitlines()) == 2

@@ -16,7 +16,7 @@ from worker.__main__ import run_command_line
 def test_unhandled_temporal_error_is_no_internal_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], message: str, told: str
 ) -> None:
-    def refuse(_: Path) -> None:
+    def refuse(*_: object) -> None:
         raise RPCError(message, RPCStatusCode.RESOURCE_EXHAUSTED, b"")
 
     monkeypatch.setattr("worker.inventory_file.load_settings", refuse)

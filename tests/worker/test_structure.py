@@ -88,6 +88,7 @@ OTHER_NODE_WRITERS = {
     "quorate/restore/by_hand.py": "advice",
     "quorate/sandbox/api_server.py": "the sandbox, which a boot empties",
     "quorate/sandbox/etcd_server.py": "advice",
+    "quorate/scenario/reboot.py": "a mark that the reboot removes",
     "quorate/site/followups.py": "advice",
     "quorate/site/volumes.py": "advice",
 }

@@ -15,13 +15,16 @@ app = typer.Typer(help="Check and show the inventory file.", no_args_is_help=Tru
 def validate(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
     """Check the inventory for mistakes.
 
-    Every mistake is reported with its line. The exit code is 2 if there is a mistake. Warnings do not change the exit
-    code.
+    Every mistake is reported with its line. The exit code is 2 if there is a mistake, or if a schedule cannot run.
+    Warnings do not change the exit code.
     """
     from quorate.inventory.fields import join_some
     from worker.service.json.config import validation_json
+    from worker.service.schedules.drill_schedules import find_schedule_mistakes
+    from worker.service.settings import read_settings
 
-    settings = get_cli_context(ctx).read_settings()
+    cli = get_cli_context(ctx)
+    settings = cli.settings = read_settings(cli.config, find_schedule_mistakes)
     if output is OutputForm.JSON:
         print_json(validation_json(settings))
     else:

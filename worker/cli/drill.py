@@ -25,7 +25,8 @@ app = typer.Typer(help="Rehearse failures to prove that recovery works.", no_arg
 ScenarioName = Annotated[
     str,
     typer.Argument(
-        metavar="SCENARIO", help="This is a name from `quorate drill ls`, or the path of a scenario file."
+        metavar="SCENARIO",
+        help="This is a name from `quorate drill ls` or from the inventory, or the path of a scenario file.",
     ),
 ]
 InProductionOption = Annotated[
@@ -80,8 +81,8 @@ def start(
         )
         if dry_run:
             if output is OutputForm.TABLE:
-                print_text(render_drill_plan(cluster, request.scenario, cli.style.paint))
-            return end_dry_run(cli, output, fields, request.scenario.model_dump(mode="json"))
+                print_text(render_drill_plan(request, cli.style.paint))
+            return end_dry_run(cli, output, fields, request.scenario.dump_fields())
         follower = OperationFollower(cli, output, parse_duration_option(wait_timeout), fields)
         result = follower.start_and_wait(settings, "drill", request)
     return print_result(result, cli, output)
@@ -132,16 +133,20 @@ def validate(
 ) -> int:
     """Check a scenario file for mistakes.
 
-    Every mistake is reported with its line. The command needs no inventory.
+    Every mistake is reported with its line. The command needs no inventory. If there is one, it has to define
+    the checks that the scenario names.
     """
-    from worker.scenarios import read_scenario
+    from worker.service.operations.drills import validate_scenario
 
-    with json_errors(get_cli_context(ctx), output, scenario_file_json(file, None)):
-        scenario = read_scenario(file)
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, scenario_file_json(file, None)):
+        scenario = validate_scenario(file, cli.read_settings)
     if output is OutputForm.JSON:
         print_json(scenario_file_json(file, scenario))
     else:
         print_text(
             f"{scenario.scenario}: {scenario.title}; {len(scenario.stages)} stages, {len(scenario.proof)} proofs"
         )
+        if checks := scenario.list_own_checks():
+            print_text(f"checks of the inventory: {', '.join(checks)}")
     return 0

@@ -26,6 +26,7 @@ class ReportForm(StrEnum):
     HTML = "html"
     JSON = "json"
     MD = "md"
+    JUNIT = "junit"
 
 
 class ReportGroup(HelpGroup):
@@ -49,7 +50,7 @@ app = typer.Typer(
     cls=ReportGroup,
     help="Write the sealed report of an operation.\n\nA report has the outcome, who did what, and the evidence.",
     epilog="`quorate report OPERATION --help` shows its options.",
-    subcommand_metavar="[OPERATION] [-f html|json|md] [-o FILE] | COMMAND",
+    subcommand_metavar="[OPERATION] [-f html|json|md|junit] [-o FILE] | COMMAND",
     no_args_is_help=True,
     rich_markup_mode=None,
 )
@@ -64,7 +65,12 @@ ReportedOperation = Annotated[
 ]
 ReportFormOption = Annotated[
     ReportForm,
-    typer.Option("--format", "-f", help="Write `html` to read and print, `md` for a ticket, or `json` for a script."),
+    typer.Option(
+        "--format",
+        "-f",
+        help="Write `html` to read and print, `md` for a ticket, `json` for a script, or `junit` for a pipeline."
+        " A file that ends with .xml gets `junit` without this option.",
+    ),
 ]
 ReportOutputOption = Annotated[
     Path | None,
@@ -105,6 +111,9 @@ def make_report(
 
     if to:
         require_new_report_file(to)
+    source = ctx.get_parameter_source("form")
+    if to and to.suffix.lower() == ".xml" and source and source.name == "DEFAULT":
+        form = ReportForm.JUNIT
     report, text = build_sealed_report(get_cli_context(ctx).build_wiring(), operation, form, get_actor(actor_option))
     if to:
         write_report_file(to, text)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from quorate.errors import BadInput
 
 if TYPE_CHECKING:
+    from quorate.inventory.parser import FindMistakes
     from worker.inventory_file import Settings, UnparsedSettings
 
 
@@ -48,14 +49,14 @@ def open_unparsed_settings(config: Path | None) -> UnparsedSettings | None:
     return settings
 
 
-def read_settings(config: Path | None) -> Settings:
+def read_settings(config: Path | None, find_more: FindMistakes | None = None) -> Settings:
     """Load the inventory alone. If it is invalid, the error also says which inventory the daemon uses."""
     from worker.inventory_file import find_inventory_path, load_settings
 
     path = find_inventory_path(config)
     try:
         with gc_disabled():
-            return load_settings(path)
+            return load_settings(path, find_more)
     except BadInput as error:
         from worker.runtime.inventory_status import describe_inventory_in_force
 

@@ -1,6 +1,7 @@
 """The tables of inventory fields. Types and defaults come from the schema, and meanings from docstrings."""
 
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import Any
 
 from pydantic import BaseModel
@@ -15,17 +16,22 @@ Schema = Mapping[str, Any]
 
 
 def build_field_tables() -> dict[str, str]:
+    return build_model_tables(MainFile, PAGE)
+
+
+def build_model_tables(file: type[BaseModel], page: Path) -> dict[str, str]:
+    header = ("field", "type", "default", "meaning")
     return {
-        path or "top level": format_table(("field", "type", "default", "meaning"), list_field_rows(model, schema))
-        for path, model, schema in walk_sections()
+        path or "top level": format_table(header, list_field_rows(model, schema, page))
+        for path, model, schema in walk_sections(file)
     }
 
 
-def walk_sections() -> Iterator[tuple[str, type[BaseModel], Schema]]:
-    """Yield each model with its schema, once, under its shortest path in an inventory."""
-    root = MainFile.model_json_schema()
-    unseen = {model.__name__: model for model in walk_models(MainFile)}
-    pending: list[tuple[str, type[BaseModel], Schema]] = [("", MainFile, root)]
+def walk_sections(file: type[BaseModel] = MainFile) -> Iterator[tuple[str, type[BaseModel], Schema]]:
+    """Yield each model with its schema, once, under its shortest path in a file."""
+    root = file.model_json_schema()
+    unseen = {model.__name__: model for model in walk_models(file)}
+    pending: list[tuple[str, type[BaseModel], Schema]] = [("", file, root)]
     while pending:
         path, model, schema = pending.pop(0)
         yield path, model, schema
@@ -48,7 +54,7 @@ def walk_references(field: Schema, suffix: str = "") -> Iterator[tuple[str, str]
             yield from walk_references(values, f"{suffix}.NAME")
 
 
-def list_field_rows(model: type[BaseModel], schema: Schema) -> Iterator[tuple[str, ...]]:
+def list_field_rows(model: type[BaseModel], schema: Schema, page: Path = PAGE) -> Iterator[tuple[str, ...]]:
     meanings = read_field_docstrings(model)
     for attribute, field in model.model_fields.items():
         if attribute not in meanings:
@@ -56,7 +62,7 @@ def list_field_rows(model: type[BaseModel], schema: Schema) -> Iterator[tuple[st
         name = field.alias or attribute
         part = schema["properties"][name]
         default = "required" if field.is_required() else format_default(part.get("default"))
-        yield f"`{name}`", format_type(part), default, make_links_relative(meanings[attribute], PAGE)
+        yield f"`{name}`", format_type(part), default, make_links_relative(meanings[attribute], page)
 
 
 def format_type(field: Schema) -> str:
@@ -69,8 +75,9 @@ def format_type(field: Schema) -> str:
         return f"list of {format_type(field['items']).replace(' or ', 's or ')}s"
     if "env:" in field.get("pattern", ""):
         return "reference"
-    if field.get("additionalProperties") == {"type": "string"}:
-        return "strings by name"
+    values = next(iter(field.get("patternProperties", {}).values()), field.get("additionalProperties"))
+    if isinstance(values, dict) and values.get("type") == "string":
+        return f"{format_type(values)}s by name"
     names = {"object": "objects by name", "number": "duration"}
     return "object" if "$ref" in field else names.get(field["type"], str(field["type"]))
 

@@ -11,6 +11,7 @@ from docs.tools.tables import (
     input_limits,
     json_fields,
     metrics,
+    scenarios,
     store_costs,
 )
 from docs.tools.tables.markdown import replace_blocks
@@ -23,6 +24,7 @@ TABLES_BY_PAGE = {
     metrics.PAGE: metrics.build_metric_tables,
     exit_codes.PAGE: exit_codes.build_exit_code_tables,
     input_limits.PAGE: input_limits.build_limit_tables,
+    scenarios.PAGE: scenarios.build_scenario_tables,
     store_costs.PAGE: store_costs.build_cost_tables,
     **figures.TABLES_BY_PAGE,
 }

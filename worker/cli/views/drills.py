@@ -1,5 +1,6 @@
 """Drills as text: the plan of one, the scenarios with their last runs, and the drills that are due."""
 
+import math
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
@@ -12,6 +13,7 @@ from worker.cli.views.terminal import format_next
 
 if TYPE_CHECKING:
     from quorate.drill.coverage import DrillCoverage
+    from quorate.runbooks.drill import DrillRequest
     from quorate.scenario.fields import Scenario, Stage
 
 FAULT_SENTENCES = {
@@ -20,18 +22,31 @@ FAULT_SENTENCES = {
     "cut": "The drill blocks the traffic between {at} and the other members.",
     "wipe": "The drill kills etcd on {at}, and hides its data.",
     "lose-api": "The drill stops all API servers, and hides the control plane's files on {at}.",
+    "reboot": "The drill reboots the machine of {at}.",
 }
 ROLE_NAMES = {"leader": "the leader", "follower": "a follower", "majority": "a majority of the members"}
 
 
-def render_drill_plan(cluster: str, scenario: Scenario, paint: TextColours) -> str:
+def render_drill_plan(request: DrillRequest, paint: TextColours) -> str:
+    from quorate.drill.own_checks import OwnChecks
+
+    cluster, scenario, own = request.cluster, request.scenario, OwnChecks(request.scenario, request.settings)
     lines = [f"{scenario.title}.", f"expected: {scenario.hypothesis}", "", "stages:"]
     for number, stage in enumerate(scenario.stages, 1):
         lines += [f"  {number}. {stage.title}", *(f"     {each}" for each in describe_stage(stage))]
+        lines += [f"     The check {each} reads the sandbox." for each in own.list_in_sandbox(stage)]
+        lines += [f"     {describe_allowed_gap(*each)}" for each in own.list_allowed_gaps(stage).items()]
     lines += ["", f"checks at the end: {', '.join(each.check for each in scenario.proof)}"]
+    lines += [f"your checks before the drill: {', '.join(own.list_before())}"] * bool(own.list_before())
     lines += [f"load: {each}" for each in describe_drill_scans(scenario)]
     heading = paint(f"DRILL {scenario.scenario} on {cluster}", "bold")
     return "\n".join((heading, "", *map(show_on_one_line, lines)))
+
+
+def describe_allowed_gap(name: str, gap_s: float) -> str:
+    if math.isinf(gap_s):
+        return f"The check {name} has to pass again afterwards."
+    return f"The check {name} may fail for {format_seconds(gap_s)}." if gap_s else f"The check {name} must not fail."
 
 
 def describe_drill_scans(scenario: Scenario) -> tuple[str, ...]:
@@ -51,6 +66,9 @@ def describe_stage(stage: Stage) -> Iterator[str]:
         yield "The drill stores a damaged copy of the newest backup, and removes it afterwards."
     if stage.run == "prove-site":
         yield "The drill uses the offline kit, the store and the sandbox. It does not contact the cluster."
+        return
+    if stage.fault and stage.fault.kind == "reboot":
+        yield f"It observes the cluster for {stage.hold:g} s, and then waits until the member is back."
         return
     yield f"It runs the operation `{stage.run}`." if stage.run else f"The fault lasts {stage.hold:g} s."
 

@@ -43,7 +43,6 @@ def render_cluster_trends(history: ClusterTrends, paint: TextColours) -> str:
 
 
 def render_trend(trend: OperationTrend, paint: TextColours) -> str:
-
     rows = [["WHEN", "VERDICT", "RTO", "RPO", "TOOK", "OPERATION"]]
     for row in trend.rows[:ROWS_SHOWN]:
         loss = format_interval(row.rpo_least_s, row.rpo_most_s) if row.rpo_most_s is not None else "-"
@@ -57,5 +56,8 @@ def render_trend(trend: OperationTrend, paint: TextColours) -> str:
     )
     if trend.longest_gap_s is not None:
         medians += f"\nlongest time between two that passed: {format_elapsed(trend.longest_gap_s)}"
-    heading = paint(f"{trend.kind}: {trend.passed} of {len(trend.rows)} passed", "bold")
+    if trend.is_rto_estimate:
+        medians += "\nthe RTO is an estimate: it is the time of the restore in the sandbox"
+    name = f"{trend.kind} {trend.scenario}".rstrip()
+    heading = paint(f"{name}: {trend.passed} of {len(trend.rows)} passed", "bold")
     return f"{heading}\n{format_table(rows)}{more}\n{medians}"

@@ -6,6 +6,7 @@ from typing import Any
 
 from starlette.responses import Response
 
+from quorate.advice import advise
 from quorate.drill.coverage import DrillCoverage
 from quorate.engine.recovery_times import DrillVerdict
 from worker.console.lists import read_choice, select_page
@@ -13,7 +14,7 @@ from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
 from worker.service.console.record_selection import require_records
 from worker.service.json.drills import drill_list_json, due_drills_json
-from worker.service.operations.drills import advise_drill, read_shipped_scenarios
+from worker.service.operations.drills import read_shipped_scenarios
 
 DUE_ROWS, FIRST_DUE_ROWS = 20, 5
 load_scenarios = cache(read_shipped_scenarios)
@@ -39,7 +40,7 @@ async def show_drills(request: ConsoleRequest) -> Response:
     cells = {(each.cluster, each.scenario): each for each in drills if each.cluster in shown_names}
     # Completing the command of a drill reads its scenario.
     commands = await asyncio.to_thread(
-        lambda: [request.format_own_command(advise_drill(request.settings, each)) for each in due_rows]
+        lambda: [request.format_own_command(advise("drill start", each.scenario, each.cluster)) for each in due_rows]
     )
     return request.render(
         "drills.html",

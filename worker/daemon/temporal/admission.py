@@ -1,7 +1,7 @@
 """The check in front of every operation and every scheduled run: the daemon obeys its own inventory."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, get_args
 
 import structlog
@@ -14,9 +14,12 @@ from quorate.engine.operation import OperationRequest
 from quorate.errors import OtherInventory, Refusal
 from quorate.inventory.models import Cluster
 from quorate.runbooks.adopt import NodeTraces, find_adoption_point
+from quorate.runbooks.drill import DrillRequest
+from quorate.scenario.fields import parse_scenario
 from quorate.schedule.temporal_names import get_run_workflow_id
 from worker.daemon.inventory_reload import InventoryInForce
 from worker.inventory_file import Settings
+from worker.scenarios import require_own_name
 from worker.service.schedules.wanted_schedules import DueRun, list_wanted_schedules
 from worker.state.removed_members import RemovedMemberNotes
 from workflows.admission import ADMIT_ACTIVITY, get_wire_name
@@ -61,6 +64,8 @@ class AdmissionActivity:
                 return admit_restore(
                     request, settings.inventory, RemovedMemberNotes(settings.state).read(request.cluster)
                 )
+            if isinstance(request, DrillRequest):
+                return admit_request(admit_scenario(request, settings), settings.inventory)
             return admit_request(request, settings.inventory)
         except OtherInventory as error:
             raise self.explain_difference(error) from None
@@ -81,6 +86,13 @@ class AdmissionActivity:
             f"{error}; the daemon uses {settings.path}; nothing was started",
             next=settings.advise("config show", comment="on the daemon's machine; use that file, or edit it"),
         )
+
+
+def admit_scenario(request: DrillRequest, settings: Settings) -> DrillRequest:
+    """Run the text that the record will have, under a name that belongs to no other scenario."""
+    scenario = parse_scenario(request.scenario.text, "the scenario of the request")
+    require_own_name(scenario, settings.get_cluster(request.cluster).drills)
+    return replace(request, scenario=scenario)
 
 
 def find_due_run(settings: Settings, due: DueRun, workflow_id: str) -> DueRun:

@@ -49,6 +49,7 @@ from activities.site.node_preparation import NodePreparationActivities
 from activities.site.server_steps import ServerActivities
 from quorate.engine.runbook import Runbook
 from quorate.runbooks import list_runbooks
+from worker.daemon.own_checks import build_check_activities
 from worker.runtime.temporal_connection import order_search_attributes
 from worker.runtime.wiring import Wiring
 from worker.service.kit.archive import read_kit_settings
@@ -141,10 +142,9 @@ def list_step_activities(wiring: Wiring) -> Activities:
         wiring.prefix_activities,
         wiring.revert_activities,
         # Drills.
-        DrillActivities(
-            services, wiring.short_timeout_etcds, short_timeout_apis, wiring.revision_samples, wiring.follower_states
-        ),
+        DrillActivities(services, wiring.short_timeout_etcds, short_timeout_apis, wiring.revision_samples),
         ProbeActivities(services, wiring.short_timeout_etcds, short_timeout_apis),
+        build_check_activities(wiring),
         RemovableFilesActivities(services),
         MistakenDeletionActivities(services),
         PreapprovalActivities(),
@@ -155,6 +155,7 @@ def list_stream_activities(wiring: Wiring) -> Activities:
     """List the activities of the queues for bulk streams."""
     services = wiring.services
     disks = ForwardedDisks(wiring.etcd_metrics, wiring.hosts)
+    checks = build_check_activities(wiring)
     accepted_damage = ClusterNotes(wiring.settings.state, "accepted-damage", TypeAdapter(dict[str, str]))
     return collect_activities(
         SnapshotActivities(
@@ -180,7 +181,8 @@ def list_stream_activities(wiring: Wiring) -> Activities:
         DamagedBackupActivities(services, wiring.signing_key),
         SandboxActivities(wiring.recovery_services),  # a proof reads the copy that a restore would read
         ApiServerActivities(wiring.recovery_services),
-        SiteProofActivities(wiring.recovery_services, wiring.bundle_opener, read_kit_settings),
+        checks.check_sandbox,
+        SiteProofActivities(wiring.recovery_services, wiring.bundle_opener, read_kit_settings, checks),
         ProbeActivities(services, wiring.short_timeout_etcds, ForwardedApis(wiring.short_timeout_apis, wiring.hosts)),
         DecisionActivities(services.journals),
         wiring.record_writer.seal_record,  # these operations write only their outcome

@@ -15,7 +15,6 @@ from quorate.inventory.backup_policy import INTERVAL_S_MAX, INTERVAL_S_MIN
 from quorate.inventory.fields import format_setting_duration
 from quorate.inventory.models import Cluster
 from quorate.inventory.writer import format_scalar
-from quorate.report.compliance import SANDBOX_SCENARIOS
 from quorate.ssh_signatures import parse_public_key
 from worker.inventory_file import Settings
 from worker.key_checks import advise_chmod, describe_readable_key
@@ -155,7 +154,9 @@ def check_proofs(settings: Settings, name: str) -> DoctorCheck:
         message = f"a new backup is restored in the sandbox whenever the last proof is older than {interval}"
         return DoctorCheck("proof", name, ok=True, evidence=message)
     drills = cluster.drills.scenarios if cluster.drills and cluster.sandbox else {}
-    if drill := next((each for each in SANDBOX_SCENARIOS if each in drills and drills[each].schedule), ""):
+    if drill := next(
+        (each for each in ("restore-sandbox", "site-loss") if each in drills and drills[each].schedule), ""
+    ):
         return DoctorCheck("proof", name, ok=True, evidence=f"the scheduled drill {drill} restores a backup")
     if not (cluster.has_nodes or cluster.sandbox):
         message = "backups are verified but never restored: that needs a `sandbox` with an `ssh` of its own"

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
 LS_FIELDS = ("scenarios", "drills")
 DUE_FIELDS = ("due",)
-VALIDATE_FIELDS = ("scenario", "file")
+VALIDATE_FIELDS = ("scenario", "checks", "file")
 
 
 def drill_list_json(scenarios: Iterable[Scenario], drills: Iterable[DrillCoverage]) -> dict[str, Any]:
@@ -39,4 +39,10 @@ def coverage_json(drill: DrillCoverage) -> dict[str, Any]:
 
 def scenario_file_json(file: Path, scenario: Scenario | None) -> dict[str, Any]:
     """`scenario` is None if the file is invalid."""
-    return {"scenario": scenario.scenario if scenario else None, "file": str(file), "error": None}
+    checks = scenario.list_own_checks() if scenario else ()
+    return {
+        "scenario": scenario.scenario if scenario else None,
+        "checks": list(checks),
+        "file": str(file),
+        "error": None,
+    }

@@ -36,6 +36,8 @@ def cluster_trends_json(history: ClusterTrends) -> dict[str, Any]:
 def trend_json(trend: OperationTrend) -> dict[str, Any]:
     return {
         "kind": trend.kind,
+        "scenario": trend.scenario or None,
+        "is_rto_estimate": trend.is_rto_estimate,
         "passed": trend.passed,
         "median_rto_s": trend.median_rto_s,
         "median_duration_s": trend.median_duration_s,

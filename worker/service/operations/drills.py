@@ -1,14 +1,17 @@
 """Drills: prepare the request of one, list the scenarios, and tell when each one last ran."""
 
+from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.advice import Advice, advise
+from quorate.advice import advise
 from quorate.drill.coverage import DrillCoverage
+from quorate.errors import BadInput
 from quorate.scenario.fields import Scenario
 from worker.inventory_file import Settings
-from worker.scenarios import find_scenario, list_shipped_scenarios, read_scenario
+from worker.scenarios import find_scenario, list_shipped_scenarios, read_scenario, require_own_name
 from worker.service.inputs import make_operation_id
 from worker.service.records.operation_history import read_drill_coverage
 from worker.service.requester import check_confirmed_name
@@ -36,12 +39,12 @@ def prepare_drill(
     from quorate.drill.authorization import build_drill_request
     from worker.runtime.operations_client import get_version
 
-    settings.get_cluster(cluster)
+    drills = settings.get_cluster(cluster).drills
     check_confirmed_name(cluster, confirm)
     request = build_drill_request(
         settings.inventory,
         cluster,
-        find_scenario(scenario),
+        find_scenario(scenario, drills),
         make_operation_id("drill"),
         actor,
         production=in_production,
@@ -64,8 +67,18 @@ def list_due_drills(settings: Settings) -> list[DrillCoverage]:
     return [each for each in list_last_drills(settings) if each.why_due]
 
 
-def advise_drill(settings: Settings, drill: DrillCoverage) -> Advice:
-    """Advise the command that runs a drill. A scenario of the user's own is named by its file."""
-    cluster = settings.inventory.clusters.get(drill.cluster)
-    policy = cluster.drills.scenarios.get(drill.scenario) if cluster and cluster.drills else None
-    return advise("drill start", policy.file if policy and policy.file else drill.scenario, drill.cluster)
+def validate_scenario(path: Path, open_settings: Callable[[], Settings]) -> Scenario:
+    """Read a scenario file. If it names checks of an inventory, and one can be read, a cluster has to define them."""
+    scenario = read_scenario(path)
+    require_own_name(scenario, None)
+    try:
+        clusters = open_settings().inventory.clusters.values() if scenario.list_own_checks() else ()
+    except BadInput:
+        return scenario
+    defined = {name for each in clusters if each.drills for name in each.drills.checks}
+    if missing := [name for name in scenario.list_own_checks() if name not in defined]:
+        raise BadInput(
+            f"{path}: the check {', '.join(missing)} is neither built in nor in the `drills.checks` of any cluster",
+            next=advise("page", "drill-checks"),
+        )
+    return scenario

@@ -94,5 +94,6 @@ def is_drill_without_sandbox(inventory: Inventory, cluster: str, scenario: str) 
     from worker.scenarios import find_scenario
 
     with suppress(BadInput):
-        return bool(list_missing_sandbox(find_scenario(scenario), inventory.cluster(cluster)))
+        settings = inventory.cluster(cluster)
+        return bool(list_missing_sandbox(find_scenario(scenario, settings.drills), settings))
     return False

@@ -17,8 +17,9 @@ from pydantic import TypeAdapter, ValidationError
 
 from quorate.audit import find_broken_records, is_chain_sealed
 from quorate.drill.coverage import DrillCoverage, DrillRun, list_drill_coverage, select_drill_runs
+from quorate.drill.outage import measure_drill_outage
 from quorate.engine.record_layout import OUTCOME_KEY
-from quorate.engine.recovery_times import DrillVerdict, RecoveryTimes
+from quorate.engine.recovery_times import DrillVerdict, ProbeResult, RecoveryTimes
 from quorate.engine.runbook import Outcome
 from quorate.errors import QuorateError
 from quorate.inventory.models import Inventory
@@ -28,7 +29,7 @@ from worker.state.record_names import RecordNames
 from worker.state.removed_records import RunCounts, add_removed_counts
 
 PROVEN_VERDICTS = (DrillVerdict.PASSED, DrillVerdict.FINDINGS)  # verdicts of drills whose recovery time counts
-CLOCK_ADAPTER: TypeAdapter[RecoveryTimes] = TypeAdapter(RecoveryTimes)
+TIMES_ADAPTER = TypeAdapter(tuple[ProbeResult | None, RecoveryTimes])
 CHECKED_IN_TURN = 120  # at each reading; a year of hourly backups of one cluster then takes an hour
 SEAL_DELAY_S = 60.0  # from an outcome to its seal, at most
 REMOVING_DIRECTORY = "record.part"  # relative to the state directory
@@ -234,8 +235,10 @@ def read_drill_coverage(inventory: Inventory, root: Path, now: datetime) -> tupl
 
 
 def get_measured_s(outcome: dict[str, Any]) -> float | None:
-    """Return the duration that a drill measured; None if it measured none."""
+    """Return the outage of a drill, or the time of its restore in the sandbox; None if it has neither."""
     try:
-        return CLOCK_ADAPTER.validate_python(outcome.get("clock")).rto_s
+        return measure_drill_outage(
+            *TIMES_ADAPTER.validate_python((outcome.get("probed"), outcome.get("clock")))
+        ).most_s
     except ValidationError:
         return None

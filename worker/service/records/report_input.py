@@ -36,7 +36,8 @@ def collect_report_input(wiring: Wiring, record: OperationRecord, peers: Collect
     """
     plan, cluster = read_plan(record), get_record_cluster(record)
     settings = wiring.settings.inventory.clusters.get(cluster)
-    objectives = settings.objectives if settings else None
+    is_recovery = record.operation.rpartition("-")[0] in {"restore", "drill"}  # only its record can judge it
+    objectives = settings.objectives if settings and not is_recovery else None
     recorded = (record.outcome or {}).get("objectives")
     rto_s, rpo_s = recorded or ((objectives.rto, objectives.rpo) if objectives else (None, None))
     finding_policy = settings.findings if settings else None
@@ -48,7 +49,6 @@ def collect_report_input(wiring: Wiring, record: OperationRecord, peers: Collect
         chains=record.chains,
         plan=plan,
         where=record.location,
-        environment=settings.environment if settings else "",
         rto_s=rto_s,
         rpo_s=rpo_s,
         has_present_objectives=not recorded,
@@ -57,7 +57,7 @@ def collect_report_input(wiring: Wiring, record: OperationRecord, peers: Collect
         provenance=find_provenance(wiring, record, plan, cluster),
         lost=loss,
         lost_how=method,
-        before=list_earlier_rows(wiring, record.operation, cluster, peers),
+        before=list_earlier_rows(wiring, record, cluster, peers),
         carried=tuple(collect_drill_operations(wiring, record, cluster)),
         has_change_log=bool(settings and settings.backup.continuous),
     )
@@ -173,16 +173,17 @@ def estimate_restore_loss(wiring: Wiring, record: OperationRecord, plan: Plan, c
 
 
 def list_earlier_rows(
-    wiring: Wiring, operation: str, cluster: str, peers: Collection[str]
+    wiring: Wiring, record: OperationRecord, cluster: str, peers: Collection[str]
 ) -> tuple[ComparedOperation, ...]:
-    """Return the last five operations of the same kind on this cluster that are recorded here, the newest first."""
+    """Return the last five operations of the same kind and scenario on this cluster, the newest first."""
+    operation, scenario = record.operation, (record.outcome or {}).get("scenario", "")
     root, kind, started_at = wiring.settings.operations, operation.rpartition("-")[0], parse_start_time(operation)
     rows = (
         build_trend_row(wiring, root / name, cluster)
         for name in sort_newest_first(peers or list_record_names(root))
         if name != operation and name.rpartition("-")[0] == kind and parse_start_time(name) <= started_at
     )
-    return tuple(islice(filter(None, rows), PREVIOUS_MAX))
+    return tuple(islice((row for row in rows if row and row.scenario == scenario), PREVIOUS_MAX))
 
 
 def list_trend_rows(wiring: Wiring, cluster: str) -> Iterator[ComparedOperation]:

@@ -26,6 +26,7 @@ from worker.inventory_file import Settings
 from worker.runtime.namespace_ownership import read_ownership
 from worker.service.inputs import make_operation_id
 from worker.service.records.record_lookup import record_outcome
+from worker.service.schedules.drill_schedules import build_scheduled_drill
 from worker.service.schedules.schedule_status import (
     ScheduleRun,
     SchedulesById,
@@ -151,6 +152,8 @@ async def trigger_schedule(
 ) -> TriggeredRun:
     """Start a run now, and wait until it has an operation or a reason for having none."""
     schedule_id = find_schedule_id(settings, name)
+    if name.drill:
+        build_scheduled_drill(settings.inventory, name.cluster, name.drill)  # it says why the server would lack it
     history_advice = advise_schedule_command("history", schedule_id)
     async with open_operations(settings, warn) as operations:
         await operations.wait_for_worker()

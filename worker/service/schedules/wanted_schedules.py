@@ -24,7 +24,6 @@ from temporalio.client import (
 )
 
 from quorate.audit import canonical_json
-from quorate.drill.authorization import build_drill_request
 from quorate.errors import QuorateError
 from quorate.inventory.backup_policy import Schedule
 from quorate.inventory.fields import format_setting_duration
@@ -56,7 +55,7 @@ from quorate.schedule.temporal_names import (
 from worker.inventory_file import Settings
 from worker.runtime.namespace_ownership import NamespaceOwnership, read_ownership
 from worker.runtime.operations_client import get_version
-from worker.scenarios import find_scenario
+from worker.service.schedules.drill_schedules import build_scheduled_drill
 
 # The next run is due soon; a postponed run would only be late as well.
 OVERLAP_POLICY = ScheduleOverlapPolicy.SKIP
@@ -233,7 +232,7 @@ def select_cluster(inventory: Inventory, name: str) -> Inventory:
 def list_wanted_schedules(
     settings: Settings, ownership: NamespaceOwnership | None = None, only_cluster: str = ""
 ) -> dict[str, WantedSchedule]:
-    """List the wanted schedules by id. The inventory's warnings name those that cannot run."""
+    """List the wanted schedules by id. `quorate config validate` refuses those that cannot run."""
     ownership, version = ownership or read_ownership(settings), get_version()
     if only_cluster:
         settings = replace(settings, inventory=select_cluster(settings.inventory, only_cluster))
@@ -265,8 +264,7 @@ def list_drill_schedules(settings: Settings, ownership: NamespaceOwnership, vers
             if policy.schedule is None:
                 continue
             try:
-                definition = find_scenario(policy.file or scenario)
-                request = build_drill_request(settings.inventory, name, definition, "", SCHEDULE_ACTOR)
+                request = build_scheduled_drill(settings.inventory, name, scenario)
             except QuorateError as error:
                 log.error("a drill is not scheduled", cluster=name, scenario=scenario, error=str(error))  # noqa: TRY400
                 continue

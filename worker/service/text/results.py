@@ -235,18 +235,26 @@ def list_proof_facts(result: ProveResult) -> Iterator[Fact]:
 
 def list_drill_objectives(result: DrillResult) -> Iterator[Fact]:
     """Compare the result with the objectives. A drill that failed, or was stopped, proves none."""
+    from quorate.drill.outage import measure_drill_outage
     from quorate.engine.recovery_times import DrillVerdict
 
     if result.outcome not in {DrillVerdict.PASSED, DrillVerdict.FINDINGS}:
         yield "RTO, RPO", "not counted: the drill did not prove what it was meant to prove"
         return
-    rto_s = result.clock.rto_s
-    recovery = "not measured" if rto_s is None else f"the recovery took {format_seconds(rto_s)}"
+    outage = measure_drill_outage(result.probed, result.clock)
+    if outage.most_s is None:
+        recovery = "not measured"
+    elif outage.is_estimate:
+        recovery = f"an estimate: the restore in the sandbox took {format_seconds(outage.most_s)}"
+    else:
+        bound = "" if outage.least_s == outage.most_s else "at most "
+        recovery = f"clients were not served for {bound}{format_seconds(outage.most_s)}"
     yield "RTO", add_objective(recovery, result.rto_objective_s)
     if result.lost.most_s is not None:
         least_s, most_s = round_outwards(result.lost.least_s or 0, result.lost.most_s)
         span = f"{f'{format_seconds(least_s)} to' if least_s else 'at most'} {format_seconds(most_s)}"
-        yield "RPO", add_objective(f"{span} of writes were lost", result.rpo_objective_s)
+        loss = f"{span} of writes were lost" if result.probed else f"the data in the sandbox lacked {span} of writes"
+        yield "RPO", add_objective(loss, result.rpo_objective_s)
 
 
 def add_objective(text: str, objective_s: float | None) -> str:
@@ -254,7 +262,7 @@ def add_objective(text: str, objective_s: float | None) -> str:
 
 
 def list_probe_facts(result: DrillResult) -> Iterator[Fact]:
-    if probe := result.probed:
+    for probe in filter(None, (result.probed, result.watched)):
         for each in probe.tries:
             gap = format_seconds(probe.compute_longest_outage_s(each.surface, each.verb))
             yield each.surface, f"{each.made} {each.verb}s, {each.failed} failed, longest gap {gap}"

@@ -17,7 +17,9 @@ DRILL_START = JsonObject(
             "object",
             "The moments of the recovery, in seconds since 1970. A moment that was not reached is null.",
             fields=(
-                Field("declared", "number?", "The first fault took effect."),
+                Field(
+                    "declared", "number?", "The fault took effect. Of several, it is that with the longest outage."
+                ),
                 Field("detected", "number?", "Quorate found the problem."),
                 Field("approved", "number?", "Enough people had approved."),
                 Field("started", "number?", "The first step after the approval began."),
@@ -43,6 +45,19 @@ DRILL_START = JsonObject(
             ),
         ),
         Field("probed", "object?", "What the probe has observed: its requests, its gaps and its lost writes."),
+        Field(
+            "outage_s",
+            "number?",
+            "The time in which requests of the probe failed or waited, or in which the probe did not run. It is null "
+            "if the drill has no fault, or if the outage had not ended.",
+        ),
+        Field("watched", "object?", "The same as `probed` for your own checks, whose names are in `surface`."),
+        Field("timeline", "list", "The steps of the drill, each with `title`, `since`, `until` and `state`."),
+        Field("moment", "object?", "The moment of the change log that the drill has restored."),
+        Field("has_caused_fault", "boolean", "True if a fault has taken effect."),
+        Field("environment", "string", "The environment of the cluster when the drill began."),
+        Field("scenario_text", "string", "The text of the scenario when the drill began."),
+        Field("scenario_sha256", "string", "The SHA-256 of that text in UTF-8."),
         Field("lost", "object", "The bounds of the time span of lost writes, as `least_s` and `most_s`."),
         Field("rto_objective_s", "number?", "The recovery time that the inventory allows."),
         Field("rpo_objective_s", "number?", "The loss of writes that the inventory allows."),
@@ -68,7 +83,8 @@ DRILL_START = JsonObject(
         Field(
             "plan",
             "object",
-            "The [scenario](runbooks/drill.md) with all its defaults. The field appears only with `--dry-run`.",
+            "The [scenario](docs/reference/scenarios.md) with all its defaults. The field appears only with "
+            "`--dry-run`.",
         ),
     ),
 )
@@ -100,6 +116,7 @@ DRILL_LS = JsonObject(
             holds=LAST_DRILL,
         ),
         Field("scenario", "string", "The name of the scenario in the file. Only `validate` has this field."),
+        Field("checks", "list", "The checks of the inventory that the file names. Only `validate` has this field."),
         Field("file", "string", "The file that was checked. Only `validate` has this field."),
     ),
 )
@@ -128,7 +145,7 @@ REPORT_VERIFY = JsonObject(
     fields=(
         Field("file", "string", "The report that was checked."),
         Field("operation", "string", "The operation that the report is about."),
-        Field("form", "string", "The form of the report: `html`, `md` or `json`."),
+        Field("form", "string", "The form of the report: `html`, `md`, `json` or `junit`."),
         Field("verdict", "string", "The verdict in the report, such as `PASSED`."),
         Field("key", "string", "The public key that has sealed the report."),
         Field("fingerprint", "string", "The fingerprint of that key."),
@@ -149,11 +166,13 @@ REPORT_TREND = JsonObject(
         Field(
             "trends",
             "list",
-            "One object for each kind of operation.",
+            "One object for each kind of operation, and for each scenario of the drills.",
             fields=(
                 KIND,
+                Field("scenario", "string?", "The scenario of the drills. It is null for those that never began."),
+                Field("is_rto_estimate", "boolean", "True if the recovery times are those of the sandbox."),
                 Field("passed", "integer", "The number of operations that passed."),
-                Field("median_rto_s", "number?", "The median recovery time of those that passed."),
+                Field("median_rto_s", "number?", "The median outage for clients of those that passed."),
                 Field("median_duration_s", "number?", "The median duration of those that passed."),
                 Field("last_five", "object", "The same two medians for the last five operations."),
                 Field(
