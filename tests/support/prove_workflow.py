@@ -12,6 +12,7 @@ from temporalio.client import Client, WorkflowHandle
 from activities.engine.error_mapping import ErrorInterceptor
 from quorate.engine.decisions import Decision
 from quorate.engine.operation_records import RecordFile
+from quorate.engine.recovery_times import Check
 from quorate.remote.command import Node
 from quorate.runbooks.prove import (
     ApiServerResult,
@@ -59,6 +60,7 @@ class ProveActivities:
             "start": BackupComparison(facts={"hash": "1"}),
             "serve": ApiServerResult(facts={"readyz_s": "3.10"}, notes=("the bundle has no files of sa.pub",)),
             "ask": ApiServerResult(facts={"namespaces": "4"}),
+            "check": (Check("orders", "it passes", "passed", passed=True),),
             "clear": None,
             "remove": None,
         }

@@ -61,7 +61,7 @@ class TestWorkflow:
         assert finding.startswith(f"the probe did not run in the last {until - since:.0f} s: ")
         assert ended.outcome is DrillVerdict.FINDINGS
 
-    @pytest.mark.parametrize("step", ["lay", "watch"])
+    @pytest.mark.parametrize("step", ["lay", pytest.param("watch", marks=pytest.mark.long)])
     async def test_drill_removes_fault_after_failed_step(self, temporal: WorkflowEnvironment, step: str) -> None:
         drill_steps = DrillActivities({step: [Refusal("no such unit")]})
         async with drill_steps.run_workflow(temporal.client) as handle:
@@ -76,7 +76,7 @@ class TestWorkflow:
         assert drill_steps.asked.count("lay") == 1
         assert (ended.outcome, ended.findings) == (DrillVerdict.FAILED, ("quorum: 0 leaders, expected one leader",))
 
-    @pytest.mark.parametrize("by_temporal", [True, False])
+    @pytest.mark.parametrize("by_temporal", [pytest.param(True, marks=pytest.mark.long), False])
     async def test_cancelled_drill_removes_fault_and_names_person(
         self, temporal: WorkflowEnvironment, by_temporal: bool
     ) -> None:
@@ -184,6 +184,7 @@ class TestWorkflow:
             "kube-apiserver.service is killed, 1 of its files are hidden",
         ]
 
+    @pytest.mark.long
     async def test_drill_confirmed_in_advance_reports_help_of_a_person(self, temporal: WorkflowEnvironment) -> None:
         drill_steps = DrillActivities()
         async with drill_steps.run_workflow(
@@ -196,6 +197,7 @@ class TestWorkflow:
             "held and needed a person to continue: retry at step ready by kim"
         ], ended.findings
 
+    @pytest.mark.long
     async def test_control_plane_drill_fails_and_removes_fault_when_lay_fails(
         self, temporal: WorkflowEnvironment
     ) -> None:
@@ -208,6 +210,7 @@ class TestWorkflow:
         assert drill_steps.asked[-5:] == ["lift", "lift", "lift", "steady", "clean"]
         assert (ended.outcome, ended.findings[0]) == (DrillVerdict.FAILED, "stage 1: lay: undone, expected laid")
 
+    @pytest.mark.long
     async def test_control_plane_drill_without_bundle_causes_no_fault(self, temporal: WorkflowEnvironment) -> None:
         drill_steps = DrillActivities(
             {"exposed": [Refusal("no backup that counts has a bundle; no fault was caused")]}
@@ -232,6 +235,7 @@ class TestWorkflow:
         assert (cause.type, drill_steps.asked) == ("refused", ["sandbox"])
         assert "quorate page prove" in cause.details
 
+    @pytest.mark.long
     async def test_hints_of_a_restore_are_no_findings_of_the_drill(self, temporal: WorkflowEnvironment) -> None:
         request = replace(drill_request(CONTROL_PLANE_LOSS), confirmed="")
         async with DrillActivities().run_workflow(temporal.client, request) as handle:

@@ -19,6 +19,7 @@ from quorate.etcd.hash_comparison import describe_hashes
 from quorate.etcd.members import HashKV
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.runbooks.restore import build_backup_source
+from tests.support.cluster_states import HEALTHY
 from tests.support.command_lines import cluster_with_api_servers
 from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
@@ -35,7 +36,7 @@ from worker.cli.views.status import render_overview
 from worker.service.health.cluster_health import ClusterHealth, mark_running_claim, summarize_health
 from worker.service.health.overview import Overview, ServerState
 from worker.service.page_index import BACKUP_OUTCOMES
-from worker.service.text.results import list_result_facts
+from worker.service.text.results import list_result_facts, summarize_operation
 
 HERE = CliContext()
 RESTORED = OperationResult("restore-1", Outcome.RESTORED, "demo/x-41", 41, cluster_id="c2", previous_cluster_id="c1")
@@ -149,3 +150,16 @@ def test_drill_says_what_it_has_measured_and_what_the_objectives_are() -> None:
         "clients were not served for at most 4 min 2 s; the objective is 15 min",
         "at most 1.2 s of writes were lost; the objective is 15 min",
     )
+
+
+def test_restore_without_an_account_of_its_loss_calls_that_unknown() -> None:
+    facts = dict(summarize_operation(OperationResult("restore-1", "restored", "demo/1", 7)))
+    assert facts["lost"] == "any writes that revision 7 lacks; their number and time are unknown"
+
+
+def test_members_that_answer_without_a_leader_are_not_called_too_few(tmp_path: Path) -> None:
+    seen = replace(
+        HEALTHY, reads={}, etcd={name: replace(each, leader="") for name, each in HEALTHY.answering.items()}
+    )
+    findings = collect_findings(DiagnosisContext("demo", cluster_with_api_servers(tmp_path), seen, BACKUP_TIME))
+    assert "quorum is lost: 3 of 3 members answer, but none of them serves" in [each.message for each in findings]

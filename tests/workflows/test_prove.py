@@ -14,6 +14,7 @@ from activities.drill.sandbox_restore import SandboxActivities
 from quorate.backup.catalogue import BackupIndex, load_backup_index
 from quorate.backup.marks import Mark, MarkKind, write_mark
 from quorate.continuous.changes import Moment
+from quorate.drill.checks import check_moment_served
 from quorate.errors import Busy, CommandFailed, Corrupt, Refusal, Unreachable
 from quorate.runbooks.prove import (
     ApiServerResult,
@@ -127,6 +128,18 @@ class TestWorkflow:
             ended = await handle.result()
         assert (ended.outcome, ended.facts["moment"]) == ("proved", "140")
         assert prove_steps.asked[5:] == ["clear", "choose", "restore", "start", "remove", "mark"]
+
+    @pytest.mark.parametrize("is_log_damaged", [False, True])
+    async def test_checks_of_a_drill_read_only_the_newest_moment(self, temporal, is_log_damaged) -> None:
+        restores = [RestoredBackup(), Corrupt("a segment is damaged")] if is_log_damaged else []
+        chosen = ProofBackup(SNAPSHOT_ID, "key", "sha", moment=MOMENT)
+        prove_steps = ProveActivities({"choose": [chosen], "restore": restores})
+        request = replace(PROVE_REQUEST, wants_newest_moment=True, checks=("orders",))
+        async with prove_steps.run_workflow(temporal.client, request) as handle:
+            ended = await handle.result()
+        assert prove_steps.asked[7:-2] == (["restore"] if is_log_damaged else ["restore", "start", "check"])
+        assert (ended.moment, len(ended.checks)) == ((None, 0) if is_log_damaged else (MOMENT, 1))
+        assert [each.passed for each in check_moment_served(ended)] == [not is_log_damaged]
 
     async def test_objects_of_backup_and_moment_are_counted_apart(self, temporal: WorkflowEnvironment) -> None:
         counts = [ApiServerResult(facts={"secrets": each}) for each in "01"]
