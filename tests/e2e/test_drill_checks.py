@@ -1,6 +1,8 @@
 """A user's own checks judge drills on real nodes, a sandbox serves the newest moment, and a machine is rebooted."""
 
 import json
+import os
+import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -15,6 +17,7 @@ from tests.support.e2e.backup_policy import find_stored_objects
 from tests.support.e2e.drills import (
     SHORT_SCENARIO,
     list_failed_checks,
+    list_volume_in_fstab,
     read_all_traces,
     start_drill,
 )
@@ -30,10 +33,7 @@ REBOOTS = {"allowed": True, "extra_faults": ["reboot"]}
 @pytest.fixture(scope="module")
 def quorate():
     for lab in run_lab("c", members=3, etcd="3.6", control_plane="none", sandbox=True):
-        for node in lab.nodes:  # Docker mounts it at each boot, which a node cannot know
-            node_exec(
-                lab, node, ["sh", "-c", 'echo "$(findmnt -vn -o SOURCE /var/lib) /var/lib auto nofail" >>/etc/fstab']
-            )
+        list_volume_in_fstab(lab)
         yield from run_daemon_with_backup(lab)
 
 
@@ -80,6 +80,25 @@ def test_check_stops_a_drill_long_before_its_hold_is_over(quorate, tmp_path):
     assert result["findings"][0].startswith("stopped early: the check shop has failed")
     assert (result["duration_s"] < 120, result["watched"]["gaps"][0]["until"] is not None) == (True, True)
     assert read_all_traces(quorate) == before
+
+
+def test_probe_and_checks_go_on_after_the_daemon_was_stopped_in_order(quorate, tmp_path):
+    scenario = write_scenario(tmp_path, "stop", quorate.lab.nodes[0].name, ("hold: 4s", "hold: 40s"))
+    added = {"short": {"checks": [{"check": "shop", "at_most": "10m"}]}}
+    drills = {"allowed": True, "checks": {"shop": build_port_check(quorate)}, "scenarios": added}
+    with temporary_cluster_fields(quorate, drills=drills), ThreadPoolExecutor() as threads:
+        drill = threads.submit(quorate.run, "drill", "start", scenario, quorate.cluster, "-o", "json", timeout_s=300)
+        is_active = ["systemctl", "-q", "is-active", "etcd"]
+        wait_until(
+            lambda: drill.done() or node_exec(quorate.lab, quorate.lab.nodes[0], is_active)[0] != 0, poll_s=0.2
+        )
+        daemon = quorate.pid("daemon")
+        os.kill(daemon, signal.SIGTERM)
+        wait_until(lambda: not Path(f"/proc/{daemon}/fd/0").exists(), poll_s=0.2)
+        quorate.up()
+        result = json.loads(drill.result().stdout)
+    for log in (result["probed"], result["watched"]):
+        assert (len(log["unwatched"]), log["ended"] > result["resources"][0]["destroyed"]) == (1, True)
 
 
 def test_sandbox_serves_the_newest_moment_to_a_check_and_a_damaged_log_fails_the_drill(quorate):

@@ -1,13 +1,18 @@
 """A member of kubeadm's shape is drilled and replaced: etcd is a static pod, and its program is in an image."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from deploy.lab.lab import READY_S, wreck
 from deploy.lab.ready import await_ready
 from deploy.lab.supervised import get_supervisor
-from tests.support.e2e.drills import assert_drill_keeps_manifests
+from deploy.lab.wreck import get_container
+from tests.support.e2e.drills import assert_drill_is_complete, assert_drill_keeps_manifests, list_volume_in_fstab
+from tests.support.e2e.inventory_edits import temporary_cluster_fields
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.replaced_member import assert_member_replaced, replace_member, write_meanwhile
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]
 MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"
@@ -31,3 +36,20 @@ def test_static_pod_member_is_replaced_with_program_of_its_image(kubeadm: Quorat
 
 def test_drill_of_a_lost_member_on_static_pods_leaves_manifests_unchanged(kubeadm: QuorateCli) -> None:
     assert_drill_keeps_manifests(kubeadm, "member-loss")
+
+
+def test_static_pod_comes_back_by_itself_after_the_reboot_of_a_drill(kubeadm: QuorateCli) -> None:
+    lab, drills = kubeadm.lab, {"allowed": True, "extra_faults": ["reboot"]}
+    list_volume_in_fstab(lab)
+
+    def list_ended():
+        return [each for each in (get_container(lab, node) for node in lab.nodes) if each.status == "exited"]
+
+    with temporary_cluster_fields(kubeadm, drills=drills), ThreadPoolExecutor() as threads:
+        drill = threads.submit(kubeadm.json, "drill", "start", "member-reboot", kubeadm.cluster)
+        wait_until(lambda: drill.done() or bool(list_ended()), 300, poll_s=0.5)
+        for container in list_ended():  # a reboot ends a container
+            container.start()
+        result = drill.result()
+    assert "stage 1: rebooted" in [each["id"] for each in result["checks"]]
+    assert_drill_is_complete(kubeadm, result)

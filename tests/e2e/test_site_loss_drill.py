@@ -11,6 +11,7 @@ from deploy.lab.lab import wreck
 from deploy.lab.quorate_yaml import build_authority_entry
 from tests.support.e2e.labs import run_daemon, run_lab
 from tests.support.e2e.quorate_cli import QuorateCli
+from tests.support.e2e.shop_namespace import KUBECTL
 from tests.support.sandbox import left_in_sandbox
 from worker.service.setup.keys import read_signing_key
 
@@ -45,7 +46,11 @@ def run_drill(quorate: QuorateCli, exit_code: int) -> dict[str, Any]:
 def test_drill_passes_without_the_cluster_once_the_bundle_has_the_keys(quorate: QuorateCli, tmp_path: Path) -> None:
     lab, kit, is_k3s = quorate.lab, quorate.config.parent / "kit.zip", quorate.lab.spec.shape == "k3s"
     before, signer = left_in_sandbox(lab), read_signing_key(quorate.state)
-    entry = change_cluster(quorate, trust=[signer], drills={"kit": str(kit), "scenarios": {"site-loss": "30d"}})
+    checks = {"objects": {"command": [str(KUBECTL), "get", "namespace", "default"], "report_output": True}}
+    scenarios = {"site-loss": {"within": "30d", "checks": ["objects"]}}
+    entry = change_cluster(
+        quorate, trust=[signer], drills={"kit": str(kit), "checks": checks, "scenarios": scenarios}
+    )
     if lab.spec.control_plane == "systemd":  # no node has the key of etcd's authority
         change_cluster(quorate, etcd=entry["etcd"] | {"authority": build_authority_entry(lab.spec)})
     quorate.backup()
@@ -63,6 +68,7 @@ def test_drill_passes_without_the_cluster_once_the_bundle_has_the_keys(quorate: 
     assert result["snapshot"] == snapshot
     assert ("the token opens" if is_k3s else "client port and its peer port") in observed["authorities"]
     assert ("secret" if is_k3s else "with TLS as 198.51.100.1") in observed["api"]
+    assert "default Active" in observed["stage 1: objects"]
     assert left_in_sandbox(lab) == before
     assert quorate.run("drill", "due").returncode == 0
     report = quorate.run("report", result["operation"], "-f", "md", "-o", str(tmp_path / "report.md"))

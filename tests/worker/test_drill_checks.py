@@ -26,8 +26,9 @@ from tests.support.waiting import wait_until
 from tests.support.webhook_server import run_webhook_server
 from worker.daemon.own_checks import try_check
 from worker.daemon.temporal.admission import admit_scenario
-from worker.inventory_file import Settings
+from worker.inventory_file import Settings, load_settings
 from worker.scenarios import find_scenario
+from worker.service.doctor.run import check_inventory
 
 SHORT = SHORT_SCENARIO.replace("KIND", "stop").replace("AT", "leader")
 CHECKS = "checks: {shop: {http: 'http://127.0.0.1:1/up'}, orders: {command: [./orders.sh]}}"
@@ -246,7 +247,8 @@ class TestInventoryScenarios:
             True,
             bool(message),
         )
-        assert cli("config", "show")[0] == 0
+        warnings = [each.evidence for each in check_inventory(load_settings(cli.config), {})]
+        assert [message in each for each in warnings] == [True] * bool(message)
 
     def test_validation_of_a_scenario_finds_a_misspelled_check(self, cli):
         (cli.root / "short.yaml").write_text(SHORT.replace("[quorum,", "[quorom,"))

@@ -164,3 +164,9 @@ def assert_drill_keeps_manifests(quorate: QuorateCli, scenario: str) -> None:
 def hash_manifests(lab: Lab) -> list[str]:
     script = "cd /etc/kubernetes/manifests && sha256sum *"
     return [run_on_node(lab, script, number) for number in range(len(lab.nodes))]
+
+
+def list_volume_in_fstab(lab: Lab) -> None:
+    """Docker mounts /var/lib at each boot. A node cannot know that, and would refuse the fault `reboot`."""
+    for number in range(len(lab.nodes)):
+        run_on_node(lab, 'echo "$(findmnt -vn -o SOURCE /var/lib) /var/lib auto nofail" >>/etc/fstab', number)

@@ -12,6 +12,7 @@ from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup.untrusted_backups import format_trust_line
 from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.inventory.machines import Member
+from quorate.inventory.mistakes import format_path
 from quorate.inventory.models import WITHOUT_SSH_PAGE, Cluster
 from quorate.inventory.same_cluster import describe_shared_ids
 from quorate.remote.command import JUMP_HOST_PREFIX, build_node, list_machines
@@ -40,6 +41,7 @@ from worker.service.doctor.site_loss import check_server_bundle, check_site_endp
 from worker.service.doctor.store import NO_LOCK, check_sas_end, check_store
 from worker.service.doctor.unattended import check_unattended
 from worker.service.exit_codes import FINDINGS, UNREACHABLE
+from worker.service.schedules.drill_schedules import find_drill_mistakes
 from worker.service.threads import start_thread
 
 # A failed check of a node has said what these gates would say again.
@@ -110,6 +112,10 @@ def check_deliveries(wiring: Wiring, names: Sequence[str]) -> Iterator[DoctorChe
 def check_inventory(settings: Settings, cluster_ids: Mapping[str, str]) -> Iterator[DoctorCheck]:
     """Yield doubtful values, entries that may be one cluster, and an edit that the daemon has not put in force."""
     subject = str(settings.path)
+    for path, mistake in find_drill_mistakes(settings.inventory):
+        yield build_warning(
+            "config", str(settings.path), f"{format_path(path)}: {mistake}", advise("config validate")
+        )
     for warning in settings.warnings:
         yield build_warning("config", subject, warning)
     for doubt in describe_shared_ids(settings.inventory.clusters, cluster_ids):

@@ -33,6 +33,11 @@ def find_schedule_mistakes(inventory: Inventory) -> Iterator[Mistake]:
         yield from (
             (("clusters", cluster, *each, "schedule"), LEFT_OUT) for each in list_unusable_schedules(settings)
         )
+    yield from find_drill_mistakes(inventory)
+
+
+def find_drill_mistakes(inventory: Inventory) -> Iterator[Mistake]:
+    for cluster, settings in inventory.clusters.items():
         for name, policy in (settings.drills or NO_DRILLS).scenarios.items():
             path = ("clusters", cluster, "drills", "scenarios", name)
             try:
