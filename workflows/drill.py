@@ -123,12 +123,16 @@ class Drill(DrillStages):
         if self.request.scenario.faults and (reason := find_fault_refusal(self.request, await self.read_situation())):
             raise ApplicationError(reason, type=Refusal.kind)
         before = await self.check_steady_state("before", STEADY_STEP_S) if select_steady_checks(self.request) else ()
-        if not describe_failed_checks(before):
-            before += await self.run_own_checks(self.own_checks.list_before(), "before", 0.0)
         self.add_observations(checks=before)
         if reason := describe_failed_checks(before):
             raise ApplicationError(
                 f"the cluster is not steady before the drill: {reason}; no fault was caused", type=Refusal.kind
+            )
+        own = await self.run_own_checks(self.own_checks.list_before(), "before", 0.0)
+        self.add_observations(checks=own)
+        if reason := describe_failed_checks(own):
+            raise ApplicationError(
+                f"a check of the inventory fails: {reason}; no fault was caused", type=Refusal.kind
             )
 
     async def run_with_probe(self) -> None:

@@ -169,7 +169,7 @@ def check_own_gap(
         return Check(check_id, expected, "it did not run", passed=False)
     gaps = [each for each in watched.list_gaps(name, CHECK_VERB) if is_noticed_in(each, span)]
     gaps += (
-        OutageGap(name, CHECK_VERB, since, until, "the daemon did not run the check")
+        OutageGap(name, CHECK_VERB, since, until)
         for since, until in watched.unwatched
         if since < span[1] and until > span[0]
     )
@@ -179,7 +179,10 @@ def check_own_gap(
     if gap.until is None:
         return Check(check_id, expected, f"it still failed after {watched.ended - gap.since:.2f} s: {gap.why}", False)
     gap_s = gap.until - gap.since
-    return Check(check_id, expected, f"the longest gap was {gap_s:.2f} s: {gap.why}", gap_s <= allowed_s)
+    observed = (
+        f"the longest gap was {gap_s:.2f} s: {gap.why}" if gap.why else f"the daemon did not run it for {gap_s:.2f} s"
+    )
+    return Check(check_id, expected, observed, gap_s <= allowed_s)
 
 
 def list_unreached_checks(checks: OwnChecks, judged: Iterable[Check], *, has_ended_early: bool) -> Iterator[Check]:

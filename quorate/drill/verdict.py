@@ -171,7 +171,10 @@ def check_gap(proven: Proven, probed: ProbeResult | None) -> Check:
     if probed is None or not any(each.made for each in probed.tries if each.verb == verb):
         return Check(proven.check, expected, f"no {verb} was tried", None)
     longest_s = probed.compute_longest_outage_s("etcd", verb)
-    return Check(proven.check, expected, f"{longest_s:.2f} s", longest_s <= (proven.at_most or 0.0))
+    allowed_s, unwatched_s = proven.at_most or 0.0, max((b - a for a, b in probed.unwatched), default=0.0)
+    if longest_s <= allowed_s < unwatched_s:
+        return Check(proven.check, expected, f"the probe did not run for {unwatched_s:.2f} s", None)
+    return Check(proven.check, expected, f"{longest_s:.2f} s", longest_s <= allowed_s)
 
 
 def check_lost_writes(probed: ProbeResult | None) -> Check:

@@ -25,7 +25,7 @@ class DrillVerdict(StrEnum):
 
 TIME_DEFINITIONS = {
     "declared": "a person or a schedule requested the operation; for a drill, its worst fault took effect",
-    "detected": "the survey behind the plan found the problem",
+    "detected": "the survey behind the plan found the problem; for a drill, the first gap of the probe began",
     "approved": "enough people had approved; if no approval was needed, when the plan was made",
     "started": "the first step after the approval began",
     "quorum": "the members had a leader again and answered a linearizable read",

@@ -101,7 +101,7 @@ def build_report(evidence: ReportInput, made_at: float, made_by: str, version: s
         clock=tuple(list_clock_readings(evidence, clock)),
         people=tuple(list_participants(evidence)),
         people_s=clock.people_s,
-        machine_s=clock.machine_s,
+        machine_s=None if is_self_healed(evidence) else clock.machine_s,
         time_notes=tuple(list_time_notes(evidence, clock)),
         bars=tuple(list_timeline_bars(evidence, clock)),
         duration_s=get_duration_s(evidence),
@@ -125,6 +125,11 @@ def build_report(evidence: ReportInput, made_at: float, made_by: str, version: s
         where=evidence.where,
     )
     return replace(report, controls=map_controls(report, find_shown_facts(evidence)))
+
+
+def is_self_healed(evidence: ReportInput) -> bool:
+    """Tell whether a drill ran no operation, so that there are no phases of a recovery."""
+    return bool(evidence.drill and not evidence.drill.operations)
 
 
 def list_identity(evidence: ReportInput) -> Iterator[ReportFact]:
@@ -245,7 +250,7 @@ def list_decisions(evidence: ReportInput) -> Iterator[str]:
 def list_time_notes(evidence: ReportInput, clock: RecoveryTimes) -> Iterator[str]:
     if not evidence.drill and not evidence.stepped:
         yield f"no time of people: {name_one_operation(evidence.kind)} needs no approval"
-    if evidence.stepped and clock.people_s is not None and clock.detected is None:
+    if clock.people_s is not None and (evidence.drill or (evidence.stepped and clock.detected is None)):
         yield "the time of people includes the survey and the plan, which are not recorded separately"
     if evidence.stepped and any(each.step for each in parse_decisions(evidence.stepped.decisions)):
         yield "the operation was held; the time until a person decided counts as time of machines"
@@ -261,9 +266,8 @@ def list_time_notes(evidence: ReportInput, clock: RecoveryTimes) -> Iterator[str
         and evidence.word == "restored"
     ):
         yield "the quorum was lost before the restore stopped anything"
-    if evidence.stepped and evidence.stepped.api_outage_s is not None:
-        bound = "at least " if evidence.stepped.outage_s is None else ""
-        yield f"the API was unavailable for {bound}{evidence.stepped.api_outage_s:g} s"
+    if evidence.stepped and evidence.stepped.outage_s is not None and evidence.stepped.api_outage_s is not None:
+        yield f"the API was unavailable for {evidence.stepped.api_outage_s:g} s"
 
 
 def get_duration_s(evidence: ReportInput) -> float | None:
@@ -275,7 +279,7 @@ def list_timeline_bars(evidence: ReportInput, clock: RecoveryTimes) -> Iterator[
     """List a drill's phases, or the time that people took; then every step, with those of a drill's operations."""
     since = clock.detected or clock.declared
     if evidence.drill:
-        yield from list_phase_bars(clock)
+        yield from () if is_self_healed(evidence) else list_phase_bars(clock)
     elif served_until := find_outage_start(evidence)[0]:
         yield TimelineBar("Outage until somebody acted", PEOPLE_BAR, served_until, evidence.asked)
     if not evidence.drill and since is not None and clock.approved is not None and clock.approved > since:

@@ -116,7 +116,8 @@ class ReportInput:
         """The end of the last act or step. A step that only reads has no act."""
         steps = self.stepped.steps if self.stepped else ()
         step_ends = (each.started + (each.duration_s or 0.0) for each in steps if each.started)
-        return max((*(act.until or act.at for act in self.acts), *step_ends), default=self.asked)
+        drill_end = (self.asked + self.drill.duration_s,) if self.drill else ()  # its operations have their own acts
+        return max((*(act.until or act.at for act in self.acts), *step_ends, *drill_end), default=self.asked)
 
     @property
     def actor(self) -> str:

@@ -32,9 +32,10 @@ def render_junit(report: Report) -> str:
         "skipped": str(sum(each.passed is None for each in cases)),
         "time": f"{report.duration_s or 0:.3f}",
     }
-    made_at = f"{datetime.fromtimestamp(report.made_at, UTC):%Y-%m-%dT%H:%M:%S}"
+    began = min((bar.since for bar in (*report.periods, *report.bars)), default=report.made_at)
+    timestamp = f"{datetime.fromtimestamp(began, UTC):%Y-%m-%dT%H:%M:%S}"
     suites = ET.Element("testsuites", counts, name=clean_text(report.title))
-    suite = ET.SubElement(suites, "testsuite", counts, name=suite_name, timestamp=made_at)
+    suite = ET.SubElement(suites, "testsuite", counts, name=suite_name, timestamp=timestamp)
     ET.SubElement(
         ET.SubElement(suite, "properties"), "property", name="operation", value=clean_text(report.operation)
     )

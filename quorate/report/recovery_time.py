@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from quorate.drill.outage import measure_drill_outage
 from quorate.drill.probe_log import SLOW_TRY_S
-from quorate.engine.recovery_times import RecoveryTimes, compute_elapsed_s
+from quorate.engine.recovery_times import CHECK_VERB, ProbeResult, RecoveryTimes, compute_elapsed_s
 from quorate.report.input import ReportInput, format_utc, get_recovery_times, name_one_operation
 from quorate.report.time_format import format_elapsed, format_interval
 from quorate.runbooks.drill import DrillResult
@@ -51,7 +51,16 @@ def find_drill_outage(drill: DrillResult) -> ClientOutage:
             how += f", in {outage.periods} periods; the longest took {format_elapsed(outage.longest_s)}"
     if outage.most_s is not None and outage.least_s != outage.most_s:
         how += "; the upper bound includes the time in which the probe did not run"
-    return ClientOutage(outage.least_s, outage.most_s, how, outage.is_estimate)
+    return ClientOutage(outage.least_s, outage.most_s, how + describe_check_gaps(drill.watched), outage.is_estimate)
+
+
+def describe_check_gaps(watched: ProbeResult | None) -> str:
+    """Name the gaps of the user's checks beside the headline: an application may be down while the cluster serves."""
+    names = dict.fromkeys(each.surface for each in watched.gaps) if watched else ()
+    gaps = [
+        f"{name} ({format_elapsed(watched.compute_longest_outage_s(name, CHECK_VERB))})" for name in names if watched
+    ]
+    return f"; apart from that, these checks had gaps: {', '.join(gaps)}" if gaps else ""
 
 
 def find_incident_outage(evidence: ReportInput, clock: RecoveryTimes) -> ClientOutage:

@@ -47,12 +47,12 @@ SANDBOX = replace(
 )
 
 
-def run_failover(*gaps):
+def run_failover(*gaps, unwatched=()):
     seen = DrillObservations(
         began=T,
         ended=T + 130,
         declared=T + 2,
-        probed=ProbeResult(T, T + 130, LANES, gaps),
+        probed=ProbeResult(T, T + 130, LANES, gaps, unwatched),
         resources=FAULTS,
         stages=(FaultStageTimes(1, T + 1, T + 2, T + 98), FaultStageTimes(2, T + 98, T + 100, T + 130)),
         timeline=(DrillPeriod("The leader is stopped", T + 2, T + 17, "done"),),
@@ -77,6 +77,12 @@ def test_headline_of_a_failover_is_its_gaps_and_not_the_time_between_its_faults(
     assert get_facts(report)["Duration of the drill"] == "2 min 10 s"
 
 
+def test_gap_is_unknown_if_the_probe_did_not_run_for_longer_than_its_limit():
+    for unwatched_s, passed in ((9, True), (27, None)):
+        result = run_failover(unwatched=((T + 5, T + 5 + unwatched_s),))
+        assert [each.passed for each in result.checks if each.id.endswith("-gap")] == [passed] * 2
+
+
 def test_outage_without_an_end_is_unknown_and_can_still_miss_the_objective():
     result = replace(run_failover(OutageGap("apiserver", "write", T + 100)), rto_objective_s=10.0)
     figure = report_of_drill(result).rto
@@ -90,6 +96,12 @@ def test_report_has_the_environment_and_the_scenario_of_the_record():
         LEADER_FAILOVER.sha256,
         LEADER_FAILOVER.text,
     )
+
+
+def test_drill_ends_after_its_operations_which_leave_no_act_in_its_trail():
+    outcome = json.loads(DRILL_RESULT_ADAPTER.dump_json(SANDBOX))
+    evidence = ReportInput(SANDBOX.operation, "prod", outcome, {})
+    assert evidence.ended == evidence.asked + SANDBOX.duration_s
 
 
 def test_report_of_an_old_record_calls_unknown_what_it_lacks():
@@ -143,6 +155,7 @@ def test_checks_faults_and_steps_share_one_timeline():
     watched = ProbeResult(T, T + 130, (ProbeTries("shop", "check", 120, 6, 40.0),), (gap,))
     report = report_of_drill(replace(run_failover(), watched=watched))
     text = render_markdown(report)
+    assert report.rto.how.endswith("these checks had gaps: shop (6.0 s)")
     assert "| check shop | 120 | 6 | 6.0 s |" in text
     rows = [
         text.index(each)

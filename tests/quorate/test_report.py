@@ -414,9 +414,10 @@ def test_restore_ends_with_first_write_through_api_server() -> None:
     assert get_recovery_times(told).rto_s == pytest.approx(alone_s + 14, abs=0.01)
 
 
-@pytest.mark.parametrize(("outage_s", "expected"), [(2.0, "for 9 s"), (None, "for at least 9 s")])
-def test_outage_of_api_is_a_lower_bound_after_a_lost_quorum(outage_s: float | None, expected: str) -> None:
+@pytest.mark.parametrize(("outage_s", "expected"), [(2.0, "for 9 s"), (None, "")])
+def test_outage_of_api_is_not_noted_after_a_lost_quorum(outage_s: float | None, expected: str) -> None:
     home = GOLDEN / next(name for name in RECORDS if name.startswith("restore"))
     outcome = json.loads((home / "outcome.json").read_text()) | {"outage_s": outage_s, "api_outage_s": 9.0}
     report = build_report(ReportInput(home.name, "report", outcome, {}), CREATED_AT, "kim", "0")
-    assert f"the API was unavailable {expected}" in report.time_notes
+    notes = [each for each in report.time_notes if each.startswith("the API was")]
+    assert notes == [f"the API was unavailable {expected}"] * bool(expected)

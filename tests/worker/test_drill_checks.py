@@ -216,7 +216,9 @@ class TestInventoryScenarios:
     def write_drills(self, cli, policy, text=SHORT):
         (cli.root / "short.yaml").write_text(text)
         policy = policy.replace("FILE", f"file: {cli.root / 'short.yaml'}")
-        cli.config.write_text(cli.config.read_text() + f"    drills: {{allowed: true, scenarios: {{{policy}}}}}\n")
+        cli.config.write_text(
+            cli.config.read_text() + f"    drills: {{allowed: true, {CHECKS}, scenarios: {{{policy}}}}}\n"
+        )
 
     def test_advised_command_of_a_due_drill_finds_its_file(self, cli: InProcessCli):
         self.write_drills(cli, "short: {within: 30d, FILE}")
@@ -236,6 +238,10 @@ class TestInventoryScenarios:
             ("restore-sandbox: {schedule: {every: 1d}}", "needs a sandbox"),
             ("short: {FILE, schedule: {cron: '0 3 * * *', time_zone: Mars/Base}}", "is not the name of a time zone"),
             ("gameday: {FILE, within: 30d}", "but the inventory calls it gameday"),
+            (
+                "short: {FILE, schedule: {every: 7d}, in_production: true, checks: [orders]}",
+                "no executable ./orders.sh",
+            ),
             ("leader-failovr: 90d", "there is no scenario"),
         ],
     )

@@ -54,6 +54,15 @@ def test_every_record_can_be_reported_and_verified(cli: InProcessCli, name: str,
     assert (code, output["operation"], output["form"], output["vouched"]) == (0, name, form, "own")
 
 
+@pytest.mark.parametrize(
+    ("words", "form"), [(["a.md"], "md"), (["a.XML"], "junit"), (["a.xml", "-f", "html"], "html")]
+)
+def test_ending_of_the_file_chooses_the_format_unless_an_option_does(cli: InProcessCli, words, form) -> None:
+    file = str(cli.root / words[0])
+    assert cli("report", BACKUP, "-o", file, *words[1:])[0] == 0
+    assert cli.json("report", "verify", file)[1]["form"] == form
+
+
 def test_report_on_standard_output_can_be_verified(cli: InProcessCli) -> None:
     code, out, _ = cli("report", BACKUP, "-f", "md")
     assert code == 0 and out.startswith("# Backup of")

@@ -1,5 +1,6 @@
 """`quorate config`: validate the inventory, show it with defaults, print its schema."""
 
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -19,12 +20,14 @@ def validate(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int
     Warnings do not change the exit code.
     """
     from quorate.inventory.fields import join_some
+    from worker.inventory_file import find_inventory_path
     from worker.service.json.config import validation_json
     from worker.service.schedules.drill_schedules import find_schedule_mistakes
     from worker.service.settings import read_settings
 
     cli = get_cli_context(ctx)
-    settings = cli.settings = read_settings(cli.config, find_schedule_mistakes)
+    folder = find_inventory_path(cli.config).resolve().parent
+    settings = cli.settings = read_settings(cli.config, partial(find_schedule_mistakes, folder))
     if output is OutputForm.JSON:
         print_json(validation_json(settings))
     else:

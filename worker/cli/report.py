@@ -29,6 +29,9 @@ class ReportForm(StrEnum):
     JUNIT = "junit"
 
 
+FORM_BY_SUFFIX = {".json": ReportForm.JSON, ".md": ReportForm.MD, ".xml": ReportForm.JUNIT}
+
+
 class ReportGroup(HelpGroup):
     """A command group that passes an unknown word to `make`, so that `quorate report [OPERATION]` works."""
 
@@ -69,7 +72,7 @@ ReportFormOption = Annotated[
         "--format",
         "-f",
         help="Write `html` to read and print, `md` for a ticket, `json` for a script, or `junit` for a pipeline."
-        " A file that ends with .xml gets `junit` without this option.",
+        " Without this option, the ending .md, .json or .xml of the file chooses the format.",
     ),
 ]
 ReportOutputOption = Annotated[
@@ -112,8 +115,8 @@ def make_report(
     if to:
         require_new_report_file(to)
     source = ctx.get_parameter_source("form")
-    if to and to.suffix.lower() == ".xml" and source and source.name == "DEFAULT":
-        form = ReportForm.JUNIT
+    if to and source and source.name == "DEFAULT":
+        form = FORM_BY_SUFFIX.get(to.suffix.lower(), form)
     report, text = build_sealed_report(get_cli_context(ctx).build_wiring(), operation, form, get_actor(actor_option))
     if to:
         write_report_file(to, text)

@@ -70,7 +70,7 @@ def describe_stage(stage: Stage) -> Iterator[str]:
     if stage.fault and stage.fault.kind == "reboot":
         yield f"It observes the cluster for {stage.hold:g} s, and then waits until the member is back."
         return
-    yield f"It runs the operation `{stage.run}`." if stage.run else f"The fault lasts {stage.hold:g} s."
+    yield f"It runs the operation `{stage.run}`." if stage.run else f"It lifts the fault after {stage.hold:g} s."
 
 
 def render_drill_list(scenarios: Sequence[Scenario], drills: Sequence[DrillCoverage], paint: TextColours) -> str:

@@ -112,7 +112,7 @@ def check_deliveries(wiring: Wiring, names: Sequence[str]) -> Iterator[DoctorChe
 def check_inventory(settings: Settings, cluster_ids: Mapping[str, str]) -> Iterator[DoctorCheck]:
     """Yield doubtful values, entries that may be one cluster, and an edit that the daemon has not put in force."""
     subject = str(settings.path)
-    for path, mistake in find_drill_mistakes(settings.inventory):
+    for path, mistake in find_drill_mistakes(settings.path.parent, settings.inventory):
         yield build_warning(
             "config", str(settings.path), f"{format_path(path)}: {mistake}", advise("config validate")
         )

@@ -266,6 +266,8 @@ def list_probe_facts(result: DrillResult) -> Iterator[Fact]:
         for each in probe.tries:
             gap = format_seconds(probe.compute_longest_outage_s(each.surface, each.verb))
             yield each.surface, f"{each.made} {each.verb}s, {each.failed} failed, longest gap {gap}"
+    if result.probed and (unwatched_s := sum(until - since for since, until in result.probed.unwatched)):
+        yield "unwatched", f"for {format_seconds(unwatched_s)}, nothing was measured"
 
 
 def list_drill_remarks(result: DrillResult) -> Iterator[Fact]:
