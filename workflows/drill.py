@@ -1,10 +1,8 @@
 """Run a drill: check the cluster, inject the scenario's faults, observe, undo them, and compute the verdict."""
 
 import asyncio
-from collections.abc import Coroutine
 from contextlib import suppress
 from dataclasses import asdict, replace
-from typing import Any
 
 from temporalio import workflow
 from temporalio.exceptions import (
@@ -12,7 +10,6 @@ from temporalio.exceptions import (
     ApplicationError,
     is_cancelled_exception,
 )
-from temporalio.exceptions import TimeoutError as TemporalTimeoutError
 
 with workflow.unsafe.imports_passed_through():
     from quorate.advice import advise
@@ -23,7 +20,6 @@ with workflow.unsafe.imports_passed_through():
         check_keys_restored,
         describe_manual_restore,
     )
-    from quorate.drill.probe_log import describe_lost_probe, resume_probe_log
     from quorate.drill.targets import (
         build_fault_input,
         choose_fault_members,
@@ -32,7 +28,7 @@ with workflow.unsafe.imports_passed_through():
         select_steady_checks,
     )
     from quorate.drill.verdict import build_drill_result
-    from quorate.engine.recovery_times import Check, CreatedResource, ProbeResult
+    from quorate.engine.recovery_times import Check, CreatedResource
     from quorate.errors import Refusal
     from quorate.runbooks import lay
     from quorate.runbooks.drill import (
@@ -42,14 +38,11 @@ with workflow.unsafe.imports_passed_through():
         LOOK_STEP_S,
         MISTAKE_STEP_S,
         MISTAKE_TITLES,
-        OWN_CHECKS_TITLE,
         RETURN_TITLE,
         RUNBOOK,
         SANDBOX_TITLE,
         STEADY_STEP_S,
         ApiServerFiles,
-        CheckWatchInput,
-        CheckWatchResult,
         DamagedBackup,
         DamageInput,
         DataLoss,
@@ -70,29 +63,25 @@ with workflow.unsafe.imports_passed_through():
     from quorate.scenario.fault import HiddenFiles, format_manual_removal
     from quorate.scenario.fields import Stage
     from quorate.scenario.reboot import RebootedMachine
-    from workflows import timeouts
     from workflows.child_operations import format_error
-    from workflows.drill_stages import CHILD_ATTEMPTS, DrillStages
+    from workflows.drill_stages import CHILD_ATTEMPTS
+    from workflows.drill_watch import LIFT_S, DrillWatch, wait_for_task
     from workflows.uncancellable import finish_despite_cancel, is_abandoned
 
 SPOIL_S = 1800.0
 SPOIL_TITLES = {"spoil": "make a damaged copy of it", "unspoil": "remove the damaged copy"}
-LIFT_S = 3600.0  # meanwhile a node that does not answer lifts the fault by itself
 CANCEL_ENDS_STAGES_REASON = "a cancelled drill begins no further stage"
 SANDBOX_CHECK_REASON = "a drill is refused if its sandbox cannot be used"
 
 
 @workflow.defn(name=RUNBOOK.name)
-class Drill(DrillStages):
+class Drill(DrillWatch):
     kind = RUNBOOK.name
     idle_message = "no fault is active: the drill is starting or about to end"
 
     @workflow.init
     def __init__(self, request: DrillRequest) -> None:
         super().__init__(request)
-        self.check_watch: workflow.ActivityHandle[CheckWatchResult] | None = None
-        self.is_check_watch_over = self.is_stopped_by_check = False
-        self.abandoned_step: asyncio.Task[WatchResult] | None = None  # it may still write the keys of the probe
 
     @workflow.run
     async def run(self, _: DrillRequest) -> DrillResult:
@@ -222,7 +211,7 @@ class Drill(DrillStages):
         except (ActivityError, Refusal) as error:
             self.add_observations(stopped=str(error) if isinstance(error, Refusal) else format_error(error))
             return
-        if self.is_stopped_by_check:
+        if self.has_failed:  # a cancel or a check may have ended the drill during that look
             return
         resources = {
             name: CreatedResource("fault", name, fault.laid.what, workflow.time()) for name, fault in faults.items()
@@ -260,7 +249,7 @@ class Drill(DrillStages):
             if self.has_failed:
                 return  # delete nothing that is not in a backup
             before = await self.run_key_step(number, stage, "fingerprint", KeyFingerprint)
-            if self.is_stopped_by_check:
+            if self.has_failed:
                 return
             are_keys_missing = True
             after_delete = await self.run_key_step(number, stage, "delete", KeyFingerprint)
@@ -365,59 +354,6 @@ class Drill(DrillStages):
         result = await (self.race_with_stop(step) if self.request.scenario.stop_when.checks else step)
         self.add_observations(checks=result.checks, stopped=result.stopped)
 
-    async def race_with_stop(self, step: Coroutine[Any, Any, WatchResult]) -> WatchResult:
-        self.abandoned_step = running = asyncio.create_task(step)
-        try:
-            await workflow.wait_condition(lambda: running.done() or self.is_stopped_by_check)
-            return running.result() if running.done() else WatchResult()
-        finally:
-            if not is_abandoned():
-                running.cancel()
-
-    async def recover_from_fault(self, number: int, stage: Stage, victim: str) -> None:
-        """Run the operation of a stage. A check that stops the drill cancels it only if it is not approved yet."""
-        if not self.request.scenario.stop_when.checks:
-            await self.run_operation(number, stage, victim)
-            return
-        running = asyncio.create_task(self.run_operation(number, stage, victim))
-        try:
-            await workflow.wait_condition(lambda: running.done() or (self.is_stopped_by_check and self.is_recovering))
-            if not (running.done() or await self.has_recovery_begun()):
-                running.cancel()
-        except asyncio.CancelledError:
-            running.cancel()
-        await asyncio.gather(running, return_exceptions=True)
-
-    async def watch_checks(self) -> None:
-        """Run the checks of the inventory beside the stages. After a reason to stop, they go on until the end."""
-        while not self.is_check_watch_over:
-            task = CheckWatchInput(
-                self.request, "check", self.take_turn(), self.observations.watched, self.is_stopped_by_check
-            )
-            self.check_watch = workflow.start_activity(
-                "drill.watch_checks",
-                task,
-                result_type=CheckWatchResult,
-                summary=OWN_CHECKS_TITLE,
-                **self.probe_options,
-            )
-            try:
-                result = await self.check_watch
-            except ActivityError as error:
-                watched = read_last_probe(error, workflow.time()) or self.observations.watched
-                failure = f"your checks did not run until the end: {format_error(error)}"
-                if self.is_check_watch_over:
-                    self.add_observations(findings=(failure,))
-                    failure = ""
-                result, self.is_check_watch_over = CheckWatchResult(watched, failure), True
-            self.observations = replace(self.observations, watched=result.watched)
-            self.is_stopped_by_check |= bool(result.stopped)
-            self.add_observations(stopped=result.stopped)
-
-    @property
-    def probe_options(self) -> dict[str, Any]:
-        return timeouts.build_step_options(self.request.scenario.limits.duration + LIFT_S)
-
     async def lift_faults(
         self, number: int, stage: Stage, faults: dict[str, FaultInput], resources: dict[str, CreatedResource]
     ) -> None:
@@ -478,33 +414,6 @@ class Drill(DrillStages):
         title = f"{DRILL_STEP_BY_KEY['steady'].title}: {when}"
         return await self.run_step(f"steady {when}", title, "drill.steady", task, tuple[Check, ...], patience_s + 30)
 
-    def start_probe(self) -> workflow.ActivityHandle[ProbeResult]:
-        task = DrillStepInput(self.request, "probe", self.take_turn())
-        return workflow.start_activity(
-            "drill.probe", task, result_type=ProbeResult, summary="Write and read", **self.probe_options
-        )
-
-    async def finish_probe(self, probe: workflow.ActivityHandle[ProbeResult]) -> None:
-        """Stop the probe and return its result, or its last heartbeat if it is gone; then remove its keys."""
-        try:
-            probed = await probe  # meanwhile, the watch of the checks adds to the observations
-            self.observations = replace(self.observations, probed=probed)
-        except ActivityError as error:
-            self.observations = replace(self.observations, probed=read_last_probe(error, workflow.time()))
-            self.add_observations(findings=(describe_lost_probe(self.observations.probed, format_error(error)),))
-        if self.abandoned_step:
-            await asyncio.gather(self.abandoned_step, return_exceptions=True)
-        task = DrillStepInput(self.request, "clean", self.take_turn())
-        try:
-            await self.run_step(
-                "clean", DRILL_STEP_BY_KEY["clean"].title, "drill.clean", task, type(None), LOOK_STEP_S
-            )
-        except ActivityError as error:
-            key = self.request.probe_key
-            self.add_observations(
-                findings=(f"the keys of the probe under {key} could not be removed: {format_error(error)}",)
-            )
-
     async def measure_data_loss(self) -> None:
         """Measure the data loss; for a proof, as of the choice of its data. The account of a restore comes first."""
         result = self.observations.restored or self.observations.proved
@@ -529,16 +438,6 @@ class Drill(DrillStages):
                 estimate = account.estimate(account.ended_before)
                 loss = DataLoss(estimate.least_s, estimate.most_s)
             self.observations = replace(self.observations, lost=loss)
-
-
-async def wait_for_task(task: asyncio.Task[None]) -> None:
-    await task
-
-
-def read_last_probe(error: ActivityError, now: float) -> ProbeResult | None:
-    """Return the result in the probe's last heartbeat, if its worker is gone. Nothing was measured since then."""
-    heartbeat = error.cause.last_heartbeat_details if isinstance(error.cause, TemporalTimeoutError) else ()
-    return resume_probe_log(heartbeat[1], now).probed(now) if len(heartbeat) > 1 else None
 
 
 def get_failure_kind(error: BaseException) -> str:

@@ -307,9 +307,13 @@ class DrillStages(CancellableWork):
         for (key, _), step in self.steps.items():
             by_key.setdefault(key, []).append(step)
         by_key.pop("look", None)  # every stage repeats it, and it changes nothing
+        titles = dict(self.titles)
+        for number, stage in enumerate(self.request.scenario.stages, 1):  # a chart has room only for a short title
+            own = (key for key in by_key if key.endswith(f"-{number}"))
+            titles |= {key: f"Stage {number}: {titles[key].removeprefix(f'{stage.title}: ')}" for key in own}
         periods = (
             DrillPeriod(
-                self.titles[key],
+                titles[key],
                 min(each.started or 0.0 for each in steps),
                 max((each.started or 0.0) + (each.duration_s or 0.0) for each in steps),
                 "done" if all(each.state == "done" for each in steps) else "failed",
