@@ -277,6 +277,8 @@ class ClusterSurveyor:
         seen = replace_reads(replace(seen, recent_clock=recent_clock), read)
         if may_be_electing(seen, read):
             seen = self._wait_for_election(cluster, seen)
+        elif seen.corrupt_ids:
+            seen = self._wait_for_common_leader(cluster, seen)
         seen = self._compare_members(cluster, self._renew_outdated_answers(cluster, seen))
         link = self.links.find_farthest(each.host for each in cluster.members if each.host)
         outage, early = run_both(
@@ -537,6 +539,16 @@ class ClusterSurveyor:
         statuses = ask_all(asked, lambda name: self._read_status(asked[name]), self.limits.node_s)
         read_errors = {name: why for name, why in seen.read_errors.items() if name not in read}
         return replace(seen, etcd={**seen.etcd, **statuses}, reads=read, read_errors=read_errors)
+
+    def _wait_for_common_leader(self, cluster: Cluster, seen: ClusterState) -> ClusterState:
+        """Wait for an election under the alarm CORRUPT. No read succeeds then, so only the statuses show its end."""
+        targets = {member.name: build_etcd_target(cluster, member) for member in cluster.members}
+        until = time.monotonic() + self.links.extend_wait(self.timeouts.outage_s or ELECTION_S)
+        while not seen.has_majority and len(seen.answering) >= seen.quorum and time.monotonic() < until:
+            time.sleep(POLL_S)
+            statuses = ask_all(seen.answering, lambda name: self._read_status(targets[name]), self.limits.node_s)
+            seen = replace(seen, etcd={**seen.etcd, **statuses})
+        return seen
 
     def _read_certificates(self, node: NodeState | NoAnswer) -> dict[str, tuple[Certificate, ...]]:
         pems = {} if isinstance(node, NoAnswer) else node.signs.pems

@@ -5,6 +5,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -415,6 +416,20 @@ def test_survey_waits_for_election_before_quorum_counts_as_lost(
     assert seen.has_quorum is bool(leader)
     assert set(seen.reads) <= {"b", "c"}
     assert {each.leader for each in seen.answering.values()} == {cluster.id_of(leader)}
+
+
+def test_survey_waits_for_a_leader_under_the_alarm_corrupt_without_a_read(surveyed, monkeypatch) -> None:
+    whole, cluster, looks = inventory(surveyed.root), surveyed.backup_run.cluster, count()
+    cluster.leader, cluster.silent, cluster.alarms = "", {"a"}, (("a", "CORRUPT"),)
+
+    def look(self):
+        cluster.leader = "b" if next(looks) >= 5 else ""
+        return self.etcd.look()
+
+    monkeypatch.setattr(Elected, "look", look)
+    surveyor = replace(surveyed.surveyor(), etcds=Electing(cluster, 9999))
+    seen = surveyor.survey("demo", whole.clusters["demo"], whole.stores["here"])
+    assert (seen.has_quorum, seen.has_majority) == (False, True)
 
 
 @pytest.mark.parametrize(("alarms", "kind"), [((("a", "CORRUPT"),), Unreachable), ((), Denied)])
