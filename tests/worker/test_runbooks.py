@@ -81,6 +81,7 @@ def test_every_workflow_has_a_runbook_page_and_vice_versa() -> None:
         "decision-log",
         "child-operations",
         "drill-stages",
+        "drill-watch",
         "scheduled-backup",
         "scheduled-drill",
         "scheduled-maintenance",

@@ -28,7 +28,7 @@ AREAS = {
         survey overview unusable_kubernetes fault_pairs two_fault""",
     "distributions": """bootstrap containerd control_plane distribution endpoint_pods external_api installer k0s k3s
         kubeadm kubelet rke2 server_state shapes stand_in start_survey static_pod supervisor uutils virtual_ip""",
-    "drill": "drill member_guard member_watch proof prove rehearsal sandbox scenario test_fault timing",
+    "drill": "drill member_guard member_watch proof prove rehearsal reboot_fault sandbox scenario test_fault timing",
     "etcd": "auth etcd key_ranges last_revision leases loopback write_ahead_log",
     "inventory": """discovery draft field_suggestions init inventor kubeconfig reload secret_files user_files
         without_ssh yaml""",
