@@ -56,9 +56,11 @@ def test_damaged_trail_is_counted_even_if_its_kind_is_not_listed(settings):
 def test_recovery_time_of_a_restore_is_that_of_its_report(settings):
     copy_real_records(settings.operations)
     assert (report_from_record(RESTORE).rto.most_s, select(settings).recoveries) == (None, [])
+    assert select(settings).untimed_count == 1
     file = settings.operations / RESTORE / "outcome.json"
     file.write_text(json.dumps({**json.loads(file.read_text()), "served_until": parse_operation_time(RESTORE) - 60}))
     (recovery,) = select(settings).recoveries
+    assert select(settings).untimed_count == 0
     assert recovery.rto_s == pytest.approx(report_from_record(RESTORE).rto.least_s + 60, abs=0.01)
 
 

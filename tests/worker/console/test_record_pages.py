@@ -79,9 +79,10 @@ async def test_due_drills_come_first_and_leave_when_they_have_passed(browser, co
 
 async def test_reports_plot_every_recovery_and_show_damage_without_a_reload(browser, console):
     page = await browser.open_page(console, "/reports")
-    await expect(page.locator(".opening")).to_contain_text("15 recovered, 1 failed")
+    await expect(page.locator(".opening")).to_contain_text("14 recovered, 1 failed")
+    await expect(page.locator(".opening")).to_contain_text("1 more recovered in an unknown time.")
     kinds = ("drill", "restore", "slow", "failure")
-    assert [await page.locator(f"#plot .is-{each}").count() for each in kinds] == [13, 1, 1, 1]
+    assert [await page.locator(f"#plot .is-{each}").count() for each in kinds] == [13, 0, 1, 1]
     heights = [
         (await page.locator(f"#plot .is-{each}").first.bounding_box())["y"] for each in ("slow", "objective", "drill")
     ]

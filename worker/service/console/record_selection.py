@@ -7,6 +7,7 @@ from datetime import UTC, date, datetime, timedelta
 from quorate.engine.runbook import Judgement
 from quorate.errors import BadInput, StillRunning
 from quorate.inventory.models import Inventory
+from quorate.monitoring.metrics import RunOutcome
 from quorate.operation_ids import format_operation_id
 from quorate.report.objectives import judge_outcome
 from quorate.report.recovery_months import MeasuredRecovery
@@ -48,7 +49,8 @@ class RecordSelection:
     whole_count: int
     unsealed_count: int
     damaged_count: int
-    recoveries: list[MeasuredRecovery]
+    recoveries: list[MeasuredRecovery]  # those that were measured, and those that failed
+    untimed_count: int  # those that passed, but whose record does not show how long clients were not served
 
 
 def require_records(fleet: Fleet) -> Mapping[str, FinishedOperation]:
@@ -80,13 +82,22 @@ def select_records(
     damaged = [name for name, each in period.items() if each.broken]
     whole_count = sum(1 for each in period.values() if each.sealed_at and not each.broken)
     names = damaged if wanted.only_damaged else period
+    judged = list(judge_recoveries(period))
     return RecordSelection(
         operations=sort_newest_first(name for name in names if get_operation_kind(name) in wanted_kinds),
         kinds=sorted(kinds),
         whole_count=whole_count,
         unsealed_count=len(period) - whole_count - len(damaged),
         damaged_count=len(damaged),
-        recoveries=list(list_recoveries(period, inventory)),
+        recoveries=[
+            build_recovery(run, recovery_s, inventory)
+            for run, recovery_s, judgement in judged
+            if recovery_s is not None or judgement in {Judgement.FAILED, Judgement.STOPPED}
+        ],
+        untimed_count=sum(
+            recovery_s is None and judgement in {Judgement.PASSED, Judgement.FINDINGS}
+            for _, recovery_s, judgement in judged
+        ),
     )
 
 
@@ -96,16 +107,19 @@ def format_first_ulid(day: date) -> str:
     return format_operation_id("", int(midnight.timestamp()) * 1000, 0).removeprefix("-")
 
 
-def list_recoveries(records: Mapping[str, FinishedOperation], inventory: Inventory) -> Iterator[MeasuredRecovery]:
-    """List the drills and restores that were measured or that failed. A restore within a drill is left out."""
+def judge_recoveries(
+    records: Mapping[str, FinishedOperation],
+) -> Iterator[tuple[RunOutcome, float | None, Judgement]]:
+    """Yield the last run of each drill and restore, its time and its result. A restore within a drill is left out."""
     ended = {name: each for name, each in records.items() if name.startswith(("drill-", "restore-")) and each.runs}
     within_drills = {name for each in ended.values() for run in each.runs for name in run.started}
     for name, each in ended.items():
-        run = max(each.runs, key=lambda run: parse_turn(run.file))
-        if name not in within_drills and (
-            each.recovery_s is not None
-            or judge_outcome(run.kind, run.result, ()) in {Judgement.FAILED, Judgement.STOPPED}
-        ):
-            cluster = inventory.clusters.get(run.cluster)
-            objective_s = cluster.objectives.rto if cluster and cluster.objectives else None
-            yield MeasuredRecovery(name, run.kind, run.cluster, run.began, each.recovery_s, objective_s)
+        if name not in within_drills:
+            run = max(each.runs, key=lambda run: parse_turn(run.file))
+            yield run, each.recovery_s, judge_outcome(run.kind, run.result, ())
+
+
+def build_recovery(run: RunOutcome, recovery_s: float | None, inventory: Inventory) -> MeasuredRecovery:
+    cluster = inventory.clusters.get(run.cluster)
+    objective_s = cluster.objectives.rto if cluster and cluster.objectives else None
+    return MeasuredRecovery(run.operation, run.kind, run.cluster, run.began, recovery_s, objective_s)
